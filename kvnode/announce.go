@@ -8,22 +8,24 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// notifier is the stream of a router. Notify reports whether the stream has accepted the response.
+// notifier is the stream to a router. Notify sends a message that the router has not asked for, and reports whether
+// the stream has accepted it.
 type notifier interface{ Notify(*kvpb.Response) bool }
 
-// announcer passes the store's lists of abandoned transactions to routers, which then resolve them. Each list goes to
-// one router (X9).
+// announcer tells routers about transactions that have stayed unfinished on this store, so that the routers commit or
+// abort them. Each worker of the store lists its unfinished transactions, and each list goes to one router (X9).
 //
-// The routers' streams take turns, because a router of an older release ignores the list, and another router may be
-// unable to reach the shard that decides a transaction. The order changes after each pass. With a fixed order, one
-// worker's lists could go to the same router every time.
+// The routers take turns, because a router may be unable to help: an older release ignores the list, and a router may
+// not reach the shard that decides a transaction. The order is shuffled once every router has had a turn. Otherwise
+// one worker's lists could go to the same router every time.
 type announcer struct {
 	mu      sync.Mutex
 	streams []notifier
 	next    int // index of the stream whose turn is next
 }
 
-// add registers a router's stream to receive announcements, until the returned function is called.
+// add registers a router's stream. The store may then ask that router to resolve transactions that were left
+// unfinished. The returned function unregisters the stream.
 func (a *announcer) add(stream notifier) (remove func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -35,8 +37,8 @@ func (a *announcer) add(stream notifier) (remove func()) {
 	}
 }
 
-// announce sends a list of abandoned transactions to one router. If no stream accepts the list, the list is dropped.
-// The store announces the transactions again later.
+// announce sends a list of unfinished transactions to one router, which should commit or abort them. If no router's
+// stream accepts the list, the list is dropped. The store announces the transactions again later.
 func (a *announcer) announce(list *kvpb.Response) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -40,38 +40,43 @@ type Config struct {
 	MetricsReach telemetry.Reach
 	// PDs are the placement drivers. Default 127.0.0.1:7510.
 	PDs []string
-	// RaftLogDir holds the Raft log. With raft.log=memory the default is in /dev/shm, per user, cluster and store, so
-	// that the log survives a process crash. With raft.log=disk the default is DataDir/raft, and a directory on a
-	// tmpfs is refused. If the cluster changed to raft.log=disk after its creation, a directory on a tmpfs is ignored
-	// instead.
+	// RaftLogDir is the directory of the Raft log. With raft.log=memory the default is a directory under /dev/shm,
+	// where the log survives a process crash. Its path includes the OS user, the cluster and the store.
+	//
+	// With raft.log=disk the default is DataDir/raft, and a directory on a tmpfs is not allowed. Given such a
+	// directory, the store refuses to start if the cluster was created with raft.log=disk. If the cluster switched to
+	// raft.log=disk later, the store uses the default directory instead.
 	RaftLogDir string
 	// logSuffix is appended to the default RaftLogDir if DataDir is a clone, so that clone and original do not share
 	// a log. The node sets this field when it starts.
 	logSuffix string
-	// CopiedRaftLog says what to do if the files of a log on disk were copied.
+	// CopiedRaftLog says what a start does if the Raft log files on disk are copies of the original files. Such
+	// copies may lack the latest entries and votes.
 	CopiedRaftLog segment.CopyPolicy
-	// RestoreAs makes a data directory from a volume snapshot part of a new cluster, whose ID derives from this name.
-	// The setting has no effect on an empty directory, or on a directory that already belongs to the new cluster.
+	// RestoreAs is for starting a new cluster from volume snapshots of the stores. It is a name from which the new
+	// cluster's ID is derived. The store moves its data directory into that cluster. The setting has no effect if the
+	// directory is empty or already belongs to the new cluster.
 	RestoreAs string
 	// RetainBytes bounds the log entries that are kept for followers to catch up from. The daemon derives this limit
 	// from --memory (internal/process/memory/plans.go). Zero means 256 MiB. The files in RaftLogDir take up to twice
 	// this limit plus 64 MiB.
 	RetainBytes int64
-	// RequestBytes is the size of two separate budgets: one for unanswered requests, and one for replies that are
-	// being built or await sending. The daemon derives the size from --memory. Zero means 256 MiB.
+	// RequestBytes limits the memory of unanswered requests. Replies that are being built or await sending have a
+	// separate limit of the same size. The daemon derives the size from --memory. Zero means 256 MiB.
 	RequestBytes int64
-	// CollectionCacheBytes bounds the caches of collection data (see store.Config). The daemon derives the size from
-	// --memory.
+	// CollectionCacheBytes limits the memory for caching parts of collections, such as Redis hashes. The cached parts
+	// speed up further writes to the same collections. The daemon derives the limit from --memory.
 	CollectionCacheBytes int
 	// RecencyBytes is the size of the table that tracks recently used keys for eviction (see store.Config). The
 	// daemon derives the size from --memory.
 	RecencyBytes int
-	// SnapshotBytesPerSecond limits the rate of all outgoing snapshots, and the rate at which splits copy data.
-	// Default 64 MiB.
+	// SnapshotBytesPerSecond limits the total rate of the store's outgoing snapshots. Copying data for shard splits
+	// has a separate limit of the same size. Default 64 MiB.
 	SnapshotBytesPerSecond int64
 	// NoQuiesce disables the quiescing of idle groups. All nodes of a cluster should agree.
 	NoQuiesce bool
-	// NoReadBoost leaves GOMAXPROCS unchanged while reads or syncs wait for the disk.
+	// NoReadBoost keeps the store from raising GOMAXPROCS while reads or syncs wait for the disk (see package
+	// iowait).
 	NoReadBoost bool
 	// MaxClockSkew is how far this node's clock may differ from the median clock of the reachable nodes, before this
 	// node stops leading. Default 500 ms.
@@ -89,13 +94,15 @@ type Config struct {
 	Labels map[string]string
 	TLS    tlsconfig.Files
 
-	// OpenEngine opens the engine in a directory. Required. If its metrics argument is nil, the directory is that
-	// of a replaced store. That engine is only read, and must take little memory.
+	// OpenEngine opens the engine in a directory. Required. The node also calls it, with nil metrics, for an old
+	// database that was set aside when a store was replaced. Such an engine is only read, and must take little
+	// memory.
 	OpenEngine func(dir string, metrics prometheus.Registerer) (engine.Engine, error)
 	// MaxReplicas is how many replicas the engine can hold. Unless it is zero, the number is reported to the
 	// placement driver.
 	MaxReplicas int
-	// Workers and Readers are the numbers of the store's worker and reader goroutines (see store.Config).
+	// Workers is the number of goroutines that run Raft for the replicas. Readers is the number of goroutines that
+	// serve reads.
 	Workers, Readers int
 	// StopTimeout bounds a graceful stop. Leader transfers may take half of this time. Default 4 s.
 	StopTimeout time.Duration
@@ -128,7 +135,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Check returns the first error in the settings that a start would find. It opens nothing.
+// Check validates the settings as a start would, but opens no file or port. It returns the first error.
 func (c Config) Check() error {
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
@@ -152,7 +159,9 @@ func (c Config) validate() error {
 		return fmt.Errorf("--workers is %d: the Raft log has room for the files of %d", c.Workers, segment.MaxWorkers(c.segmentBytes()))
 	case c.MaxClockSkew < 10*time.Millisecond:
 		return fmt.Errorf("--max-clock-skew is %v: it must be at least 10ms", c.MaxClockSkew)
-	case c.FeedRetain < time.Minute: // the resume token of an idle watch may be 20 s old
+	// Require that changes are kept for at least a minute. The resume position of an idle watch can be 20 s old, and
+	// the watch can resume only if all changes since then are still kept.
+	case c.FeedRetain < time.Minute:
 		return fmt.Errorf("--feed-retain is %v: it must be at least 1m", c.FeedRetain)
 	case c.SnapshotBytesPerSecond < 1<<20:
 		return fmt.Errorf("--snapshot-bytes-per-second is %d: it must be at least 1 MiB", c.SnapshotBytesPerSecond)
@@ -168,8 +177,8 @@ func (c Config) validate() error {
 // segmentBytes returns how many bytes the Raft log's files may take.
 func (c *Config) segmentBytes() int64 { return int64(memory.LogFiles(memory.Size(c.RetainBytes))) }
 
-// restoredCluster derives a cluster ID from the name in RestoreAs, so all stores get the same ID without a placement
-// driver. It returns 0 if RestoreAs is empty.
+// restoredCluster returns the ID of the new cluster that stores form when they are restored from volume snapshots.
+// The ID is a hash of RestoreAs, so all stores agree on it without a placement driver. It is 0 if RestoreAs is empty.
 func (c Config) restoredCluster() ident.ClusterID {
 	if c.RestoreAs == "" {
 		return 0

@@ -48,7 +48,8 @@ func (g *diskGuard) check() (problems []*pdpb.StoreProblem, err error) {
 	return problems, nil
 }
 
-// judgeRoom updates g.low and g.room from the measured free space. It returns a problem if the disk is low on space.
+// judgeRoom decides how short of space the data disk is, and saves the result in g.low and g.room. It returns a
+// problem if the disk is low on space.
 func (g *diskGuard) judgeRoom() *pdpb.StoreProblem {
 	reserve := diskspace.ReserveOf(g.space)
 	if g.reserve != nil {

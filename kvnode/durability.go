@@ -7,23 +7,24 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// saveSettings gives a new store the cluster's settings. For a store that was admitted earlier, it checks that
-// the read mode still matches.
+// saveSettings gives a new store the cluster's settings for durability and reads, from the placement driver's
+// response. A store that has already joined keeps its settings. For such a store, saveSettings fails if the store and
+// the driver disagree on whether the cluster was created with read leases.
 func (n *Node) saveSettings(r *pdpb.RegisterResponse) error {
 	n.local.SetDurability(r.Settings.GetDurability(), r.Durability)
 	return n.local.SetReads(r.Settings.GetReads())
 }
 
-// durabilityReport tells the placement driver which durability plan the store follows, and of any problem with
-// the place of its Raft log.
+// durabilityReport builds the report that tells the placement driver which durability settings the store uses. The
+// report includes any problem with the directory of the Raft log.
 func (n *Node) durabilityReport() *pdpb.DurabilityReport {
 	report := n.store.Durability.Report()
 	report.Obstacle, report.IgnoredLogDir = n.log.obstacle, n.log.ignoredDir
 	return report
 }
 
-// quiesceAfter returns the setting for when the store quiesces an idle Raft group: 0 for the default, or -1 for
-// never.
+// quiesceAfter translates Config.NoQuiesce into a value for store.Config.QuiesceAfter. With -1, idle Raft groups
+// never quiesce. With 0, they quiesce after the default time.
 func (n *Node) quiesceAfter() int {
 	if n.config.NoQuiesce {
 		return -1
@@ -31,7 +32,7 @@ func (n *Node) quiesceAfter() int {
 	return 0
 }
 
-// stalled reports a write stall, if the engine can detect one.
+// stalled reports whether the engine is currently blocking writes. It returns false if the engine cannot tell.
 func (n *Node) stalled() bool {
 	e, ok := n.engine.(interface{ Stalled() (bool, uint64) })
 	if !ok {
@@ -41,8 +42,8 @@ func (n *Node) stalled() bool {
 	return stopped
 }
 
-// cacheFull reports whether iterators hold too much of the engine's cache. It returns false for an engine without a
-// cache.
+// cacheFull reports whether too much of the engine's block cache is taken by blocks that cannot be evicted, such as
+// those that open iterators use. It returns false for an engine without a cache.
 func (n *Node) cacheFull() bool {
 	e, ok := n.engine.(interface{ CacheFull() bool })
 	return ok && e.CacheFull()

@@ -53,9 +53,12 @@ func (n *Node) join(ctx context.Context) error {
 	return n.checkOwner()
 }
 
-// registerInBackground registers this boot with the placement driver, for a store that already has an ID. The store's
-// replicas start once the placement driver or enough peers have accepted the boot (R1). The store must already be
-// open, because only then will later boots list this boot as an ancestor.
+// registerInBackground tells the placement driver that an existing store has booted again. The store's replicas start
+// once the driver or enough peers have accepted the boot (R1).
+//
+// Call it only after the store has opened successfully. If opening fails, this boot is left out of the data
+// directory's list of boots. If the driver knew of a boot that the list lacks, it would refuse the directory as an
+// outdated copy.
 func (n *Node) registerInBackground(ctx context.Context) {
 	n.loops.Go(func() {
 		if err := n.register(ctx); err != nil && ctx.Err() == nil {
@@ -65,7 +68,7 @@ func (n *Node) registerInBackground(ctx context.Context) {
 }
 
 func (n *Node) register(ctx context.Context) error {
-	n.pd.Bind(ident.ClusterID(n.local.Identity.Cluster)) // the cluster ID is zero in a new data directory
+	n.pd.Bind(ident.ClusterID(n.local.Identity.Cluster)) // does nothing for a new store, whose cluster ID is zero
 	r, err := n.pd.Register(ctx, n.registration())
 	if verdict := verdictOfPD(err); verdict != nil {
 		return n.refusedAsOldCopy("the placement driver", verdict)
@@ -99,7 +102,7 @@ func (n *Node) registration() *pdpb.RegisterRequest {
 	}
 }
 
-// openSegments opens the directory of the log.
+// openSegments opens the directory with the Raft log's files.
 func (n *Node) openSegments() error {
 	id := n.local.Identity
 	cluster, self := ident.ClusterID(id.Cluster), ident.StoreID(id.Store)
@@ -139,8 +142,10 @@ func (n *Node) workers() int {
 	return max(1, min(runtime.GOMAXPROCS(0)/2, int(n.config.RetainBytes/WorkerLogBytes)))
 }
 
-// readers returns the number of reader goroutines. By default the number grows with the cores, but only as far as the
-// memory allows. Each reader can hold a value that no budget has counted yet.
+// readers returns the number of goroutines that serve reads. The default is one per core, but at least 16.
+//
+// Each reader can hold one value that no memory limit counts yet. So the default exceeds 16 only if
+// Config.RequestBytes has 2 MiB for every reader.
 func (n *Node) readers() int {
 	const requestBytesPerReader, forASlowDisk = 2 << 20, 16
 	if n.config.Readers > 0 {
@@ -184,8 +189,8 @@ func (n *Node) openStore() error {
 	if err != nil {
 		return err
 	}
-	// A store at a new address may be a clone. Its saved peer addresses would then belong to the original's cluster,
-	// so it does not use them (R69).
+	// If the store's own address has changed, its data directory may be a clone of another store's. The saved peer
+	// addresses would then lead to the original's cluster, so do not use them (R69).
 	if slices.ContainsFunc(known.Stores, func(s *metapb.Store) bool { return s.Id == id.Store && s.Addr != n.Addr() }) {
 		n.config.Log.Info("this store has a new address; it calls no other store until its placement driver has listed them")
 		return nil
@@ -210,7 +215,8 @@ func (n *Node) openTransport() error {
 		Cluster: ident.ClusterID(n.local.Identity.Cluster), Store: ident.StoreID(n.local.Identity.Store),
 		Life:      transport.Life{Boot: ident.Boot(n.local.Boot.Boot), Nonce: n.local.Boot.Nonce},
 		Ancestors: n.local.Boot.Ancestors, Synced: n.engine.SyncedSequence, Addr: n.Addr(),
-		// n.store is set before the transport's first handshake calls this function.
+		// n.store is still nil here. That is safe, because the transport calls this function only for handshakes,
+		// which begin after n.store is set.
 		ClusterLevel: func() level.Level { return n.store.ClusterLevel() },
 		Host:         host{n}, Known: known, Credentials: creds, Dial: n.config.Dial, Log: n.config.Log, Metrics: n.config.Metrics,
 	})
@@ -228,9 +234,10 @@ func (n *Node) setPeerAddresses(stores []*metapb.Store) {
 	n.transport.SetStores(addresses)
 }
 
-// permit reports whether this process is known to be the only one with its store ID (R1). That is the case once the
-// placement driver, or a majority of the given stores, has accepted this boot. The argument lists the other stores of
-// a Raft group.
+// permit reports whether a replica may take part in its Raft group. "others" lists the group's other stores.
+//
+// The store must first make sure that no other process uses its store ID (R1). So either the placement driver or a
+// majority of the other stores must have accepted this boot.
 func (n *Node) permit(others []ident.StoreID) bool {
 	select {
 	case <-n.admitted:
@@ -250,18 +257,18 @@ func (n *Node) permit(others []ident.StoreID) bool {
 	return true
 }
 
-// host is what the transport sees of the node.
+// host implements transport.Host, through which the transport passes messages and events to the node.
 type host struct{ *Node }
 
-// Deliver implements transport.Host.
+// Deliver passes a peer's messages to this store. It implements transport.Host.
 func (h host) Deliver(_ ident.StoreID, envelopes []transport.Envelope) { h.store.Deliver(envelopes) }
 
-// Remember implements transport.Host.
+// Remember persists the newest known boot of another store.
 func (h host) Remember(id ident.StoreID, seen *metapb.BootMark) error {
 	return h.local.SaveLife(id, seen)
 }
 
-// Answered implements transport.Host.
+// Answered handles another store's reply to this store's handshake. A refusal may stop the node.
 func (h host) Answered(id ident.StoreID, err error) {
 	refused, _ := errors.AsType[*transport.Refused](err)
 	if !h.refusals.mustStop(id, refused, h.local.Boot.Boot, len(h.transport.Peers()), time.Now()) {
@@ -274,13 +281,15 @@ func (h host) Answered(id ident.StoreID, err error) {
 	h.fail(fmt.Errorf("refused by store %v: %w", id, err))
 }
 
-// Unreachable implements transport.Host.
+// Unreachable tells this store that its stream to a peer has failed, so messages may be lost. It implements
+// transport.Host.
 func (h host) Unreachable(id ident.StoreID) { h.store.Unreachable(id) }
 
-// Suspect implements transport.Host.
+// Suspect tells this store that another store has refused a TCP connection, and so has probably died.
 func (h host) Suspect(id ident.StoreID) { h.store.Suspect(id) }
 
-// Snapshot implements transport.Host.
+// Snapshot receives a Raft snapshot from another store, and returns once the snapshot is installed or refused. It
+// implements transport.Host.
 func (h host) Snapshot(
 	ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
 ) (*peerpb.SnapshotReceived, error) {
@@ -296,7 +305,8 @@ func (n *Node) openSnapshot(ctx context.Context, to ident.StoreID, header *peerp
 	return stream, nil
 }
 
-// saveAddresses persists the peers' addresses for a start without the placement driver.
+// saveAddresses persists the addresses of the cluster's stores. After a restart, this store can then reach its peers
+// even if the placement driver is down.
 func (n *Node) saveAddresses(version uint64, stores []*metapb.Store) {
 	if err := n.local.SaveAddresses(&localpb.Addresses{Version: version, Stores: stores}); err != nil {
 		n.fail(err)

@@ -9,24 +9,29 @@ import (
 )
 
 const (
-	// maxKeptCalls bounds the queue of an administrator's calls to read or discard kept copies, which are old data
-	// that the store could not prove safe to delete.
+	// maxKeptCalls is how many requests to read or discard a kept copy may wait in the store's queue. A kept copy is
+	// old data that the store could not prove safe to delete.
 	maxKeptCalls = 8
-	// keptAnswerTimeout limits the attempts to deliver the answer to such a call. By then the caller has asked again.
+	// An administrator can ask to read or discard a kept copy (old data that the store no longer serves).
+	// keptAnswerTimeout is how long the store tries to deliver its answer. Trying longer is pointless, because the
+	// request has been sent again by then.
 	keptAnswerTimeout = 10 * time.Second
 )
 
-// keptSources returns the two holders of data that the store keeps for an administrator: former replicas, and the
-// directories of replaced stores.
+// keptSources returns the two components that manage kept copies (old data that may hold writes which the cluster
+// lacks). One has the data of former replicas, and the other has the data directories of replaced stores.
 func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept, n.aside} }
 
-// keptCalls queues an administrator's calls to read or discard kept copies, which are old data that the store could
-// not prove safe to delete. The calls arrive with the placement driver's instructions, and must not delay those
-// instructions.
+// keptCalls is the queue of an administrator's requests to read or discard kept copies. A kept copy is old data that
+// the store could not prove safe to delete.
+//
+// The requests arrive together with the placement driver's instructions. Without the queue, a slow request would
+// delay the instructions.
 type keptCalls chan *pdpb.KeptCall
 
-// answerKeptCalls starts a goroutine that answers an administrator's calls about kept copies, and returns its queue.
-// The goroutine answers one call at a time, so that at most one page of data is in memory.
+// answerKeptCalls starts a goroutine that serves requests to read or discard kept copies (old data that the store no
+// longer serves). It returns the goroutine's queue. Requests run one at a time, so that only one response with data
+// is in memory.
 func (n *Node) answerKeptCalls(ctx context.Context) keptCalls {
 	calls := make(keptCalls, maxKeptCalls)
 	n.loops.Go(func() {
@@ -55,7 +60,8 @@ func (n *Node) answerKeptCall(ctx context.Context, call *pdpb.KeptCall) {
 	}
 }
 
-// add queues the calls, and drops those that do not fit. Their callers will retry.
+// add queues an administrator's requests to read or discard old data (kept copies). If the queue is full, a request
+// is dropped, and its sender retries later.
 func (queue keptCalls) add(calls []*pdpb.KeptCall) {
 	for _, call := range calls {
 		select {

@@ -2,90 +2,98 @@ package kvnode
 
 import "time"
 
-// For diskguard.go.
+// Limits on free disk space (diskguard.go).
 const (
-	// fullBytes is the free space below which a store stops. The store must not wait for a write to fail, because
-	// RocksDB, as Debian builds it, then aborts in an assertion. Opening the database succeeds only with more free
-	// space than this, so a store that opens also runs.
+	// fullBytes is the free disk space below which a store stops. It must stop before a write fails, because Debian's
+	// build of RocksDB aborts in an assertion after a failed write. Opening the database requires more free space
+	// than this, so a store never starts only to stop at once.
 	fullBytes = 16 << 20
 )
 
-// For join.go.
+// Sizes for choosing the number of workers (join.go).
 const (
-	// WorkerLogBytes is the share of RetainBytes that a worker needs for the largest entries.
+	// WorkerLogBytes is the Raft log memory that one worker needs to hold the largest entries. The workers share
+	// Config.RetainBytes. So by default, a store starts at most RetainBytes/WorkerLogBytes workers.
 	WorkerLogBytes = 8 << 20
 )
 
-// For links.go.
+// Constants for detecting broken links to other stores (links.go).
 const (
 	linkCheckInterval = 250 * time.Millisecond
-	// maxSilentChecks is the number of checks without a heartbeat after which a link to another store counts as
-	// broken. These checks span 20 store heartbeats. The watcher counts checks, not time, so that a process that was
-	// paused itself does not blame its peers.
+	// maxSilentChecks is how many checks in a row may find no heartbeat from a store before the link to it counts as
+	// broken. A healthy store sends 20 heartbeats in that time. The limit counts checks, not elapsed time. Otherwise
+	// a pause of this process would make all its links look broken.
 	maxSilentChecks = 8
 )
 
-// For monitor.go.
+// Intervals for checking the store for problems (monitor.go).
 const (
-	// monitorInterval is short enough that a store that writes at full speed cannot use up its reserve of disk space
-	// between two checks.
+	// monitorInterval is how often the store checks for problems, such as a full disk. It is so short that even
+	// writes at full speed cannot use up the reserve of disk space between two checks.
 	monitorInterval = 250 * time.Millisecond
 )
 
-// For oldcopy_refusals.go.
+// Time limits that apply when peers refuse this store's handshake (oldcopy_refusals.go).
 const (
-	// servingAfter is how long a store still counts as starting after its boot was accepted. In that time, a refusal
-	// by a single peer stops the store. The time exceeds the longest pause between two handshakes, 3 s, so every
-	// running peer has answered by then.
+	// servingAfter is how long a store still counts as starting after the cluster has accepted its boot. A starting
+	// store stops as soon as one peer refuses its handshake. The exception is a peer whose own data seems outdated.
+	// Handshakes are retried at least every 3 s, so every running peer can answer in this time.
 	servingAfter = 5 * time.Second
-	// refusalLifetime is how long a peer's refusal of this store counts. A running peer repeats its refusal at each
-	// handshake.
+	// refusalLifetime is how long this store remembers that a peer has refused its handshake. The time starts again
+	// whenever the peer refuses another attempt.
 	refusalLifetime = 10 * time.Second
 )
 
-// For oldcopy_witness.go.
+// Intervals for recording how far the other stores have synced (oldcopy_witness.go).
 const (
-	// witnessInterval is how often the witnessFile is saved, and so how outdated the file can be after a power
-	// failure. Each save costs two syncs.
+	// A store remembers how much data each peer has synced, to notice if a peer comes back with outdated data.
+	// witnessInterval is how often the store saves this information to a file. After a power failure, the file can be
+	// out of date by this much. Each save costs two syncs.
 	witnessInterval = 2 * time.Second
 )
 
-// For preflight.go.
+// Time limits of the checks at startup (preflight.go).
 const (
-	// preflightTimeout bounds the optional calls to the placement driver during a start.
+	// preflightTimeout bounds each call with which a starting store checks its flags against the cluster's settings.
+	// If the placement driver does not answer in time, the store skips the check.
 	preflightTimeout = 2 * time.Second
-	// roomRetryInterval is how often a store that cannot open on a full disk tries again.
+	// If the disk is too full to open the engine, a starting store waits for roomRetryInterval and tries again.
 	roomRetryInterval = time.Second
 )
 
-// For readiness.go.
+// Time limits for deciding whether the store is ready (readiness.go).
 const (
 	// firstVerdictTimeout is how long a restarted store waits for a placement driver to say whether the store is
 	// ready. If no driver answers in this time, the store declares itself ready.
 	firstVerdictTimeout = 5 * time.Second
-	// unreadyAfter is the grace period before a ready store becomes unready. It covers an election or a burst of
-	// writes.
+	// unreadyAfter is how long a store stays ready after the placement driver last called it ready, even if the
+	// driver now reports a problem. This delay hides brief problems, such as an election or a burst of writes.
 	unreadyAfter = 5 * time.Second
 )
 
-// For replace*.go.
+// Limits for replacing a store whose data directory is unusable (replace*.go).
 const (
-	// replaceTimeout is how long a store with an unusable directory waits to be removed from the cluster. The time is
-	// enough for an election and the reports that follow. The process then exits, and the next start tries the files
+	// If a store's data directory is unusable, the store asks to be removed from the cluster. replaceTimeout is how
+	// long it waits for the placement driver to agree. This is enough time for the shards to elect new leaders and
+	// report to the driver. After the timeout the process exits, and the next start tries to open the directory
 	// again.
 	replaceTimeout  = 10 * time.Second
 	replaceInterval = 250 * time.Millisecond
-	// rebuiltInterval is how often the store asks whether the directories of replaced stores may be deleted.
+	// When a store replaces another, it keeps the old store's files at first. rebuiltInterval is how often it asks
+	// the placement driver whether those files may be deleted.
 	rebuiltInterval = 2 * time.Second
-	// summaryInterval is how often the file that summarizes a data directory is brought up to date with the database.
+	// summaryInterval is how often the store updates its summary file, which describes the data directory in case the
+	// database becomes unreadable.
 	summaryInterval = 2 * time.Second
-	// exportIdleTimeout is how long the database of a replaced store stays open after an administrator's last read.
+	// exportIdleTimeout applies when an administrator exports data from the old database of a replaced store. That
+	// database is closed once it has not been read for this long.
 	exportIdleTimeout = 30 * time.Second
-	// maxReasonBytes bounds the reason for keeping a directory, which is read from a file and sent in heartbeats.
+	// maxReasonBytes bounds the text that says why an old data directory must not be deleted. The text is read from a
+	// file and sent in heartbeats.
 	maxReasonBytes = 512
 )
 
-// For serve.go.
+// Limits of the streams from routers (serve.go).
 const (
 	// maxInflightPerStream bounds the unanswered calls that one router may have at this store.
 	maxInflightPerStream = 32 << 10

@@ -24,7 +24,7 @@ type linkWatcher struct {
 	// inbound has an entry for each store that shares a Raft group with this store. Only the check method uses the
 	// map.
 	inbound map[ident.StoreID]inboundLink
-	// latest is the result of the last check; immutable.
+	// latest lists the broken links that the last check found. The list is replaced, never modified.
 	latest atomic.Pointer[[]*pdpb.BrokenLink]
 }
 
@@ -54,8 +54,8 @@ func (n *Node) watchLinks(ctx context.Context) *linkWatcher {
 	return w
 }
 
-// check updates the list of broken links. The argument sharing lists the stores that have a Raft group in common with
-// this store. Only those stores send heartbeats.
+// check updates the list of broken links. It expects heartbeats only from the stores in "sharing", which have a Raft
+// group in common with this store.
 func (w *linkWatcher) check(peers []transport.Peer, sharing []ident.StoreID, now time.Time) {
 	var broken []*pdpb.BrokenLink
 	inbound := make(map[ident.StoreID]inboundLink, len(sharing))

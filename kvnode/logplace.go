@@ -14,12 +14,12 @@ type logPlaces struct {
 	config  *Config
 	cluster ident.ClusterID
 	store   ident.StoreID
-	// mayHaveMoved says that the setting raft.log may have changed since the cluster was created. Any revision of the
-	// durability plan counts, even a revision of wal.sync or reads.lease. The plan keeps no history, so a store
-	// cannot rule out that raft.log changed before the store joined, or changed and changed back.
+	// mayHaveMoved is true if the Raft log may have moved between memory and disk since the cluster was created. The
+	// store cannot be sure, because raft.log shares one revision number with the settings wal.sync and reads.lease.
 	//
-	// A false positive does little harm. The store looks for leftover files in vain, and reports a --raft-log-dir on
-	// a tmpfs instead of refusing to start.
+	// If the field is true although the log has not moved, there are two minor effects:
+	//   - The store searches for leftover log files, and finds none.
+	//   - If --raft-log-dir wrongly names a tmpfs, the store reports this instead of refusing to start.
 	mayHaveMoved bool
 }
 
@@ -40,7 +40,8 @@ func (p logPlaces) ignoresFlag(disk bool) bool {
 	return disk && p.mayHaveMoved && p.config.RaftLogDir != "" && errors.Is(segment.CheckDisk(p.config.RaftLogDir), segment.ErrInMemory)
 }
 
-// check returns an error if the directory for a Raft log on disk, or in memory, cannot take a new log.
+// check returns an error if a log directory is unsuitable for a new Raft log. The argument selects the directory on
+// disk or the one in memory.
 func (p logPlaces) check(disk bool) error {
 	if disk {
 		if err := segment.CheckDisk(p.dir(disk)); err != nil {
@@ -56,16 +57,18 @@ type logPlace struct {
 	disk bool
 	// formerDir is the previous boot's log directory, if the log is moving between memory and disk.
 	formerDir string
-	// unusedDir is the directory for the kind of log, memory or disk, that is not in use. This boot removes leftover
-	// files there once it has resumed the logs.
+	// A store has two possible log directories, one in memory and one on disk. unusedDir is the one that this boot
+	// does not use. The store removes leftover files from it after loading the Raft logs.
 	unusedDir string
-	// obstacle says why the log could not move to its assigned place. The field ignoredDir is the value of
-	// --raft-log-dir, if that flag is outdated and ignored.
+	// obstacle and ignoredDir hold problems to report to the placement driver:
+	//   - obstacle says why the log could not move between memory and disk after the setting raft.log changed.
+	//   - ignoredDir is the value of --raft-log-dir if that flag is ignored. This happens if the flag still names a
+	//     tmpfs after a change to raft.log=disk.
 	obstacle, ignoredDir string
 }
 
-// choose decides whether this boot keeps the Raft log in memory or on disk, following the plan (R53). If the assigned
-// place is unusable, the log stays where it was, so that the store can still start.
+// choose decides whether this boot keeps the Raft log in memory or on disk, following the cluster's setting raft.log
+// (R53). If the new directory is unusable, the log stays where it was, so that the store can still start.
 func (p logPlaces) choose(plan *metapb.DurabilityPlan, wasOnDisk bool) logPlace {
 	place := logPlace{disk: plan.Assigned.LogOnDisk()}
 	if place.disk != wasOnDisk {
@@ -84,7 +87,7 @@ func (p logPlaces) choose(plan *metapb.DurabilityPlan, wasOnDisk bool) logPlace 
 	return place
 }
 
-// removeUnusedLog frees the files that a move of the log has left behind.
+// removeUnusedLog deletes the files that were left behind when the Raft log moved between memory and disk.
 func (n *Node) removeUnusedLog() {
 	if n.log.unusedDir == "" {
 		return

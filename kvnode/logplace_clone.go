@@ -10,20 +10,24 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// placeName is the name of the file, in the data directory, that holds a dirPlace.
+// placeName names the file in which a data directory records its own path, so that a clone at another path can be
+// detected.
 const placeName = "place"
 
-// dirPlace records the path at which a data directory was last used, so that a clone can be detected. The default
-// directory of a log in memory is named after cluster and store. An undetected clone on the same machine would
-// therefore lock or consume the original's log (R69).
+// dirPlace records the path at which a data directory was last used, so that a clone of the directory can be
+// detected. By default, the path of a Raft log in memory is derived from the cluster and store IDs, which a clone
+// shares. An undetected clone on the same machine would therefore lock or take over the original's log (R69).
 type dirPlace struct {
 	Path      string `json:"path"`
 	LogSuffix string `json:"log_suffix,omitempty"`
 }
 
-// logSuffix returns the suffix for the default directory of a log in memory. A clone of a data directory gets a new
-// random suffix. A directory counts as a clone if its path has changed, and the former path still holds a directory
-// of the same store. The returned suffix is valid even if it could not be saved.
+// logSuffix returns a suffix for the default path of the in-memory Raft log. A cloned data directory gets a new
+// random suffix, so that it does not share the original's log. A directory counts as a clone if its path has changed,
+// and the former path still holds a directory of the same store.
+//
+// The suffix is saved in the data directory. If saving fails, logSuffix returns a usable suffix together with the
+// error.
 func (d dataDir) logSuffix() (string, error) {
 	path, err := filepath.Abs(string(d))
 	if err != nil {
@@ -31,7 +35,7 @@ func (d dataDir) logSuffix() (string, error) {
 	}
 	var place dirPlace
 	if text, err := os.ReadFile(d.path(placeName)); err == nil {
-		_ = json.Unmarshal(text, &place) // a damaged file is written again
+		_ = json.Unmarshal(text, &place) // Ignore a parse error. A corrupt file is replaced below.
 	}
 	if place.Path == path {
 		return place.LogSuffix, nil

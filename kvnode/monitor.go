@@ -19,7 +19,7 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// monitored is what the monitor needs of the store.
+// monitored lists the methods of the store that the monitor uses to collect problems and to react to them.
 type monitored interface {
 	Problems() []*pdpb.StoreProblem
 	DiskProblem() *pdpb.StoreProblem
@@ -33,12 +33,14 @@ type monitor struct {
 	store monitored
 	disk  diskGuard
 	log   *slog.Logger
-	// kernel identifies the machine.
+	// kernel identifies the running OS kernel. All processes on one machine have the same value, even in different
+	// containers.
 	kernel string
 	// changed is called when a problem begins or ends.
 	changed func()
 
-	// latest holds the disk figures and problems of the last check; immutable.
+	// latest holds the disk usage and the problems that the last periodic check found. The message is replaced, never
+	// modified.
 	latest atomic.Pointer[pdpb.StoreStats]
 	// failure is the fault that stops the store. It is nil while the store runs.
 	failure atomic.Pointer[error]
@@ -116,10 +118,12 @@ func (m *monitor) check() {
 	}
 }
 
-// stats returns a new message with the result of the last check.
+// stats returns the store's disk usage and problems, based on the last periodic check. The caller may modify the
+// result.
 func (m *monitor) stats() *pdpb.StoreStats {
 	s := proto.CloneOf(m.latest.Load())
-	// Ask the store directly, because a hung disk may also block the periodic check.
+	// Add the store's current disk problem, if it is not listed yet. The periodic check may have missed it, because a
+	// hung disk can block that check.
 	if p := m.store.DiskProblem(); p != nil && !s.HasProblem(pdpb.ProblemDiskHung, p.Kind) {
 		s.Problems = append(s.Problems, p)
 	}

@@ -57,19 +57,19 @@ type Node struct {
 	readiness readiness
 	records   *pdcopy.Copy
 	refusals  peerRefusals
-	monitor   *monitor // set before the field phase becomes ""
+	monitor   *monitor // collects the store's problems; set before the node begins to serve
 
 	// admitted is closed when the placement driver has accepted this boot.
 	admitted chan struct{}
 	// phase says what the node is waiting for. It is "" while the node serves.
 	phase atomic.Pointer[string]
-	// reportNow asks for an early report to the placement driver. The channel answered signals that the driver has
-	// responded to a report.
+	// reportNow asks for an early heartbeat to the placement driver. A signal on "answered" means that the driver has
+	// responded to a heartbeat.
 	reportNow, answered chan struct{}
 	// fatal receives the error that makes Run end.
 	fatal    chan error
 	stopping chan struct{}
-	drainer  *drainer // lets the routers' streams finish their requests at a stop
+	drainer  *drainer // drainer lets a stopping node wait until the routers' open requests have finished.
 	loops    sync.WaitGroup
 }
 
@@ -117,7 +117,7 @@ func (n *Node) MetricsAddr() string { return n.telemetry.Addr() }
 
 func (n *Node) setPhase(phase string) { n.phase.Store(&phase) }
 
-// ready is the response of /readyz.
+// ready returns why the node is not ready to serve, or nil. The page /readyz shows the result.
 func (n *Node) ready() error {
 	if phase := *n.phase.Load(); phase != "" {
 		return errors.New(phase)
@@ -189,7 +189,7 @@ func (n *Node) open(ctx context.Context) error {
 }
 
 func (n *Node) openEngine() (err error) {
-	_ = os.MkdirAll(n.config.DataDir, 0o750) // prepareDir reports a failure
+	_ = os.MkdirAll(n.config.DataDir, 0o750) // An error is ignored here, because prepareDir below reports it.
 	if n.config.logSuffix, err = n.dir.logSuffix(); err != nil {
 		n.config.Log.Warn("cannot record the path of the data directory; check the disk", "cause", err)
 	}
@@ -244,7 +244,8 @@ func (n *Node) serve(ctx context.Context) error {
 }
 
 func (n *Node) listenAndServe() {
-	creds, _ := n.config.TLS.InternalServer() // no error is expected: an earlier step of the start has read the files
+	// Ignore the error, because an earlier step of the start has already loaded the same TLS files.
+	creds, _ := n.config.TLS.InternalServer()
 	n.hops = hop.NewServer()
 	n.hops.Cluster = ident.ClusterID(n.local.Identity.Cluster)
 	n.enableRelay()
@@ -261,8 +262,8 @@ func (n *Node) listenAndServe() {
 	})
 }
 
-// close stops the components in reverse order. Requests in flight may complete within the stop
-// timeout.
+// close stops the node's components in the reverse order of their start. Requests in flight get up to StopTimeout to
+// complete.
 func (n *Node) close() error {
 	n.setPhase("stopping")
 	n.health.Shutdown()

@@ -13,8 +13,9 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// refusedAsOldCopy records that a peer or the placement driver has recognised the data directory as an old copy,
-// so that later starts fail too (R1). It returns the error with which this process ends.
+// refusedAsOldCopy is called when a peer or the placement driver says that this store's data directory is an outdated
+// copy. It persists that verdict, so that later starts fail too (R1). The process should exit with the returned
+// error.
 func (n *Node) refusedAsOldCopy(witness string, verdict *metapb.OldCopy) error {
 	remedy := lineage.Remedy
 	if n.config.CopiedRaftLog == segment.DiscardCopies {
@@ -24,8 +25,8 @@ func (n *Node) refusedAsOldCopy(witness string, verdict *metapb.OldCopy) error {
 	return errors.Join(refusal, n.local.RecordRefusal(verdict))
 }
 
-// verdictOfPD returns the details if the placement driver's error refuses this store as an old copy, and
-// otherwise nil.
+// verdictOfPD checks whether an error from the placement driver says that this store runs on an outdated copy of its
+// data directory. It returns the details if so, and otherwise nil.
 func verdictOfPD(err error) *metapb.OldCopy {
 	for _, detail := range status.Convert(err).Details() {
 		if verdict, ok := detail.(*metapb.OldCopy); ok {
@@ -35,11 +36,11 @@ func verdictOfPD(err error) *metapb.OldCopy {
 	return nil
 }
 
-// verdictOfPeer returns the details if another store refuses this store for running on an old copy of its data
-// directory. Otherwise it returns nil.
+// verdictOfPeer examines why a peer has refused this store's handshake. If the peer considers this store's data
+// directory an outdated copy, it returns the details. Otherwise it returns nil.
 func verdictOfPeer(r *transport.Refused) *metapb.OldCopy {
 	stale := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT || r.Reason == peerpb.Refusal_REFUSAL_SECOND_NONCE
-	if stale && r.OldCopy == nil { // releases up to 0.4 send only the text
+	if stale && r.OldCopy == nil { // releases up to 0.4 send r.Text but not r.OldCopy
 		return &metapb.OldCopy{Cause: r.Text}
 	}
 	return r.OldCopy

@@ -14,15 +14,21 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// peerRefusals decides which refusals by other stores make this store stop (R70).
+// peerRefusals decides whether this store must stop when other stores refuse its handshake (R70).
 //
-// A peer refuses a store if the store's history of boots contradicts what the peer remembers. Either of the two may
-// be at fault: the peer may have met a clone, or run on a volume from before the cluster was restored. A refused
-// store that is still starting stops, because no client depends on it yet. A store that already serves continues
-// without that peer, and reports the conflict.
+// A peer refuses if this store's history of boots contradicts what the peer remembers. This store's data directory
+// may be outdated, but the peer may also be wrong. The peer may have talked to a clone of this store, or may run on a
+// volume from before the cluster was restored.
+//
+// While this store is starting, no client depends on it. One refusal then stops it, unless the peer's own data seems
+// outdated.
+//
+// Once this store serves, it reports a refusal and continues without that peer. It stops only if most peers (at least
+// two) refuse it, or if a peer proves that this store has lost data during the current boot.
 type peerRefusals struct {
 	mu sync.Mutex
-	// accepted is when the placement driver or enough peers first accepted this boot. It is zero until then.
+	// accepted is when the placement driver or enough peers first allowed this boot of the store to serve. It is zero
+	// until then.
 	accepted time.Time
 	byPeer   map[ident.StoreID]peerRefusal
 }
@@ -30,7 +36,8 @@ type peerRefusals struct {
 type peerRefusal struct {
 	text string
 	at   time.Time
-	// mutual says that this store, in turn, believes that the peer runs on an old copy of its data directory.
+	// mutual is true if the suspicion goes both ways: the peer refuses this store, and this store believes that the
+	// peer's data directory is an outdated copy.
 	mutual bool
 }
 
@@ -42,8 +49,8 @@ func (p *peerRefusals) noteServing(now time.Time) {
 	}
 }
 
-// mustStop records a peer's answer to this store's handshake, and reports whether the store must stop. The refusal is
-// nil if the peer has accepted the store.
+// mustStop records a peer's answer to this store's handshake, and reports whether this store must stop. Pass a nil r
+// if the peer has accepted the handshake.
 func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot uint64, peers int, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -59,14 +66,15 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 
 	starting := p.accepted.IsZero() || now.Sub(p.accepted) < servingAfter
 	outvoted := p.credible() > max(1, peers/2)
-	// This same boot has earlier reported more synced data to the peer than this store has now. This store has
-	// therefore lost data, even if the peer itself runs on an old copy.
+	// "reverted" is true if the peer has seen this same boot with more synced data than the store has now. The store
+	// must then have lost data while running. This holds even if the peer's own data directory is outdated.
 	reverted := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT && r.OldCopy.GetSeenBoot() == boot
 	return starting && !r.Mutual || outvoted || reverted
 }
 
-// credible counts the peers that refuse this store, except those that seem to run on old copies of their own
-// directories. Otherwise several such outdated peers could add up to a majority. The caller holds mu.
+// credible counts the peers that refuse this store's handshake and can be believed. A peer is not believed if its own
+// data directory seems to be an outdated copy. Otherwise a majority of such peers could make a healthy store stop.
+// The caller holds mu.
 func (p *peerRefusals) credible() (n int) {
 	for _, r := range p.byPeer {
 		if !r.mutual {
@@ -76,12 +84,13 @@ func (p *peerRefusals) credible() (n int) {
 	return n
 }
 
-// expire forgets the refusals that are older than refusalLifetime. The caller holds mu.
+// expire forgets each refused handshake that is older than refusalLifetime. The caller holds mu.
 func (p *peerRefusals) expire(now time.Time) {
 	maps.DeleteFunc(p.byPeer, func(_ ident.StoreID, r peerRefusal) bool { return now.Sub(r.at) > refusalLifetime })
 }
 
-// problems names the first peer that refuses this store, if any.
+// problems returns one problem if any peer refuses this store's handshake. The problem names the refusing peer with
+// the lowest ID.
 func (p *peerRefusals) problems(now time.Time) []*pdpb.StoreProblem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,13 +107,14 @@ func (p *peerRefusals) problems(now time.Time) []*pdpb.StoreProblem {
 	}}
 }
 
-// withConflicts wraps a store for the monitor, and adds refusals by other stores to the store's own problems.
+// withConflicts wraps a store, and extends the list of problems that the store reports. It adds a problem if there is
+// a conflict with a peer, meaning that the peer refuses the store's handshake.
 type withConflicts struct {
 	*store.Store
 	refusals *peerRefusals
 }
 
-// Problems implements monitored.
+// Problems returns the store's own problems, and adds a problem if peers refuse the store's handshake.
 func (s withConflicts) Problems() []*pdpb.StoreProblem {
 	return append(s.Store.Problems(), s.refusals.problems(time.Now())...)
 }

@@ -16,14 +16,16 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// witnessFile saves the last synced sequence number that each other store has reported. With these numbers, this
-// store can recognise old copies of their directories even after a power failure (R1). The peers' boots are in the
-// database, but these frequent updates cannot go there. Each update would raise this store's own sequence number,
-// which the peers would record in turn, so an idle cluster would never stop writing.
+// witnessFile saves how far each other store has synced its database, as a sequence number that grows with each
+// write. If a store later shows a lower number, it is running on an outdated copy of its data directory. The file
+// lets this store detect that even after a power failure (R1).
 //
-// The file has a label, one witnessEntry for each store, and a CRC-32 of both. The label includes the store's
-// address, so a clone ignores the file. The stores of a cloned cluster were copied at different moments, and would
-// otherwise refuse each other.
+// The numbers need a file outside the database. Writing them to the database would raise this store's own sequence
+// number, which the peers would record in turn. An idle cluster would then never stop writing.
+//
+// The file has a header (label), one witnessEntry for each store, and a CRC-32 of both. The header includes this
+// store's address, so a clone at another address ignores the file. The stores of a cloned cluster were copied at
+// different moments, and would otherwise refuse each other as outdated.
 type witnessFile struct{ path, label string }
 
 type witnessEntry struct{ Store, Boot, Nonce, Sequence uint64 }
@@ -32,7 +34,8 @@ func (n *Node) witnessFile() witnessFile {
 	return witnessFile{n.dir.path("witnessed"), fmt.Sprintf("format 1 of directory %s at %s\n", n.local.Identity.DirectoryId, n.Addr())}
 }
 
-// saveWitnessed keeps the witnessFile, which records how far the other stores have synced, up to date until ctx ends.
+// saveWitnessed periodically saves what this store has witnessed of its peers: how much data each has synced. The
+// saved file lets the store notice if a peer comes back with outdated data. The function runs until ctx ends.
 func (n *Node) saveWitnessed(ctx context.Context) {
 	file := n.witnessFile()
 	saved, failing := file.encode(nil), false
@@ -66,8 +69,8 @@ func (f witnessFile) encode(marks map[ident.StoreID]*metapb.BootMark) []byte {
 	return binary.LittleEndian.AppendUint32(content, crc32.ChecksumIEEE(content))
 }
 
-// addTo reads the file, and raises the sequence number of each boot in the map to the number that is saved for that
-// boot.
+// addTo reads the file f, and merges its content into the map "known". The map says how far each peer has synced, as
+// a boot and an engine sequence number. addTo raises a peer's number if the file has a higher one for the same boot.
 func (f witnessFile) addTo(known map[ident.StoreID]*metapb.BootMark) error {
 	content, err := os.ReadFile(f.path)
 	if err != nil {

@@ -57,7 +57,9 @@ func (n *Node) warnOfUnreadLabels(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
-	config, _ := n.pd.Placement().GetConfig(ctx) // If this call fails, cluster health still reports such labels.
+	// Fetch the cluster's settings, to warn about each --label that placement does not use. If this fails, only the
+	// warnings are lost, and "miructl cluster health" still reports those labels.
+	config, _ := n.pd.Placement().GetConfig(ctx)
 	for _, s := range config.GetSettings() {
 		if s.Name != "placement.labels" {
 			continue

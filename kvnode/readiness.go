@@ -12,16 +12,18 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// fillingName is an empty marker file in the data directory. It says that the store may still have to receive the
-// replicas of an earlier store at the same address.
+// fillingName is an empty marker file in the data directory. A store is "filling" while it receives the replicas of
+// an earlier store at the same address. The file exists for as long as this store might be filling.
 const fillingName = "FILLING"
 
-// readiness holds the placement driver's verdict on whether the store is ready, so that its shards can rely on it
-// (R76). The verdict affects only /readyz: the store serves in any case.
+// readiness holds the placement driver's verdict on whether the store is ready. Ready means that the store's shards
+// can rely on it (R76). The verdict affects only /readyz: the store serves in any case.
 //
-// Without a placement driver the last verdict holds. A process that has not received any verdict becomes ready after
-// a short wait, unless it is still receiving the replicas of a replaced store. A file records that these replicas are
-// outstanding, so that a restart does not hide the fact.
+// While no driver answers, the last verdict stays in force. If the process has never received a verdict, it becomes
+// ready after a short wait.
+//
+// A store is "filling" while it receives the replicas of a store that it replaces. A filling store never becomes
+// ready without a verdict. A marker file lets the store remember across a restart that it is filling.
 type readiness struct {
 	dir dataDir
 	log *slog.Logger
@@ -34,7 +36,7 @@ type readiness struct {
 	readyAt time.Time // when the placement driver last judged the store ready
 }
 
-// readinessHold is why a store is not ready; immutable.
+// readinessHold says why a store is not ready. It is never modified after its creation.
 type readinessHold struct {
 	why string
 	// until is when the store becomes ready by itself. It is zero if only the placement driver can declare the store
@@ -42,8 +44,8 @@ type readinessHold struct {
 	until time.Time
 }
 
-// markFilling records that the store may still have to receive the replicas of a replaced store. Call it before a new
-// store registers. At that point the store cannot know yet whether it replaces another store.
+// markFilling records on disk that this store may still have to receive the replicas of a store that it replaces.
+// Every new store must call it before registering, because it cannot know yet whether it replaces another store.
 func (r *readiness) markFilling() error {
 	if err := durable.WriteFile(r.dir.path(fillingName), nil, 0o600); err != nil {
 		return fmt.Errorf("record that the store is empty: %w", err)
@@ -62,8 +64,8 @@ func (r *readiness) start(now time.Time) {
 	r.hold.Store(&readinessHold{why: "no placement driver has confirmed yet that it has caught up", until: now.Add(firstVerdictTimeout)})
 }
 
-// observe applies the readiness verdict in a heartbeat response. Placement drivers up to release 0.5 send none,
-// and the store then counts as ready.
+// observe updates the store's readiness from the placement driver's verdict in a heartbeat response. Drivers up to
+// release 0.5 send no verdict, and the store then counts as ready.
 func (r *readiness) observe(verdict *pdpb.StoreReadiness, now time.Time) {
 	switch {
 	case verdict != nil && !verdict.Known:

@@ -11,11 +11,12 @@ import (
 )
 
 const (
-	// copyTimeout is how long the store delays the placement driver's instructions while it syncs its copy of the
-	// driver's records. The store's reports are delayed meanwhile too.
+	// copyTimeout is the longest time that the store waits for its copy of the placement driver's metadata to be
+	// synced. During the wait, the store neither follows the driver's new instructions nor sends heartbeats.
 	copyTimeout = 250 * time.Millisecond
-	// offerInterval is how often a store offers its copy of the placement driver's records while no driver leads. The
-	// interval is longer than that of heartbeats, so a store whose driver responds makes no offers.
+	// offerInterval is how often a store checks whether any of its heartbeats was answered. If none was, the store
+	// offers its copy of the placement driver's metadata, from which the drivers can be rebuilt. The interval is
+	// longer than the heartbeat interval, so there are no offers while a driver responds.
 	offerInterval = 2 * time.Second
 )
 
@@ -23,8 +24,10 @@ const (
 // drivers (R51).
 type driverRecords struct {
 	*pdcopy.Copy
-	// seenTerm is the highest term of a placement driver that this boot has seen. The field answered says that a
-	// driver has responded since the offer method last checked.
+	// seenTerm is the placement driver's term in the latest heartbeat response.
+	//
+	// "answered" is set by each heartbeat response, and cleared by a periodic check. If the check sees it unset, no
+	// driver is responding.
 	seenTerm atomic.Uint64
 	answered atomic.Bool
 }
@@ -37,9 +40,11 @@ func (n *Node) keepDriverRecords(ctx context.Context) *driverRecords {
 	return d
 }
 
-// admit saves the records in a heartbeat response, and returns the instructions that the store may follow. If the
-// records are not saved in time, it returns only the leader transfers, which depend on no record and relieve a slow
-// disk. The driver repeats the other instructions.
+// admit handles a heartbeat response, and returns the instructions that the store may follow. The response can also
+// carry an update of the placement driver's metadata, which the store must first save in its local copy.
+//
+// If the update is not saved in time, admit returns only the leader transfers. They do not depend on the metadata,
+// and they take load off a slow disk. The driver sends the other instructions again later.
 func (d *driverRecords) admit(o *pdpb.Orders) (instructions []*pdpb.Order, saved bool) {
 	d.seenTerm.Store(o.Term)
 	d.answered.Store(true)
@@ -53,8 +58,8 @@ func (d *driverRecords) admit(o *pdpb.Orders) (instructions []*pdpb.Order, saved
 	return slices.DeleteFunc(o.Orders, func(instr *pdpb.Order) bool { return instr.GetTransfer() == nil }), false
 }
 
-// offer periodically offers the store's copy of the records to the placement drivers, for as long as no driver leads
-// the store's cluster.
+// offer helps to rebuild placement drivers that have lost their metadata. While no driver answers the heartbeats, it
+// periodically offers the store's copy of that metadata to the drivers. It runs until ctx ends.
 func (d *driverRecords) offer(ctx context.Context, n *Node) {
 	for tick := time.Tick(offerInterval); ; {
 		select {

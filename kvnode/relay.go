@@ -15,8 +15,8 @@ func (n *Node) enableRelay() {
 	}, func() float64 { return float64(n.hops.Relayed()) }))
 }
 
-// connectedPeer returns the address of a store that this store is connected to, or "". A router that asks for a relay
-// to a disconnected store is thus refused at once, and can try the next relay.
+// connectedPeer returns a peer's address, for a router that wants to reach the peer through this store. It returns ""
+// if this store is not connected to the peer. The router is then refused at once, and can ask another store.
 func (n *Node) connectedPeer(id ident.StoreID) string {
 	for _, peer := range n.transport.Peers() {
 		if peer.Store == id && peer.Connected {

@@ -20,20 +20,22 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A store whose data directory is unusable is replaced by a new store at its address (R48):
+// A store whose data directory is unusable is replaced by a new store at the same address (R48):
 //
-//  1. The start that fails asks the placement driver to remove the store, and records it if the driver agrees. The
-//     process exits in any case. Each attempt therefore tries the files again, and a transient error needs no
-//     administrator.
-//  2. The next start sets the files aside and joins as a new store, which then receives replicas.
-//  3. The new store deletes the old files if other stores provably hold their writes, and otherwise keeps them for an
-//     administrator (replace_aside.go).
+//  1. When the store fails to start, it asks the placement driver to remove it from the cluster. If the driver
+//     agrees, the store records that on disk. The process then exits, whatever the answer. If the driver has not
+//     agreed, the next start tries the files again, so a transient error needs no administrator.
+//  2. If the driver has agreed, the next start moves the old files to a subdirectory. The process joins as a new
+//     store, and receives replicas.
+//  3. The new store deletes the old files if it is proven that other stores have all their writes. Otherwise it keeps
+//     the files for an administrator (replace_aside.go).
 //
-// If a crash loses the record of the driver's agreement, the next start fails too, at the latest when the driver
-// refuses the removed store. That start asks again, and gets the same response.
+// A crash may lose the record that the driver has agreed. The next start then fails too, at the latest when the
+// driver refuses the removed store. The store asks again, and gets the same response.
 
-// isUnusable reports whether a start has failed because of the content of the data directory. It returns false for
-// failures that are due to settings, permissions, free space or the release.
+// isUnusable reports whether the store has failed to start because of the content of its data directory. It returns
+// false if the cause is a setting, a permission, a full disk or the software version. Note that engine.ErrNoSpace
+// means that a replica's key space is missing, not that the disk is full.
 func isUnusable(err error) bool {
 	if file, ok := errors.AsType[*fs.PathError](err); ok && errors.Is(file, syscall.EIO) && (file.Op == "read" || file.Op == "open") {
 		return true
@@ -106,8 +108,8 @@ func (n *Node) predecessor() dirOwner {
 	return owner
 }
 
-// prepareDir creates the data directory, and finishes setting aside the files of a replaced store. It runs before the
-// engine is opened.
+// prepareDir creates the data directory. If the directory's previous store is being replaced, prepareDir moves that
+// store's remaining files to a subdirectory. It runs before the engine is opened.
 func (n *Node) prepareDir() error {
 	if err := os.MkdirAll(n.config.DataDir, 0o750); err != nil {
 		return fmt.Errorf("make the data directory: %w", err)
@@ -127,8 +129,8 @@ func (n *Node) prepareDir() error {
 	return n.dir.forgetOwnerIfEmptied()
 }
 
-// checkOwner saves a copy of the store's identity beside the database. It fails if the copy exists and the
-// database has lost the identity.
+// checkOwner detects a database that has lost the store's identity. A separate file holds a copy of that identity.
+// checkOwner fails if the file has a store ID but the database has none. Otherwise it brings the file up to date.
 func (n *Node) checkOwner() error {
 	id := n.local.Identity
 	owner := dirOwner{Cluster: id.Cluster, Store: id.Store, Directory: id.DirectoryId}

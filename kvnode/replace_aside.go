@@ -18,29 +18,32 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// keptName is a file in the directory of a replaced store. It says why the directory must not be deleted. The file
-// makes that decision final, because the evidence for it can vanish from the placement driver's records.
+// keptName is a marker file in the old directory of a replaced store. If the file exists, the directory must be kept,
+// and the file's text says why.
+//
+// The store never asks the placement driver about such a directory again. The driver might have forgotten the reason
+// by then, and wrongly allow the deletion.
 const keptName = "KEPT"
 
-// asideDirs owns the directories that hold the files of replaced stores. It asks the placement driver about each
-// directory, until the driver decides that the directory is deleted or kept (R66). Only an administrator reads or
-// discards a kept directory.
+// asideDirs manages the subdirectories that hold the files of earlier stores, which this store has replaced. It keeps
+// asking the placement driver about each subdirectory until the driver decides whether to delete or keep it (R66). A
+// subdirectory that is kept is read or deleted only at an administrator's request.
 type asideDirs struct {
 	dir     dataDir
 	cluster uint64
 	log     *slog.Logger
 	ask     func(context.Context, *pdpb.CheckRebuiltRequest) (*pdpb.CheckRebuiltResponse, error)
 
-	// kept lists the directories that are kept for an administrator. The list is replaced as a whole, so that a
-	// heartbeat can read it without waiting for the disk.
+	// The directory of a replaced store may be kept for an administrator to inspect. kept lists these directories.
+	// The list is replaced atomically, so heartbeats need not take the lock a.files, which is held during disk I/O.
 	kept atomic.Pointer[[]*pdpb.KeptCopy]
-	// files is held while a directory is read or changed.
+	// files is locked while the directory of a replaced store is read or changed.
 	files  sync.Mutex
 	reader asideReader
 }
 
-// openAsideDirs finds the directories of replaced stores that are kept for an administrator, so that the first
-// heartbeat can report them. The monitor must have been started.
+// openAsideDirs sets up n.aside, which manages the old directories of replaced stores. It lists the directories at
+// once, so that the first heartbeat can report those that must be kept. Call startMonitor first.
 func (n *Node) openAsideDirs() {
 	n.aside = &asideDirs{dir: n.dir, cluster: n.local.Identity.Cluster, log: n.config.Log}
 	n.aside.reader.openEngine = func(dir string) (engine.Engine, error) { return n.config.OpenEngine(dir, nil) }
@@ -56,7 +59,8 @@ func (n *Node) openAsideDirs() {
 	n.aside.refresh()
 }
 
-// run periodically checks the directories of replaced stores. It returns when ctx ends or no such directory is left.
+// run keeps asking the placement driver whether the old directories of replaced stores may be deleted. It returns
+// when ctx ends or no such directory is left.
 func (a *asideDirs) run(ctx context.Context) {
 	defer a.closeReader(0)
 	for a.runOnce(ctx) {
@@ -68,7 +72,9 @@ func (a *asideDirs) run(ctx context.Context) {
 	}
 }
 
-// runOnce makes one pass over the directories of replaced stores, and reports whether any may remain.
+// runOnce asks the placement driver about each old directory of a replaced store. Depending on the answer, it deletes
+// the directory or marks it as kept. It skips directories that are already marked. It returns false once no old
+// directory is left.
 func (a *asideDirs) runOnce(ctx context.Context) bool {
 	a.closeReader(exportIdleTimeout)
 	all, err := a.dir.setAside()
@@ -80,12 +86,14 @@ func (a *asideDirs) runOnce(ctx context.Context) bool {
 			a.log.Warn("cannot change the files of a replaced store; check the disk", "files", string(dir), "cause", err)
 		}
 	}
-	a.refresh() // an administrator may also have moved a directory away
+	// Update the list of kept directories even if the loop changed nothing. An administrator may have moved a
+	// directory away.
+	a.refresh()
 	return len(all) > 0 || err != nil
 }
 
-// judge asks the placement driver whether a directory may be deleted. It returns nil if the driver does not
-// answer.
+// judge asks the placement driver whether the old directory of a replaced store may be deleted. It returns nil if the
+// driver does not answer.
 func (a *asideDirs) judge(ctx context.Context, dir dataDir) *pdpb.CheckRebuiltResponse {
 	owner, err := dir.owner()
 	if err != nil || owner.Cluster != a.cluster {
@@ -109,8 +117,8 @@ func (a *asideDirs) follow(dir dataDir, verdict *pdpb.CheckRebuiltResponse) erro
 	return nil
 }
 
-// refresh updates the list of the directories that are kept for an administrator. It measures the size of each
-// directory only once.
+// refresh updates a.kept, which lists the directories of replaced stores that are kept for an administrator to
+// inspect. It measures the size of each directory only once.
 func (a *asideDirs) refresh() {
 	a.files.Lock()
 	defer a.files.Unlock()
@@ -131,7 +139,8 @@ func (a *asideDirs) refresh() {
 	a.kept.Store(&kept)
 }
 
-// keptCopy describes a directory that is marked as kept for an administrator. It returns nil for any other directory.
+// keptCopy describes the directory of a replaced store, if a marker file says that the directory must be kept for an
+// administrator. Otherwise it returns nil.
 func (d dataDir) keptCopy() *pdpb.KeptCopy {
 	mark, err := os.Stat(d.path(keptName))
 	if err != nil {
@@ -145,7 +154,8 @@ func (d dataDir) keptCopy() *pdpb.KeptCopy {
 	}
 }
 
-// List implements kept.Source.
+// List describes the directories that are kept for an administrator to inspect. Each holds the files of a replaced
+// store. List implements kept.Source.
 func (a *asideDirs) List() []*pdpb.KeptCopy {
 	if kept := a.kept.Load(); kept != nil {
 		return *kept
@@ -162,12 +172,13 @@ func (a *asideDirs) find(name string) *pdpb.KeptCopy {
 	return nil
 }
 
-// Read implements kept.Source.
+// Read calls the given function with views of the data in the named directory of a replaced store. It implements
+// kept.Source.
 func (a *asideDirs) Read(name string, read func([]engine.View) error) error {
 	return a.withKept(name, func(dir dataDir) error { return a.reader.read(dir, read) })
 }
 
-// Discard implements kept.Source.
+// Discard deletes the named directory of a replaced store, at an administrator's request. It implements kept.Source.
 func (a *asideDirs) Discard(name string) error {
 	defer a.refresh()
 	return a.withKept(name, func(dir dataDir) error {

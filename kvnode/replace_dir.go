@@ -21,21 +21,25 @@ import (
 )
 
 const (
-	// ownerName is the file with a copy of the store's identity, for a start that cannot read the database.
+	// ownerName is the file that holds a copy of the store's identity. The store needs the copy if its database
+	// becomes unreadable.
 	ownerName = "STORE"
-	// setAsideName, followed by a dot and a number, names a directory with the files of a replaced store. That
-	// directory lies within the data directory, because the data directory is often a mount point. Releases up to 0.5
-	// use the name without a number, and delete only the directory of that name.
+	// The files of a replaced store are moved to a numbered directory, such as "set-aside.1". setAsideName is the
+	// prefix of that name. The number protects the files after a downgrade: releases up to 0.5 delete only a plain
+	// "set-aside".
+	//
+	// The files stay inside the data directory, which is often a mount point. A rename could not move them to another
+	// file system.
 	setAsideName = "set-aside"
-	// partialName is the directory that receives the files while they are being set aside. It is renamed once it is
-	// complete. Its existence records that the store was removed from the cluster.
+	// partialName is a temporary directory that collects the files of a replaced store. It is renamed once it has all
+	// the files. If a start finds this directory, the old store has already been removed from the cluster.
 	partialName = "set-aside.partial"
-	// trashName holds files while they are being deleted, so that a crash leaves no half-deleted directory under its
-	// original name.
+	// trashName is the name to which a directory is renamed before it is deleted. A crash thus leaves no half-deleted
+	// directory under the original name.
 	trashName = "set-aside.deleted"
 )
 
-// storeFiles are the entries of a data directory that belong to one store ID.
+// storeFiles are the files and subdirectories of a data directory that are moved away when its store is replaced.
 var storeFiles = []string{"db", "db.synced", "raft", "quarantine", summaryName, ownerName}
 
 // dataDir is the path of a data directory. The methods that change the directory can safely be repeated after a
@@ -66,7 +70,8 @@ func (d dataDir) setAside() (all []dataDir, err error) {
 
 func (d dataDir) name() string { return filepath.Base(string(d)) }
 
-// number returns the number in the name of a directory that was set aside, or zero for any other directory.
+// number returns N for a directory named "set-aside.N", which holds the files of a replaced store. It returns zero
+// for any other directory.
 func (d dataDir) number() int {
 	digits, found := strings.CutPrefix(d.name(), setAsideName+".")
 	if n, err := strconv.Atoi(digits); found && err == nil {
@@ -104,13 +109,14 @@ func (d dataDir) forgetOwnerIfEmptied() error {
 	return nil
 }
 
-// checkMovable fails if one of the store's files or directories is a mount point or a symbolic link, and so cannot be
-// set aside. A mount point cannot be renamed. A symbolic link can, but the new store would then fill the wrong disk.
+// checkMovable fails if the store's files cannot be moved aside to make room for a replacement store. That is the
+// case if one of them is a mount point or a symbolic link. A mount point cannot be renamed. Renaming a link would
+// work, but the new store would then write to the data directory's disk instead of the link's target.
 func (d dataDir) checkMovable() error {
 	for _, name := range storeFiles {
 		var stat unix.Statx_t
 		if unix.Statx(unix.AT_FDCWD, d.path(name), unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE, &stat) != nil {
-			continue // the entry is missing, or else the later move will report the error
+			continue // A missing file need not be moved. Any other error is reported later, when the file is moved.
 		}
 		if stat.Mode&unix.S_IFMT == unix.S_IFLNK || stat.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
 			return fmt.Errorf("%s is a symbolic link or a mount point, and cannot be set aside", d.path(name))
@@ -126,8 +132,9 @@ func (d dataDir) settingAside() bool {
 	return err == nil
 }
 
-// completeSetAside moves a replaced store's files into a subdirectory, which needs no disk space. A Raft log outside
-// the data directory is copied there too, because the new store needs the log's directory.
+// completeSetAside moves a replaced store's files into a subdirectory of the data directory. It renames them, which
+// needs no free disk space. A Raft log outside the data directory is copied instead. The original log is then
+// removed, so that the new store can use the log's directory.
 func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger) error {
 	partial := dataDir(d.path(partialName))
 	for _, name := range storeFiles {
@@ -140,8 +147,8 @@ func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger
 		return err
 	}
 	if owner, err := partial.owner(); err == nil {
-		// Use a separate quarantine directory. In the store's own quarantine, later repairs could displace these
-		// files.
+		// Save the Raft log beside the replaced store's other files. Do not use the usual quarantine directory for
+		// damaged files, because old copies are deleted from there as new ones arrive.
 		copies := quarantine.In(partial.path("raft"), log)
 		if err := ignoreMissing(segment.MoveFiles(logDir(owner), copies, "the store was replaced", log)); err != nil {
 			return err

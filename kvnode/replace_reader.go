@@ -40,9 +40,9 @@ func (r *asideReader) open(dir dataDir) (err error) {
 	if err != nil {
 		return err
 	}
-	// If several copies have a key, the first copy wins. The copies that were kept for an administrator come first,
-	// because they hold writes that the cluster may lack. The parent of a split comes last, because its data is older
-	// than that of its children.
+	// Sort the copies of shard data by priority, because a key is read from the first copy that has it. Copies with
+	// c.Kept come first: they were kept because the cluster may lack their writes. A shard that has ended in a split
+	// comes last, because its children have newer data.
 	rank := func(c localspace.Copy) int {
 		switch {
 		case c.Kept:
@@ -69,7 +69,7 @@ func (r *asideReader) close() {
 		view.Release()
 	}
 	if r.engine != nil {
-		_ = r.engine.Close() // no data was written
+		_ = r.engine.Close() // An error is harmless, because the database was only read.
 	}
 	*r = asideReader{openEngine: r.openEngine}
 }

@@ -19,32 +19,36 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// The summary file holds a CRC-32 of the remaining bytes, one byte with the format version, and a
-// metapb.DirectorySummary.
+// The summary file describes a data directory's boots and shards. It consists of a CRC-32 of the rest of the file,
+// one byte with the format version, and a metapb.DirectorySummary.
 const (
 	summaryName   = "SUMMARY"
 	summaryFormat = 1
 )
 
-// summaryWriter maintains the summary file, from which the placement driver decides whether a directory may be
-// deleted after its store was replaced (R66). The database cannot serve for that decision, because it is often
-// unreadable by then.
+// summaryWriter maintains the SUMMARY file, which lists a data directory's boots and shards. After a store was
+// replaced, the placement driver decides from this file whether the old directory may be deleted (R66). The database
+// itself is often unreadable by then.
 //
-// A boot is added to the file before any replica takes part in its Raft group. If no replica ever does, the boot is
-// called passive, and is removed from the file when it ends. This matters for an old copy of a directory, which must
-// start once to be refused. That boot must not make the copy look like a directory with writes of its own.
+// Each boot is added to the list at startup. It is removed again at shutdown if it was passive, meaning that no
+// replica took part in its Raft group. For example, a store may boot on an outdated copy of its directory, and then
+// be refused by the cluster. If that boot stayed in the list, the copy would seem to hold new writes.
 //
-// The methods begin, update and end never run concurrently.
+// The methods "begin", "update" and "end" never run concurrently.
 type summaryWriter struct {
 	dir dataDir
-	// written is the content of the summary file. It is nil until the begin method has run.
+	// written is what was last written to the SUMMARY file. It is nil until the begin method has run.
 	written *metapb.DirectorySummary
-	// passive is the summary to write when this boot ends, if no replica has taken part in its Raft group by then.
+	// A boot is passive if no replica takes part in its Raft group, so that the boot adds no writes. The field
+	// "passive" is what to write to the SUMMARY file at shutdown in that case. Its list of boots omits the current
+	// boot.
 	passive *metapb.DirectorySummary
 	acted   atomic.Bool
 }
 
-// observe wraps store.Config.Permit, to note when a replica is first allowed to take part in its group.
+// observe lets w find out whether this boot may have added writes to the data directory. It wraps the callback that
+// permits a replica to take part in its Raft group (store.Config.Permit). The wrapper sets w.acted as soon as any
+// replica is permitted.
 func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.StoreID) bool {
 	return func(others []ident.StoreID) bool {
 		permitted := permit(others)
@@ -55,8 +59,8 @@ func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.
 	}
 }
 
-// begin records a new boot in the summary file. The last two arguments describe the database as this boot has found
-// it.
+// begin adds the current boot to the SUMMARY file, which lists the data directory's boots and shards. "found" is the
+// last boot and sequence number that the database had at startup. "contents" describes the database's shards.
 func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, contents *metapb.DirectorySummary) error {
 	this := &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce, Sequence: lineage.UnknownSequence}
 	w.passive = w.dir.summary()
@@ -69,9 +73,11 @@ func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, conten
 	return w.write(contents)
 }
 
-// knowsBetter reports whether the summary file describes the directory's past boots better than the database does.
-// That can happen for two reasons. The database does not record that no replica was active in the last boot. And
-// damage can erase whole boots from the database (R39).
+// Both the SUMMARY file and the database list the data directory's past boots. knowsBetter reports whether the file's
+// list should be preferred. That is so in two cases:
+//   - The last boot was passive: no replica took part in its Raft group. Such a boot added no writes and should not
+//     count, but only the file omits it.
+//   - Corruption has erased whole boots from the database (R39).
 func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, found *metapb.BootMark) bool {
 	if len(file.GetBoots()) == 0 || len(ancestors) == 0 {
 		return false
@@ -81,7 +87,8 @@ func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, fo
 		return true
 	}
 	return file.Boots[len(file.Boots)-1].Boot > parent.Boot && slices.ContainsFunc(file.Boots, func(b *metapb.BootMark) bool {
-		// If no boot in the file matches, the database comes from another directory.
+		// Check that the SUMMARY file lists the database's last boot. If it does not, the database comes from another
+		// directory, and the file does not describe it.
 		return lineage.SameBoot(b, found) && b.Sequence >= found.Sequence
 	})
 }
@@ -94,8 +101,9 @@ func (w *summaryWriter) update(contents *metapb.DirectorySummary) error {
 	return w.write(contents)
 }
 
-// end removes this boot from the summary file if no replica has taken part in its Raft group. Call it when all
-// replicas have stopped.
+// end is called at shutdown, after all replicas have stopped. If no replica has taken part in its Raft group, this
+// boot has added no writes. In that case the boot is removed from the SUMMARY file. Otherwise the directory would
+// seem to hold new writes.
 func (w *summaryWriter) end() error {
 	if w.written == nil || w.acted.Load() {
 		return nil
@@ -117,7 +125,8 @@ func (w *summaryWriter) write(s *metapb.DirectorySummary) error {
 	return nil
 }
 
-// summary reads the directory's summary file. It returns nil if the file is missing, damaged or of a later format.
+// summary reads the SUMMARY file, which lists the directory's boots and shards. It returns nil if the file is
+// missing, corrupt or of a newer format.
 func (d dataDir) summary() *metapb.DirectorySummary {
 	data, err := os.ReadFile(d.path(summaryName))
 	if err != nil || len(data) <= crc32.Size {
@@ -130,13 +139,15 @@ func (d dataDir) summary() *metapb.DirectorySummary {
 	return s
 }
 
-// beginSummary records this boot in the directory's summary file. It must return before the store starts.
+// beginSummary adds this boot to the list of boots in the data directory's SUMMARY file. It must return before the
+// store starts.
 func (n *Node) beginSummary() error {
 	return n.summary.begin(n.local.Boot, n.local.Found, n.contents())
 }
 
-// updateSummary keeps the directory's summary file current until ctx ends. If an update fails, the file is removed.
-// That is safe, because a directory without a summary is never deleted automatically.
+// updateSummary keeps the SUMMARY file, which describes the data directory's contents, up to date until ctx ends. If
+// an update fails, the file is removed. That is safe: the file only serves to decide whether the directory of a
+// replaced store may be deleted, and without the file the directory is kept.
 func (n *Node) updateSummary(ctx context.Context) {
 	tick := time.NewTicker(summaryInterval)
 	defer tick.Stop()
@@ -156,8 +167,8 @@ func (n *Node) updateSummary(ctx context.Context) {
 	}
 }
 
-// contents describes what the data directory holds now, as a summary without the list of boots. It returns nil if the
-// store is stopping.
+// contents returns a summary of what the data directory holds now, such as the generation of each shard. It does not
+// fill in the list of boots. It returns nil if the store is stopping.
 func (n *Node) contents() *metapb.DirectorySummary {
 	replicas := n.store.Report()
 	if replicas == nil {
@@ -165,8 +176,8 @@ func (n *Node) contents() *metapb.DirectorySummary {
 	}
 	s := &metapb.DirectorySummary{
 		Witnessed: map[uint64]*metapb.BootMark{}, Generations: map[uint64]uint32{},
-		// List the kept copies only after the replicas have been reported. A copy is recorded as kept before its
-		// replacement starts to run, so a summary that shows the replacement also shows the kept copy.
+		// This call must come after n.store.Report above. At any time, a replica may be removed and its data moved to
+		// n.store.Kept. With the calls in the opposite order, both could miss that data.
 		HasKeptCopies: len(n.store.Kept.List()) > 0,
 		ReliesOnLog:   (n.log.disk || n.local.LogWasOnDisk()) && n.durabilityReport().GetRunning().GetWalSync() != metapb.WalSync_WAL_SYNC_ALWAYS,
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// reporter sends the store's changes to the placement driver, and passes the driver's instructions to the store.
+// reporter builds the store's heartbeats to the placement driver. It passes the instructions in the driver's
+// responses to the store.
 type reporter struct {
 	node    *Node
 	links   *linkWatcher
@@ -21,14 +22,16 @@ type reporter struct {
 	kept    keptCalls
 	// reported is the last report sent for each replica.
 	reported map[uint64]*pdpb.ReplicaReport
-	// verified is the verification result that was last sent to the placement driver.
+	// verified is the last VerifyReport sent to the placement driver. Such a report answers a request for a digest of
+	// a shard's data.
 	verified *pdpb.VerifyReport
-	// stores is the version of the store list that this node has.
+	// stores is the version of the list of stores that the placement driver last sent. Each heartbeat tells the
+	// driver which version this node has.
 	stores uint64
 }
 
-// report sends heartbeats until ctx ends. It waits for the registration first, because the
-// placement driver refuses a boot that it has not seen.
+// report sends heartbeats to the placement driver until ctx ends. It first waits until this boot of the store has
+// registered, because the driver refuses heartbeats from an unknown boot.
 func (n *Node) report(ctx context.Context) {
 	records := n.keepDriverRecords(ctx)
 	select {
@@ -51,13 +54,13 @@ func (n *Node) report(ctx context.Context) {
 	}
 }
 
-// reportFailure tells the placement driver why the store stops, so that cluster
-// health can name the cause. It gives up after half a second.
+// reportFailure tells the placement driver why the store is stopping, so that "miructl cluster health" can show the
+// cause. It gives up after half a second.
 func (n *Node) reportFailure(err error) {
 	n.config.Log.Error("stopping", "cause", err)
 	n.monitor.failure.Store(&err)
 	timeout := time.After(500 * time.Millisecond)
-	for range 2 { // the first response may belong to an earlier report
+	for range 2 { // Wait for two heartbeat responses, because the first may answer a heartbeat from before the failure.
 		signal(n.reportNow)
 		select {
 		case <-n.answered:

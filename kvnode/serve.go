@@ -15,27 +15,29 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// shardsServer serves routers.
+// shardsServer implements the RPC service through which routers send requests to this store's shards.
 type shardsServer struct {
 	kvpb.UnimplementedShardsServer
 	node *Node
 }
 
-// drainer counts the streams of routers, so that a stopping node can wait for them. It also ends
-// them when the disk hangs.
+// drainer counts the open streams from routers, so that a stopping node can wait for the streams to finish. It can
+// also abort all streams, which the store does when its disk hangs.
 type drainer struct {
-	mu      sync.Mutex
-	active  int
-	closed  bool
-	drained chan struct{} // closed once the drainer is closed and no stream is left
-	aborted chan struct{} // each call of abort closes this channel and creates a new one
+	mu     sync.Mutex
+	active int
+	closed bool
+	// drained is closed when new streams are no longer accepted (d.closed) and the last open stream has ended.
+	drained chan struct{}
+	aborted chan struct{} // closed to end all open streams, and then replaced with a new channel
 }
 
 func newDrainer() *drainer {
 	return &drainer{drained: make(chan struct{}), aborted: make(chan struct{})}
 }
 
-// abort ends the present streams. Routers of every release then retry their open requests.
+// abort ends all open streams from routers, which makes the routers retry their unanswered requests. This works with
+// routers of every release.
 func (d *drainer) abort() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -49,7 +51,7 @@ func (d *drainer) nextAbort() <-chan struct{} {
 	return d.aborted
 }
 
-// tryAdd counts a new stream. It returns false if the drainer is closed.
+// tryAdd counts a new stream from a router. It returns false if the node is stopping and accepts no more streams.
 func (d *drainer) tryAdd() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -79,7 +81,8 @@ func (d *drainer) close(ctx context.Context) {
 	}
 }
 
-// signalIfDrained closes d.drained once the drainer is closed and no stream is left. The caller holds mu.
+// signalIfDrained closes the channel d.drained if the node is stopping and the last stream from a router has ended.
+// The caller holds mu.
 func (d *drainer) signalIfDrained() {
 	if d.closed && d.active == 0 {
 		select {
@@ -90,7 +93,7 @@ func (d *drainer) signalIfDrained() {
 	}
 }
 
-// Serve carries the calls of one router's stream to the store.
+// Serve passes the requests on one router's stream to the store, and sends the responses back.
 func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	serving, err := s.accept()
 	if err != nil {
@@ -99,8 +102,8 @@ func (s *shardsServer) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb
 	return serving.Serve(stream)
 }
 
-// accept counts a new stream as active, and returns the server for that stream. The caller must run the server,
-// because a stopping node waits for the stream to end.
+// accept admits a new stream from a router, and returns the handler that serves it. The caller must run the handler.
+// Otherwise the stream would count as active forever, and would delay the node's shutdown.
 func (s *shardsServer) accept() (*callstream.Serving, error) {
 	if !s.node.drainer.tryAdd() {
 		return nil, status.Error(codes.Unavailable, "this store is stopping")
@@ -119,14 +122,14 @@ func (s *shardsServer) opened(answers *callstream.Answers) (closed func()) {
 	}
 }
 
-// requestBatch is the context shared by the requests of one message.
+// requestBatch is the state shared by the requests that arrived in one message from a router.
 type requestBatch struct {
 	answers  *callstream.Answers
 	received time.Time
 	ended    <-chan struct{} // closed when the router's stream ends
 }
 
-// Gone implements store.Origin.
+// Gone reports whether the router's stream has ended. It implements store.Origin.
 func (b *requestBatch) Gone() bool {
 	select {
 	case <-b.ended:
@@ -142,8 +145,8 @@ func (s *shardsServer) start(ctx context.Context, calls []*kvpb.Request, answers
 	batch := make([]*store.Request, len(calls))
 	for i, call := range calls {
 		batch[i] = &requests[i]
-		// A Wait request can last long, so it gets an allocation of its own. Otherwise it would keep the batch's
-		// shared array, with all the other requests' values, in memory.
+		// Allocate a Wait request separately, because it can stay open for a long time. As an element of "requests",
+		// it would keep the whole array in memory, including the other requests' values.
 		if call.GetWait() != nil {
 			batch[i] = &store.Request{}
 		}

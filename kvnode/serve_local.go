@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// These methods serve a router in the node's process. Any goroutine may call them, also before and after Run.
+// The methods in this file serve a router that runs in the same process as the node. Any goroutine may call them,
+// even before Node.Run has started or after it has returned.
 
 // Identity returns the IDs of the cluster and the store, or zeros while the node does not serve.
 func (n *Node) Identity() (ident.ClusterID, ident.StoreID) {
@@ -32,8 +33,8 @@ func (n *Node) Connect(ctx context.Context) (callstream.Wire, error) {
 	return serving.Connect(ctx), nil
 }
 
-// ReadNow serves a read on the caller's goroutine. It returns nil if the read cannot be served in this way (see
-// store.LocalReads).
+// ReadNow serves a read directly on the caller's goroutine, for a router in the same process. It returns nil if that
+// is not possible, and the router must then send a normal request. store.LocalReads has the conditions.
 func (n *Node) ReadNow(call *kvpb.Request) *kvpb.Response {
 	if !n.serves() {
 		return nil
@@ -41,6 +42,6 @@ func (n *Node) ReadNow(call *kvpb.Request) *kvpb.Response {
 	return n.store.LocalReads.Read(call)
 }
 
-// serves reports whether the node serves requests. The check is an atomic load, so after a true result any goroutine
-// may read the node's store and identity.
+// serves reports whether the node is serving requests. n.phase is empty in that state. After a true result, the
+// caller may read the node's store and identity without a lock. Both are set before n.phase is cleared.
 func (n *Node) serves() bool { return *n.phase.Load() == "" }

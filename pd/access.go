@@ -50,7 +50,8 @@ func (a *accessService) ExportAccess(ctx context.Context, req *pdpb.ExportAccess
 		return nil, a.service.statusOf(t, meta.Refuse("this cluster has namespaces, and a copy of its users without them would widen their rights: upgrade miructl"))
 	}
 	policy.Revision, policy.Nonces, policy.WatchKey = 0, nil, nil
-	// Clear this field too, because it describes only this cluster's keys.
+	// Keyspaces says whether this cluster has reserved the key prefixes of namespaces. Leave it out, because it does
+	// not apply to a cluster that imports the policy.
 	policy.Keyspaces = pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
 	a.service.server.record(principalOf(ctx), "the hashes of "+plural.Of(len(policy.Users), "user"), nil)
 	return &pdpb.ExportAccessResponse{Policy: policy}, nil
@@ -127,8 +128,8 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 		if _, err := current.Resolve(p.identity, time.Now()); err != nil {
 			return nil, meta.Refuse("%v", err)
 		}
-		// Drop unknown fields. They escape the size limit on the stored record, and could make route updates too
-		// large to send.
+		// Drop unknown protobuf fields, which the size limit does not cover. The policy is sent to routers in route
+		// updates, and such fields could make an update too large to send.
 		req.Password.ProtoReflect().SetUnknown(nil)
 		next := proto.CloneOf(current.Record())
 		access.Find(next.Users, p.identity.User).Passwords = []*pdpb.Secret{req.Password}
@@ -141,9 +142,9 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 	return &pdpb.SetPasswordResponse{Unconfirmed: t.awaitRouters(ctx)}, nil
 }
 
-// change stores the access policy that the callback edit returns, and writes the audit log. A nil policy changes
-// nothing. The result is the leadership term in which the change ran. The argument local is explained at
-// accessChange.local.
+// change edits the access policy. The callback gets the current policy, and returns a new one, or nil for no change.
+// The new policy is saved in etcd, and the differences go to the audit log. Pass local=false if a standby cluster is
+// copying the edit from its primary. The result is this driver's current term as leader.
 func (a *accessService) change(ctx context.Context, local bool, edit func(*access.Policy) (*pdpb.AccessPolicy, error)) (*term, error) {
 	t, err := a.service.leading()
 	if err != nil {
@@ -195,7 +196,9 @@ func (t *term) writeAccess(next *pdpb.AccessPolicy) error {
 	}
 	t.setPolicy(next)
 	t.routes.notify()
-	t.instructions.notify() // Tell the stores, so that they stop evicting keys under the previous revision of the policy.
+	// Send the stores the policy's new revision. The policy includes the rules for evicting keys, and the stores must
+	// stop using the old rules.
+	t.instructions.notify()
 	return nil
 }
 

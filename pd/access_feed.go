@@ -16,9 +16,9 @@ var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has user
 
 // accessFeed adds the access policy to the route updates that are streamed to one watcher, such as a router.
 type accessFeed struct {
-	wanted  bool // the watcher enforces the policy
-	trusted bool // the watcher may read password hashes
-	// knowsNamespaces is set if the watcher's release keeps databases and namespaces apart.
+	wanted  bool // wanted is true if the router has asked to receive the access policy along with its routes.
+	trusted bool // true if the router may receive password hashes
+	// knowsNamespaces is true if the router's release supports databases and namespaces.
 	knowsNamespaces bool
 	sent            *access.Policy
 	sentAt          level.Level // the cluster's feature level when the policy was last sent
@@ -47,8 +47,8 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 		f.sent, f.sentAt, f.sentDurability = policy, at, durability
 		update.Access = policy.Record()
 		if !f.trusted {
-			// A router that may not read password hashes gets no users, so it refuses all requests once
-			// authentication is enabled.
+			// This router is not trusted with password hashes, so send it the policy without users. If authentication
+			// is enabled, it will refuse all requests.
 			update.Access = withoutUsers(update.Access)
 		}
 		update.Access = proto.CloneOf(update.Access)

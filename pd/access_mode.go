@@ -14,8 +14,9 @@ import (
 type accessChange struct {
 	from, to *pdpb.AccessPolicy
 	by       principal
-	// local is false for a change that a standby copies from its primary. It is also false for every change by a
-	// client of release 0.4, which does not mark copied changes. A standby of that release thus keeps working.
+	// A standby cluster copies its users from its primary, and refuses other edits of users. "local" is false for
+	// such a copied change, and true for an edit made directly in this cluster. The client sends the flag. Clients of
+	// release 0.4 never set it, so a standby treats all their changes as copied.
 	local bool
 }
 
@@ -64,17 +65,20 @@ func (c accessChange) altersCopiedNamespacesOrQuota() bool {
 	})
 }
 
-// altersCopiedUsers reports whether a local change touches users or roles, which a standby copies from its primary.
-// There are two exceptions. A caller that acts as the cluster itself (principal.owner) may change them, to reset a
-// lost password. An administrator may change its own credentials, because the user that runs the standby is not
-// copied.
+// altersCopiedUsers reports whether a standby cluster must refuse the change. A standby copies its users and roles
+// from its primary, so they must not be edited directly.
+//
+// There are two exceptions:
+//   - A caller with the certificate of a cluster process may edit anything, so that a lost password can be reset.
+//   - Administrators may change their own credentials, because the account that runs the standby is not copied.
 func (c accessChange) altersCopiedUsers() bool {
 	return c.local && !c.by.owner && c.alters(func(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 		part := proto.CloneOf(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles})
 		if own := access.Find(part.Users, c.by.identity.User); own != nil && c.by.user != nil && c.by.user.Administers() {
 			own.Passwords, own.Certificates = nil, nil
-			// Only tokens without a namespace are exempt. A token for a namespace would keep the standby from copying
-			// the removal of that namespace.
+			// On a standby cluster, administrators may change their own tokens, so ignore those when comparing the
+			// old and new policy. Tokens for a namespace are the exception. Such a token blocks the removal of its
+			// namespace, so the standby could not copy that removal from its primary.
 			own.Tokens = slices.DeleteFunc(own.Tokens, func(s *pdpb.Secret) bool { return s.Namespace == "" })
 		}
 		return part

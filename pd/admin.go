@@ -11,14 +11,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// admin serves the Placement API. Each call runs on the coordinator, which owns the state.
+// admin serves the Placement API. Each call runs on the coordinator, the leading driver's loop that owns the
+// scheduling state.
 type admin struct {
 	pdpb.UnimplementedPlacementServer
 	service *service
 }
 
-// do runs a function on the coordinator of the current leadership term. It fails if the coordinator has not built its
-// first cluster snapshot yet.
+// do runs the callback on the coordinator, the leading driver's goroutine that owns the scheduling state. It fails if
+// this driver does not lead, or has not yet built its first snapshot of the cluster.
 func (a *admin) do(ctx context.Context, what func(*coordinator) error) error {
 	t, err := a.service.leading()
 	if err != nil {

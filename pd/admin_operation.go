@@ -37,7 +37,8 @@ func (a *admin) ListOperators(ctx context.Context, req *pdpb.ListOperatorsReques
 	return resp, err
 }
 
-// described converts an operation for the API. The argument sh is nil if the operation has ended.
+// described returns the API message that describes an operation and its progress. The argument sh is nil if the
+// operation has ended.
 func (c *coordinator) described(op *operation.Operation, sh *cluster.ShardInfo) *pdpb.Operator {
 	o := &pdpb.Operator{
 		Number: op.Number, Shard: uint64(op.Shard), By: op.By, Why: op.Why,
@@ -90,12 +91,13 @@ func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequ
 			case i >= 0:
 				op, shard = running[i], uint64(running[i].Shard)
 			case c.placing.controller.Cancelled(req.Number, cancelled):
-				return nil // a retry after a lost response
+				return nil // The operation is already cancelled, so this call is a retry after a lost response.
 			case ended || shard == 0:
 				return meta.Refuse("operation %d is not running: miructl op ls shows those that are", req.Number)
 			case op != nil && op.By != "admin":
-				// This is not the operation that the caller means. A new leader continues only the operations that
-				// administrators requested.
+				// The requested operation number is unknown, so a previous leading driver may have assigned it. Only
+				// operations started by an administrator carry over to a new leader. The shard's current operation
+				// was started automatically, so the caller cannot mean it. Leave it running.
 				op = nil
 			}
 		}

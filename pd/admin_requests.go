@@ -15,10 +15,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// An administrator's request to change a shard stays in etcd until it is fulfilled, so it survives a change of
-// leader. The scheduler named admin starts an operation for each request that has no running operation.
+// An administrator's request to change a shard stays in etcd until it is fulfilled, is cancelled or expires. It thus
+// survives a change of the leading driver. The "admin" scheduler starts an operation for each request that has no
+// running operation.
 
-// startRequest persists a request and starts its operation.
+// startRequest handles an administrator's request to change a shard. It saves the request in etcd, and starts the
+// operation that carries it out.
 func (c *coordinator) startRequest(ctx context.Context, op *operation.Operation, request *pdpb.AdminRequest) error {
 	err := c.updateConfig(ctx, func(s *pdpb.SchedulerRecord) error {
 		s.Wishes = slices.DeleteFunc(s.Wishes, func(r *pdpb.AdminRequest) bool { return r.Shard == request.Shard })
@@ -46,7 +48,7 @@ func requestOf(r *pdpb.AdminRequest) schedule.AdminRequest {
 	return schedule.AdminRequest{Shard: ident.ShardID(r.Shard), Action: r.Action, From: ident.StoreID(r.From), To: ident.StoreID(r.To)}
 }
 
-// dropFinishedRequests removes fulfilled and expired requests.
+// dropFinishedRequests removes administrators' requests to change a shard once they are fulfilled or have expired.
 func (c *coordinator) dropFinishedRequests(ctx context.Context, now time.Time) error {
 	settled := func(r *pdpb.AdminRequest) bool {
 		sh := c.placing.snapshot.Shard(ident.ShardID(r.Shard))
@@ -74,7 +76,7 @@ func expired(r *pdpb.AdminRequest, now time.Time) bool {
 	return now.Sub(time.UnixMilli(r.SinceMs)) > life
 }
 
-// dropRequests removes the requests for a shard.
+// dropRequests removes the administrators' pending requests to change the given shard.
 func (c *coordinator) dropRequests(ctx context.Context, shard uint64) error {
 	of := func(r *pdpb.AdminRequest) bool { return r.Shard == shard }
 	if !slices.ContainsFunc(c.placing.config.GetWishes(), of) {

@@ -24,7 +24,9 @@ import (
 // ChangeShard implements pdpb.PlacementServer.
 func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error) {
 	resp := &pdpb.ChangeShardResponse{}
-	req = proto.CloneOf(req) // Copy the request, because resumeChange may modify it after this call has returned.
+	// Work on a copy of the request. The callback below modifies it, and may do so even after ChangeShard has
+	// returned, if ctx ends first.
+	req = proto.CloneOf(req)
 	err := a.do(ctx, func(c *coordinator) error {
 		sh := c.placing.snapshot.Shard(ident.ShardID(req.Shard))
 		if sh == nil {
@@ -76,15 +78,15 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 	return resp, err
 }
 
-// noShard refuses a request that names no serving shard.
+// noShard returns the refusal for a request whose shard does not exist or does not serve.
 func (c *coordinator) noShard(id uint64) error {
 	var why string
 	c.withView(func(v *cluster.View) { why = v.WhyNoShard(ident.ShardID(id)) })
 	return meta.Refuse("%s", why)
 }
 
-// findByNonce returns the operation that a retried request has already started, possibly under
-// an earlier leader.
+// findByNonce recognises the retry of a request by its nonce, a random ID that all attempts share. It returns the
+// operation that an earlier attempt started, or nil. That attempt may have gone to a previous leading driver.
 func (c *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operation.Operation {
 	if req.Nonce == 0 {
 		return nil
@@ -97,8 +99,9 @@ func (c *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operation.Opera
 	return c.placing.controller.ByNonce(req.Nonce)
 }
 
-// resumeChange reports whether an earlier attempt of the request has already made the change. It also sets req.To to
-// the store that the earlier attempt chose, so that a retry does not move a second replica or leader.
+// resumeChange handles the retry of a request to change a shard's replicas or leader. It returns true if an earlier
+// attempt has already completed the change. It also sets req.To to the target store of that attempt. Otherwise the
+// retry could choose another store, and cause a second move.
 func (c *coordinator) resumeChange(ctx context.Context, sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest) (done bool, err error) {
 	to, repeated, err := c.metaTerm.ReadCallTarget(ctx, req.Nonce)
 	if !repeated {
@@ -170,7 +173,8 @@ func warnOfLocality(in schedule.Input, sh *cluster.ShardInfo, to ident.StoreID) 
 		"to prevent that, pause it (miructl scheduler pause locality)", sh.Leader.Store())}
 }
 
-// chooseHost checks the requested store, or picks the best one if none is named.
+// chooseHost returns the store for a new replica of the shard. If "to" names a store, it checks that this store can
+// take the replica. Otherwise it picks the best store.
 func chooseHost(pc *placement.PlanContext, sh *cluster.ShardInfo, from, to ident.StoreID) (ident.StoreID, error) {
 	q := &placement.Question{Shard: sh, Urgent: true}
 	for i := range sh.Peers {
@@ -197,7 +201,7 @@ func chooseHost(pc *placement.PlanContext, sh *cluster.ShardInfo, from, to ident
 // refusals formats the reasons why stores were rejected as targets, such as "stores 1, 2: it has a replica of the
 // shard".
 func refusals(verdicts []placement.Verdict) string {
-	const most = 8 // limits the reasons, and the stores listed for each reason
+	const most = 8 // Show at most this many reasons, and this many stores for each reason.
 	var reasons []string
 	stores := map[string][]string{}
 	for _, v := range verdicts {
@@ -254,19 +258,22 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 		if req.Supposed != nil {
 			in, err = c.inputWithSetting(req.Supposed)
 		}
-		// While the cluster snapshot has an Obstacle, such as missing reports, the schedulers plan nothing. Refuse,
-		// because an empty plan would look like a balanced cluster.
+		// Refuse if the schedulers cannot plan yet, for example because some stores have not reported. Their plan
+		// would be empty, which would look like a balanced cluster.
 		if why := in.Snapshot.Obstacle; err == nil && why != "" {
 			return meta.Refuse("no plan is available yet: %s", why)
 		}
 		if err == nil && req.Supposed != nil {
-			splits = plannedSplits(in) // This must run on the coordinator, which owns the history that plannedSplits reads.
+			// plannedSplits reads the shards' load history, which is not safe for concurrent use. So call it inside
+			// this callback, which runs on the goroutine that owns the history.
+			splits = plannedSplits(in)
 		}
 		return err
 	}); err != nil {
 		return nil, err
 	}
-	// The rest runs outside the coordinator, which is safe because the cluster snapshot is immutable.
+	// Compute the planned moves on the caller's goroutine. This needs no lock, because the cluster snapshot is
+	// immutable.
 	resp := &pdpb.PlanBalanceResponse{}
 	before := schedule.Accounts(in)
 	ops, after, cut := schedule.Forecast(in, running)

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// GrantStop implements pdpb.PlacementServer. The coordinator serialises the calls, so no other
-// grant comes between the check and the write.
+// GrantStop implements pdpb.PlacementServer. It gives a store permission to stop, if that is safe. The coordinator
+// runs one call at a time, so no other store can get permission between the safety check and the write to etcd.
 func (a *admin) GrantStop(ctx context.Context, req *pdpb.GrantStopRequest) (*pdpb.GrantStopResponse, error) {
 	resp := &pdpb.GrantStopResponse{}
 	return resp, a.do(ctx, func(c *coordinator) error {
@@ -42,8 +42,8 @@ func (a *admin) ReleaseStop(ctx context.Context, req *pdpb.ReleaseStopRequest) (
 	})
 }
 
-// mayStop says whether a stop would be granted. `miructl store ok-to-stop` matches the first
-// words of the response, so they must not change.
+// mayStop returns a sentence that says whether the store can safely be stopped now. Do not change the first words,
+// because `miructl store ok-to-stop` parses them.
 func (c *coordinator) mayStop(id ident.StoreID) string {
 	if _, obstacle := c.checkStop(id); obstacle != nil {
 		return "it must not be stopped now: " + obstacle.Error()
@@ -56,8 +56,9 @@ func (c *coordinator) checkStop(id ident.StoreID) (grant cluster.StopGrant, obst
 	return grant, obstacle
 }
 
-// storeStopGrant writes a store's permission to stop to etcd, and then to the in-memory cluster.View. A write with an
-// unknown outcome is harmless, because the caller gets an error and stops no store.
+// storeStopGrant records that a store may be stopped. It writes this permission to etcd first, and then to the
+// in-memory cluster.View. The etcd write may take effect despite an error. That is harmless, because the client gets
+// the error and stops no store.
 func (c *coordinator) storeStopGrant(ctx context.Context, grant cluster.StopGrant) error {
 	if err := c.metaTerm.WriteStopGrant(ctx, meta.StopGrant(grant)); err != nil {
 		return err
@@ -66,7 +67,8 @@ func (c *coordinator) storeStopGrant(ctx context.Context, grant cluster.StopGran
 	return nil
 }
 
-// loadStopGrant loads from etcd any permission to stop that an earlier leader has granted to a store.
+// loadStopGrant reads from etcd which store, if any, may be stopped. A previous leading driver may have granted that
+// permission.
 func (c *coordinator) loadStopGrant(ctx context.Context) error {
 	grant, err := c.metaTerm.ReadStopGrant(ctx)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error) {
 	resp := &pdpb.SteerStoreResponse{}
 	err := a.do(ctx, func(c *coordinator) (err error) {
-		c.updateSnapshot(time.Now()) // the store may have registered a moment ago
+		c.updateSnapshot(time.Now()) // Refresh the cluster snapshot, because the store may have registered a moment ago.
 		id := ident.StoreID(req.Store)
 		info := c.placing.snapshot.Store(id)
 		if info == nil {
@@ -63,7 +63,7 @@ func (c *coordinator) changeStore(ctx context.Context, id ident.StoreID, change 
 	defer release()
 	store, err := c.metaTerm.ChangeStore(ctx, id, change)
 	if err != nil {
-		c.stale = true // the write to etcd may have taken effect
+		c.stale = true // the write may have taken effect, so read etcd again
 		return err
 	}
 	c.withView(func(v *cluster.View) { v.ApplyStore(store.Store, uint64(store.Revision)) })
@@ -100,8 +100,9 @@ func undrain(info *cluster.StoreInfo, dryRun bool) ([]string, func(*metapb.Store
 		func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_UP) }
 }
 
-// setState changes the state of a store, unless the stored record says that the store was removed. Checking the
-// cluster snapshot is not enough, because the snapshot may lack a removal whose response was lost.
+// setState changes the state in a store's record, unless that record says that the store was removed. The caller's
+// cluster snapshot cannot be trusted for this check: if etcd's response to a removal was lost, the snapshot does not
+// show the removal.
 func setState(s *metapb.Store, to metapb.StoreState) error {
 	if s.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return meta.Refuse("store %d was removed permanently", s.Id)
@@ -119,18 +120,20 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 	if info.Connected() && !left.Empty {
 		return nil, nil, meta.Refuse("store %v runs and has %s: drain it first (miructl store drain %v)", info.ID, plural.Of(left.ReplicasLeft, "replica"), info.ID)
 	}
-	// Once the store is removed, no command can read or discard the copies that it has kept.
+	// Refuse while the store has kept copies, which are replica data set aside for an administrator. After the
+	// removal, no command could read or discard them.
 	if info.Connected() && info.KeptCopies > 0 {
 		return nil, nil, meta.Refuse("store %v keeps %s that may hold writes which the cluster lacks: see `miructl kept ls`, and discard what it lists first",
 			info.ID, plural.Choose(info.KeptCopies, "copy", "copies"))
 	}
-	// A placement driver that has just become leader may not have heard from a running store yet.
+	// Refuse while the cluster's state is uncertain. For example, a running store looks stopped to a new leading
+	// driver until the store has reported.
 	if why := c.placing.snapshot.Obstacle; why != "" && !left.Empty {
 		return nil, nil, meta.Refuse("store %v may have replicas, and it is not known yet whether it is running or they are needed: %s", info.ID, why)
 	}
 	for i := range c.placing.snapshot.Shards {
-		// Only a shard's leader reports its members. Without such a report in this term, every store that the shard's
-		// record allows counts as a member.
+		// Refuse if a shard without a leader may need the store. The members of such a shard may be unknown, because
+		// only leaders report them. So every store in the shard's record counts as a member.
 		sh := &c.placing.snapshot.Shards[i]
 		if sh.Generation == 0 {
 			continue // the shard has never started, so it has no data
@@ -171,7 +174,9 @@ func relabel(info *cluster.StoreInfo, rules placement.Rules, labels map[string]s
 				s.GivenLabels = map[string]string{}
 			}
 			if value == "" && s.Labels[name] == "" {
-				delete(s.GivenLabels, name) // the store has no label of its own to override
+				// An empty value is stored only to hide a label that the store sets with --label. The store does not
+				// set this label, so delete the entry instead.
+				delete(s.GivenLabels, name)
 			} else {
 				s.GivenLabels[name] = value
 			}

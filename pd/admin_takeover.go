@@ -8,10 +8,14 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// A client repeats its call until a leader answers (R79). A call may therefore reach a new leader that still lacks
-// the stores' reports, and an earlier attempt may have taken effect. Most calls set a state, and can simply be
-// repeated. A call that chooses or removes its target first stores that target in etcd, under the call's ID, so that
-// a retry finds the same target.
+// This file makes administrative calls safe across a change of the leading driver (R79). Clients retry until a leader
+// answers, which causes two problems.
+//
+// First, a new leader may not have the stores' reports yet. Its refusals are then only temporary.
+//
+// Second, a call may run twice. That is harmless for most calls, which only set a value. A call that picks a store or
+// removes something first saves its ID and target in etcd. So its retry does not pick a second store, or fail because
+// the target is gone.
 
 // deferRefusal turns a refusal into an error that the client retries, while this leader still lacks reports from the
 // stores. The missing reports may be the cause of the refusal.
@@ -22,9 +26,9 @@ func (t *term) deferRefusal(err error) error {
 	return err
 }
 
-// checkRemoval makes a removal safe to retry, and must be called before the removal. If the target exists, it records
-// the call in etcd. Otherwise it returns the given refusal, unless an earlier attempt of the same call found the
-// target.
+// checkRemoval makes it safe to retry a call that removes something, such as a backup's report. It must run before
+// the removal. If the item exists, checkRemoval notes the call's ID in etcd. If the item is gone and the ID is noted,
+// the call is a retry, and the result is nil. Otherwise the result is the given refusal.
 func (c *coordinator) checkRemoval(ctx context.Context, exists bool, refusal error) error {
 	if exists {
 		return c.metaTerm.WriteCallTarget(ctx, client.CallID(ctx), 0)

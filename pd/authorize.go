@@ -24,9 +24,11 @@ type principal struct {
 	client.Origin
 	method   string
 	identity access.Identity
-	// user is nil if the sender acts as the cluster itself, or is unknown while authentication is off.
+	// user is the sender's entry in the access policy. It is nil if the sender is identified only by the certificate
+	// of a store, router or driver. It is also nil for an anonymous sender while authentication is off.
 	user *access.User
-	// owner is set if the sender acts as the cluster itself, with all rights. Such a sender could also edit etcd.
+	// owner is true if the sender is identified by the certificate of a store, router or driver. Such a sender has
+	// all rights. Restricting it would be pointless, because it can edit etcd directly.
 	owner bool
 }
 
@@ -45,16 +47,17 @@ func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnarySe
 		return nil, err
 	}
 	resp, err := handle(context.WithValue(ctx, principalKey{}, p), req)
-	// Backup reports are frequent and are not administrative actions, so they stay out of the audit log.
+	// Skip the audit log for the progress reports of backups. They are frequent, and are not administrative actions.
 	if info.FullMethod == pdpb.Placement_ReportBackup_FullMethodName {
 		return resp, err
 	}
-	// Log this request without its cursor, which holds a key and differs for each page.
+	// This request reads one page of keys. Keep its page cursor out of the audit log. The cursor contains a key, and
+	// would make the entry for each page different.
 	if read, ok := req.(*pdpb.ReadKeptCopyRequest); ok {
 		req = &pdpb.ReadKeptCopyRequest{Store: read.Store, Name: read.Name}
 	}
-	// Requests of the Access service hold password hashes, so they are not logged here. That service writes its own
-	// audit records.
+	// Write administrative calls to the audit log. Skip those of the Access service, whose requests hold password
+	// hashes. That service writes its own audit records.
 	if _, secret := info.Server.(*accessService); !secret && client.AudienceOf(info.FullMethod) == client.ForAdministrators {
 		s.record(p, prototext.MarshalOptions{}.Format(req.(proto.Message)), err)
 	}
@@ -78,8 +81,8 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 		return principal{}, s.notLeader()
 	}
 	policy, p := t.policy.Load(), principal{Origin: s.originOf(ctx), method: method}
-	// The cluster's own processes may use the read-only calls, because a starting store checks its flags against the
-	// cluster's settings.
+	// Let the cluster's own stores and routers make read-only calls without logging in as a user. A starting store
+	// needs these calls to compare its flags with the cluster's settings.
 	isProcess := p.Trusted && p.User == "" && client.CallerOf(ctx).Member != ""
 	views := wanted == client.ForMonitors || method == pdpb.Access_ListNamespaces_FullMethodName
 	switch {
@@ -103,20 +106,23 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 	return p, nil
 }
 
-// errUntrusted has a code that callers retry, so that a driver with wrong flags does not make the stores exit.
+// errUntrusted rejects a caller that cannot be verified as a store or router of this cluster. Its gRPC code is
+// Unavailable, so that stores retry instead of exiting. They should not exit, because the mistake may be in the
+// driver's own TLS flags.
 var errUntrusted = status.Error(codes.Unavailable, "this cluster has users, and the caller is not known to be one of its processes: "+needsRoles)
 
 func (p principal) lacks(role string) error {
 	return status.Errorf(codes.PermissionDenied, "user %s may not call %s: it needs the role %s", p.user.Name(), path.Base(p.method), role)
 }
 
-// authenticate fills in the identity of the given principal. A password or token takes precedence over a certificate.
+// authenticate finds out which user has sent the call, and stores the result in p. If the sender presents a password
+// or token, its certificate is ignored.
 func (s *Server) authenticate(ctx context.Context, policy *access.Policy, p *principal) (err error) {
 	switch authorization := header(ctx, client.AuthorizationKey); {
 	case p.User == tlsconfig.NodeName, p.Node && p.User == "" && authorization == "":
 		p.owner, p.identity.User = true, tlsconfig.NodeName
 		return nil
-	case p.User != "": // a router has authenticated this user, which counts like a certificate
+	case p.User != "": // A router has already authenticated this user. Treat that like a login by certificate.
 		p.identity = access.Identity{User: p.User, Method: access.ByCertificate}
 	case authorization != "":
 		c, err := access.ParseHeader(authorization)
@@ -126,7 +132,7 @@ func (s *Server) authenticate(ctx context.Context, policy *access.Policy, p *pri
 		p.identity, err = s.authenticator.Authenticate(ctx, policy, c, time.Now())
 		if err != nil {
 			if policy.Enabled() && policy.User(c.User) != nil {
-				p.identity.User = c.User // for the audit log
+				p.identity.User = c.User // Name the user, so that the audit log shows whose login failed.
 			}
 			return err
 		}

@@ -17,24 +17,25 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A continuous backup sends a report after each delta that it writes. The leader stores the reports in etcd, so that
-// the next leader also raises a health issue for a backup that has stopped reporting.
+// A continuous backup sends a report after each incremental backup that it writes. The leading driver raises a health
+// issue if the reports stop. It stores them in etcd, so that the next leader can do the same.
 
 const (
 	maxBackups         = 16
 	maxBackupTextBytes = 1024
 	maxBackupInterval  = 24 * time.Hour
-	// A backup counts as late after three of its intervals plus backupGrace. The grace is longer than an election or
-	// a takeover.
+	// A continuous backup counts as late after three times its configured interval, plus backupGrace. The extra time
+	// allows for an election or a failover.
 	backupGrace = 30 * time.Second
-	// brokenChainNotice is how long cluster health reports that a chain of incremental backups has ended or was
-	// damaged.
+	// brokenChainNotice is how long cluster health reports that a chain (a series of incremental backups) was
+	// interrupted or corrupted.
 	brokenChainNotice = 24 * time.Hour
 )
 
-// backupReports are the last reports of the continuous backups.
+// backupReports holds the latest progress report that the driver has received from each continuous backup.
 type backupReports struct {
-	// all holds the reports that are stored in etcd. Only the coordinator changes it.
+	// all holds the latest progress report of each backup, as saved in etcd. Only the driver's coordinator goroutine
+	// writes it.
 	all       atomic.Pointer[[]meta.Backup]
 	processes backupProcesses
 }
@@ -80,7 +81,8 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 		Newest: reportedTime(r.NewestMs, now), LacksBase: r.LacksBase, Error: plainText(r.Error),
 		Broken: reportedTime(r.BrokenMs, now), BrokenBy: plainText(r.BrokenBy), Standby: r.Standby,
 	}
-	// A cluster can be the standby of only one backup location, so drop its standby reports for other locations.
+	// A standby cluster replays the backups from one location, and reports its progress like a backup. If this is
+	// such a report, drop the reports about any location that the standby followed before.
 	all = slices.DeleteFunc(slices.Clone(all), func(known meta.Backup) bool {
 		return b.Standby && known.Standby && known.Location != b.Location
 	})
@@ -89,8 +91,8 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 		return nil, meta.Refuse("%d backups have reported: end those that have stopped with miructl backup forget", maxBackups)
 	case i < 0:
 		all = append(all, b)
-	// The report is older than the stored report, because the backup process has not found the existing backups yet.
-	// Take only its error.
+	// Do not let the time of the newest backup go backwards: keep the stored report, and update only its error. A
+	// backup process reports too old a time until it has found the existing backups.
 	case b.Newest.Before(all[i].Newest) && !b.Standby:
 		all[i].Error = b.Error
 	default:
@@ -109,7 +111,8 @@ func reportedTime(ms uint64, now time.Time) time.Time {
 	return time.UnixMilli(int64(min(ms, uint64(now.UnixMilli()))))
 }
 
-// plainText makes a reported text fit for a terminal.
+// plainText makes text from a backup's report safe to print. It truncates the text, and replaces control characters
+// and invalid UTF-8 with spaces.
 func plainText(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) || r == utf8.RuneError {
@@ -132,7 +135,7 @@ func (a *admin) ForgetBackup(ctx context.Context, req *pdpb.ForgetBackupRequest)
 	})
 }
 
-// addBackups adds the backups and their issues to a status.
+// addBackups adds the continuous backups and their health issues to the cluster status.
 func addBackups(status *pdpb.ClusterStatusResponse, all []meta.Backup, now time.Time) {
 	for _, b := range all {
 		s := &pdpb.BackupStatus{

@@ -25,7 +25,7 @@ type backupProcesses struct {
 	all []*pdpb.BackupProcess // the oldest first
 }
 
-// note replaces the report of a process.
+// note stores the report of a backup process, in place of that process's previous report.
 func (b *backupProcesses) note(p *pdpb.BackupProcess, now time.Time) {
 	if proto.Size(p) > maxBackupProcessBytes {
 		return
@@ -34,15 +34,17 @@ func (b *backupProcesses) note(p *pdpb.BackupProcess, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.all = slices.DeleteFunc(b.all, func(known *pdpb.BackupProcess) bool {
-		// Compare the encryption key IDs too. Two containers can share a process ID and a host name, and the report
-		// of one must not hide the keys of the other.
+		// Delete the previous report of the same process. The name alone may not identify the process, because two
+		// containers can have the same host name and process ID. Reports with different encryption keys count as
+		// different processes, so that both stay listed.
 		return known.Location == p.Location && known.Name == p.Name && slices.Equal(known.KeyIds, p.KeyIds) && known.WrittenMs <= p.WrittenMs
 	})
 	b.all = append(b.all, p)
 	b.all = b.all[max(0, len(b.all)-maxBackupProcesses):]
 }
 
-// addTo adds the processes to the backups of a status.
+// addTo fills in the Processes of each backup in the cluster status. It lists the processes that have recently
+// reported for that backup's location.
 func (b *backupProcesses) addTo(status *pdpb.ClusterStatusResponse, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -18,12 +18,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// certificateReports holds the issues with TLS certificates that other processes have reported in their Discover
-// calls.
+// certificateReports holds the problems that stores and routers have with their TLS certificates. They report these
+// problems in their Discover calls.
 type certificateReports struct {
 	mu sync.Mutex
-	// bySender is keyed by the sender's host and name. The name alone is not unique, because routers may advertise
-	// the same address.
+	// bySender is keyed by the sender's host and name. A router's name comes from its advertised address, which
+	// several routers may share, so the name alone is not unique.
 	bySender map[string]certificateReport
 }
 

@@ -58,7 +58,8 @@ func (c Config) checkFirstPassword() error {
 	case password != strings.TrimSpace(password):
 		c.Log.Warn("the password in --admin-password-file begins or ends with a space, which counts as part of it")
 	}
-	// Only an IP address can be checked here. A host name is checked later, when the function New has resolved it.
+	// Refuse if other machines can reach this driver and it cannot tell clients from cluster processes. Clients could
+	// then bypass authentication. Only an IP address is checked here; pd.New checks a host name after resolving it.
 	addr, err := netip.ParseAddrPort(c.Addr)
 	if exposed := err == nil && !addr.Addr().IsLoopback() || c.Addr[0] == ':'; exposed && !c.TLS.RequireRole && !c.Insecure {
 		return errors.New("--admin-password-file: clients could bypass users: " + needsRoles)

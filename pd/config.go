@@ -48,8 +48,8 @@ type Config struct {
 	// Join lists the etcd client addresses of running drivers. This driver joins them, and replaces a dead member
 	// that has the same name. The list is ignored unless the data directory is empty.
 	Join []string
-	// Alone removes all other drivers, which must be permanently lost. It takes effect only once: further starts
-	// ignore it until the driver has been started without it.
+	// Alone makes this driver the only one, by removing all others from etcd. Use it only if the others are lost for
+	// good. It takes effect at one start only. To use it again, first start the driver once with Alone unset.
 	Alone bool
 	// EtcdEndpoints name an etcd that runs elsewhere, to be used instead of an
 	// embedded one.
@@ -59,17 +59,18 @@ type Config struct {
 	// the number of those shards (default 16). Both apply only at cluster creation; splits add shards later.
 	InitialStores, Shards int
 
-	// RaftLog is where the replicas of a new cluster keep their logs: memory (default) or disk.
+	// RaftLog is where the replicas of a new cluster keep their logs: "memory" (default) or "disk".
 	//
-	// WALSync is when they sync applied state: always, never, or interval. The default is always, or interval with a
-	// log on disk. The interval is WALSyncInterval, by default 200 ms.
+	// WALSync is when stores sync applied writes to disk: "always", "never" or "interval". The default is "interval"
+	// if the Raft log is on disk, and "always" otherwise. The interval is WALSyncInterval, by default 200 ms.
 	//
-	// These fields stay unset if their flags were not given, so that cluster health can report a given flag that an
-	// existing cluster ignores.
+	// A field stays empty if its flag was not given. Cluster health relies on this to warn about flags that were
+	// given, but that an existing cluster ignores.
 	RaftLog, WALSync string
 	WALSyncInterval  time.Duration
 
-	// ReadsLease is the setting reads.lease of a new cluster.
+	// ReadsLease lets the shard leaders of a new cluster serve reads under a lease, without asking their followers.
+	// It is the initial value of the setting reads.lease.
 	ReadsLease bool
 
 	// LeaseTTL is how long the other drivers wait before they replace a silent leader, at least 1 s. Default 3 s. A
@@ -81,22 +82,22 @@ type Config struct {
 	AdminPasswordFile string
 	// AuditLog is the file of the audit log. By default, audit records go to Log.
 	AuditLog string
-	// Insecure declares the network trusted: there are no security warnings, and users work
-	// without certificate roles.
+	// Insecure declares that the network is trusted. The driver then gives no security warnings, and allows user
+	// authentication to be turned on without --tls-require-role.
 	Insecure bool
 
 	TLS tlsconfig.Files
 	// Log is the logger. By default, nothing is logged.
 	Log *slog.Logger
 
-	// Listen and Dial replace TCP, and Etcd replaces the embedded etcd, for the simulator.
+	// Listen, Dial and Etcd let the simulator supply its own network and its own etcd.
 	Listen listen.Func
 	Dial   dial.Func
 	Etcd   *clientv3.Client
 
-	// timing lets tests shorten the view's timeouts.
+	// timing lets tests shorten the timeouts of cluster.View.
 	timing cluster.Timing
-	// iterations is the cost of hashing the first administrator's password. Tests lower it to save time.
+	// iterations is the iteration count for hashing the password in AdminPasswordFile. Tests lower it to save time.
 	iterations uint32
 }
 
@@ -154,7 +155,7 @@ func (c Config) validate() error {
 	return errors.Join(errs...)
 }
 
-// number is the number at the end of the name, 1 if there is none.
+// number returns the number at the end of the driver's name, such as 2 for "pd2". The default is 1.
 func (c Config) number() int {
 	digits := c.Name[len(strings.TrimRight(c.Name, "0123456789")):]
 	n, err := strconv.Atoi(digits)

@@ -12,57 +12,59 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// coordinator does the leader's background work: it creates, forms, recovers and schedules
-// shards.
+// coordinator does the leading driver's background work: it creates, starts, recovers and schedules shards.
 //
-// Each of these reads the view, decides, and writes a record to etcd. The write is slow, so the
-// view's lock cannot be held across it, and yet no two decisions may interleave. One goroutine
-// therefore makes them all. It is the only writer of shard records and of the scheduler config
-// in its term, and admin calls that need its state run on it (term.runOnCoordinator).
+// Each of these tasks reads the cluster.View, makes a decision, and writes a record to etcd. No two decisions may
+// interleave, but the write is too slow to hold the view's lock across it. One goroutine therefore makes all
+// decisions. In its term, only this goroutine writes shard records and the scheduler config. Admin calls that need
+// the coordinator's state run on the same goroutine (term.runOnCoordinator).
 //
-// A timer or an urgent report starts a round (runOnce):
+// A timer or an urgent report triggers runOnce, which takes these steps:
 //
-//  1. loadRecords, if a write has failed. Its outcome is unknown, so no later step may use the
-//     cached revisions.
+//  1. loadRecords reads etcd again if a write has failed. That write may have taken effect, so the cached revisions
+//     cannot be trusted.
 //  2. bootstrap writes the initial shards, and form starts their first generations.
-//  3. advanceSplits advances the splits, and resolve the recovery of shards that cannot elect.
-//  4. raiseLevel raises the feature level, and reserveDueKeyspaces and advanceDurability follow it.
-//  5. place advances the running operations, then lets the schedulers start new ones.
-//     completeSuccessions removes the stores that this has made needless.
-//  6. advanceVerification has replicas compared, and storeRoster saves the list of routers.
+//  3. advanceSplits advances the splits. resolve advances the recovery of shards that cannot elect a leader.
+//  4. raiseLevel raises the feature level. Then reserveDueKeyspaces and advanceDurability run.
+//  5. place advances the running operations, then lets the schedulers start new ones. completeSuccessions removes the
+//     stores whose address another store has taken, once no shard needs them.
+//  6. advanceVerification advances the comparison of replicas, and storeRoster saves the list of routers.
 //
-// Step 1 must be first. Because step 5 follows 2 and 3, its snapshot shows their records, and it
-// sends nothing to a shard whose recovery has just begun. An error ends the round.
+// Step 1 must be first. Step 5 must see the records that steps 2 and 3 have written, so that it sends nothing to a
+// shard whose recovery has just begun. After an error, the remaining steps are skipped.
 //
 // Invariants:
 //
-//   - A change goes to etcd, then to the view, then to the streams. Stores and routers never see
-//     a record that the next leader would not find (R23).
-//   - Each write holds only while the term lasts, and a shard's record only replaces the revision
-//     in shards. A deposed or outdated coordinator changes nothing.
-//   - Operations exist only in memory. The next leader finds their traces in records and reports,
-//     and completes or rolls them back.
-//   - Stores register on other goroutines. A step that changes store records, or relies on there
-//     being no new store, holds term.registry until the view has the result.
+//   - A change goes first to etcd, then to the view, and then to stores and routers. They never see a record that the
+//     next leader would not find (R23).
+//   - A write succeeds only while the term lasts. A shard's record is replaced only if it still has the cached
+//     revision. So a deposed or outdated coordinator changes nothing.
+//   - Operations exist only in memory. The next leader sees half-finished operations in the records and reports, and
+//     completes or rolls them back.
+//   - Stores register on other goroutines. A step that changes store records, or assumes that no new store appears,
+//     holds the lock term.registry until the view has the result.
 type coordinator struct {
 	*term
 	// shards holds each shard's record as last read or written. The next write of a record succeeds only if etcd
 	// still has the revision cached here.
 	shards map[ident.ShardID]meta.Shard
-	// stale is set after a write with an unknown outcome. The records must then be read again.
+	// stale is set after an etcd write with an unknown outcome. The coordinator must then read its cached records
+	// from etcd again.
 	stale   bool
 	placing placing
-	// durability is the durability plan as last read from etcd or written to it.
+	// durability caches etcd's record of the durability settings, including the progress of any change to them.
 	durability meta.DurabilityPlan
-	// replacedSplits keeps the records of abandoned splits that a later attempt has overwritten in etcd.
+	// etcd keeps only the latest attempt to split each shard, so a new attempt replaces an abandoned one.
+	// replacedSplits keeps the replaced records in memory, so that the history of operations can still show them.
 	replacedSplits []*metapb.Shard
-	// roster is the list of routers that etcd stores. After a failed write, the two may differ.
+	// roster is the list of known routers, as last saved in etcd. rosterUnknown is true after a failed write, because
+	// etcd may then hold either the old list or the new one.
 	roster        []meta.Router
 	rosterUnknown bool
 	synced        storedSynced
 }
 
-// run works until the term is over and returns why.
+// run does the coordinator's background work until this driver stops leading, and returns the reason why it stopped.
 func (c *coordinator) run(ctx context.Context) error {
 	tick := time.NewTicker(coordinatorInterval)
 	defer tick.Stop()
@@ -85,7 +87,8 @@ func (c *coordinator) run(ctx context.Context) error {
 	}
 }
 
-// wait serves queued calls until there may be work.
+// wait blocks until there may be background work to do. Meanwhile it runs the functions that other goroutines queue
+// with runOnCoordinator.
 func (c *coordinator) wait(ctx context.Context, tick, step <-chan time.Time) error {
 	for {
 		select {
@@ -105,7 +108,7 @@ func (c *coordinator) wait(ctx context.Context, tick, step <-chan time.Time) err
 	}
 }
 
-// runOnce does the work that is due.
+// runOnce runs each of the coordinator's background tasks once, and stops at the first error.
 func (c *coordinator) runOnce(ctx context.Context) error {
 	if c.stale {
 		if err := c.loadRecords(ctx); err != nil {
@@ -152,7 +155,7 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 }
 
 // loadRecords reads all records from etcd. It ignores the shards' records until all initial shards are written,
-// because a part of them would give a route table with gaps.
+// because an incomplete set of shards would leave gaps in the route table.
 func (c *coordinator) loadRecords(ctx context.Context) error {
 	release, err := c.holdRegistry(ctx)
 	if err != nil {
@@ -201,14 +204,15 @@ func (c *coordinator) recordShard(v *cluster.View, s meta.Shard) {
 	v.ApplyShard(s.Shard, time.Now())
 }
 
-// notifyStreams tells the streams that records have changed.
+// notifyStreams wakes the goroutines that send routes to routers and instructions to stores, after records have
+// changed.
 func (c *coordinator) notifyStreams() {
 	c.routes.notify()
 	c.instructions.notify()
 }
 
-// bootstrap creates the initial shards once enough stores run, or resumes an earlier leader's
-// plan.
+// bootstrap creates the initial shards once enough stores are running. If an earlier leader has begun to create them,
+// it finishes that work.
 func (c *coordinator) bootstrap(ctx context.Context) error {
 	var bootstrapped bool
 	var stores, overLimit []ident.StoreID
@@ -237,7 +241,7 @@ func (c *coordinator) bootstrap(ctx context.Context) error {
 	return c.loadRecords(ctx)
 }
 
-// form starts the first generation of every shard whose stores have reserved replica IDs.
+// form starts the first generation of new shards. A shard starts once its stores have reserved IDs for its replicas.
 func (c *coordinator) form(ctx context.Context) error {
 	for {
 		due := c.due()

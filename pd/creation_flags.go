@@ -10,11 +10,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Some flags apply only when a cluster is created. Each placement driver publishes them in its election record, so
-// that cluster health can name the flags that differ from the cluster's settings.
+// Some flags apply only when a cluster is created, and are ignored afterwards. Each driver publishes its values of
+// these flags in etcd when it enters the leader election. Cluster health can thus warn if they differ from the
+// cluster's settings.
 
-// creationFlags returns the flags that apply only to a new cluster, by name. It omits those that were not given,
-// except --reads-lease: an administrator who removes that flag expects the leases to end.
+// creationFlags returns the values of the flags that apply only to a new cluster, by flag name. It leaves out flags
+// that were not given. It also leaves out --shards and --initial-stores if they have their defaults.
+//
+// --reads-lease is included even if it was not given. An administrator may remove that flag in the hope of turning
+// read leases off. Cluster health must then warn that they are still on.
 func (c Config) creationFlags() map[string]string {
 	flags := map[string]string{"reads-lease": strconv.FormatBool(c.ReadsLease)}
 	if c.RaftLog != "" {
@@ -38,7 +42,8 @@ func (c Config) creationFlags() map[string]string {
 // durability returns the durability that the flags give a new cluster, and an error for each invalid flag.
 func (c Config) durability() (d *metapb.Durability, errs []error) {
 	d = pdpb.DefaultDurability()
-	// A log on disk survives a power failure by itself. Syncing the applied state too would delay every write.
+	// If the Raft log is on disk, default to --wal-sync=interval. The Raft log then already protects writes from a
+	// power failure, and syncing RocksDB's WAL too would delay every write.
 	if c.RaftLog == "disk" {
 		d.WalSync = metapb.WalSync_WAL_SYNC_INTERVAL
 	}
@@ -55,7 +60,8 @@ func (c Config) durability() (d *metapb.Durability, errs []error) {
 	return d, errs
 }
 
-// findIgnoredFlags compares the flags of all running placement drivers with the cluster's settings.
+// Some flags, such as --shards, take effect only when a cluster is created. findIgnoredFlags checks these flags on
+// every running driver. It returns an issue for each flag that differs from the cluster's actual setting.
 func (s *Server) findIgnoredFlags(t *term) (issues []health.Issue) {
 	if e := s.election.Load(); e != nil {
 		for _, driver := range e.All {
@@ -65,8 +71,9 @@ func (s *Server) findIgnoredFlags(t *term) (issues []health.Issue) {
 	return issues
 }
 
-// ignoredFlags reports the flags of one driver that differ from the cluster's settings. Such a flag requires
-// action only if it promises more durability than the cluster has.
+// ignoredFlags checks one driver's flags that take effect only when a cluster is created. It returns a health issue
+// for each flag that differs from the cluster's actual setting. Most of these issues are only notices. Action is
+// required if the flag would protect writes from a power failure, and the actual setting does not.
 func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *metapb.DurabilityPlan) (issues []health.Issue) {
 	target := plan.Target
 	ignored := func(flag, actual string) health.Issue {
@@ -88,7 +95,8 @@ func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *me
 		}
 		issues = append(issues, issue)
 	}
-	// Once reads.lease has been set, a missing --reads-lease says nothing about what the administrator expects.
+	// Report --reads-lease if it differs from the cluster's setting reads.lease. There is one exception: an
+	// administrator has turned leases on with `miructl config set`, and the flag still has its default value, false.
 	leases := strconv.FormatBool(plan.LeaseStage(created.GetReads().GetLease()).Next().Used())
 	wasSet := plan.Leases != metapb.LeaseStage_LEASE_STAGE_UNSPECIFIED
 	if flag := driver.Flags["reads-lease"]; flag != leases && (flag == "true" || flag == "false" && !wasSet) {

@@ -32,7 +32,8 @@ func (s *Server) watchDisk(ctx context.Context) error {
 	}
 }
 
-// findLowDisk reports a data directory of this placement driver that is almost full or gone.
+// findLowDisk returns an issue if this placement driver's disk is almost full, or if its data directory is missing or
+// unreadable.
 func (s *Server) findLowDisk() []health.Issue {
 	if s.member.Load() == nil {
 		return nil

@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// noteDrains remembers how much each draining store held when this driver first saw it draining.
+// noteDrains records how many bytes each store holds when this driver first sees it draining. It forgets the stores
+// that are no longer draining.
 func (c *coordinator) noteDrains(now time.Time) {
 	for i := range c.placing.snapshot.Stores {
 		s := &c.placing.snapshot.Stores[i]
@@ -32,8 +33,8 @@ func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 			d.ReplicasLeft++
 			d.BytesLeft += sh.Bytes
 		}
-		// The store is not empty while a shard's record lists it, because it still counts in a recovery of that
-		// shard.
+		// The drain is not finished while this shard's record in etcd lists the store. That holds even if the replica
+		// is gone, because a recovery of the shard would still involve the store.
 		for _, host := range sh.Hosts {
 			d.Empty = d.Empty && host != store
 		}

@@ -12,11 +12,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// etcd forgets a removed member, so a replacement that fails halfway would leave a smaller cluster that looks
-// complete. The leader therefore stores how many drivers there should be. It raises that number whenever etcd has
-// more members and their count is odd. Only an administrator can lower the number, or make it even.
+// Replacing a placement driver removes one etcd member and then adds another. If the second step fails, the smaller
+// cluster looks complete, because etcd forgets removed members. To detect this, the leader stores how many drivers
+// there should be. It raises that number whenever etcd grows to a larger, odd number of members. Only an
+// administrator can lower the number, or make it even.
 
-// driverCount caches the expected number of placement drivers, which etcd stores. The coordinator writes it.
+// driverCount caches etcd's record of how many placement drivers the cluster should have. Only the coordinator
+// changes that record.
 type driverCount struct{ latest atomic.Pointer[countOfTerm] }
 
 type countOfTerm struct {
@@ -24,7 +26,8 @@ type countOfTerm struct {
 	n    int
 }
 
-// of returns the expected number of drivers if it was read during term t, and otherwise zero.
+// of returns the number of drivers that the cluster should have. It returns zero if that number has not been cached
+// yet in the leadership term t.
 func (d *driverCount) of(t *term) int {
 	if latest := d.latest.Load(); latest != nil && latest.term == t {
 		return latest.n
@@ -32,8 +35,8 @@ func (d *driverCount) of(t *term) int {
 	return 0
 }
 
-// update reads the expected number of drivers from etcd, once in each term. It raises the expected number if etcd has
-// a larger, odd number of members.
+// update raises the expected number of drivers after drivers have been added. It does so only if the actual number,
+// "members", is odd. The first call in each leadership term loads the expected number from etcd.
 func (d *driverCount) update(t *term, members int) error {
 	n := d.of(t)
 	if n == 0 {
@@ -58,7 +61,8 @@ func (d *driverCount) write(t *term, n int) error {
 	return nil
 }
 
-// watchDrivers keeps the expected number of drivers current while this driver leads.
+// watchDrivers periodically updates etcd's record of how many drivers the cluster should have. It does so only while
+// this driver leads.
 func (s *Server) watchDrivers(ctx context.Context) error {
 	for tick := time.Tick(250 * time.Millisecond); s.member.Load() != nil; {
 		select {
@@ -74,7 +78,8 @@ func (s *Server) watchDrivers(ctx context.Context) error {
 	return nil
 }
 
-// AcceptDrivers implements pdpb.PlacementServer.
+// AcceptDrivers implements pdpb.PlacementServer. It makes the current number of drivers the expected one, so that
+// cluster health stops warning about it.
 func (a *admin) AcceptDrivers(ctx context.Context, req *pdpb.AcceptDriversRequest) (*pdpb.AcceptDriversResponse, error) {
 	s := a.service.server
 	return &pdpb.AcceptDriversResponse{}, a.do(ctx, func(c *coordinator) error {
@@ -109,8 +114,8 @@ func (s *Server) findDrivers() (issues []health.Issue) {
 	return append(issues, driverCountIssues(len(all), s.drivers.of(s.leading()))...)
 }
 
-// driverCountIssues compares the number of etcd members with the expected number of drivers. The argument expected is
-// zero if that number is unknown.
+// driverCountIssues returns an issue if etcd has fewer members than expected, or has grown to an even number. The
+// expected number is zero if it is unknown.
 func driverCountIssues(members, expected int) []health.Issue {
 	var what string
 	switch {

@@ -22,20 +22,22 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// driverLinks tests that this driver can connect to each address that the other running drivers have
-// published. A quorum does not prove that: two drivers that cannot reach each other both serve as
-// long as the third one does. The results travel to the leader in the driver's report.
+// driverLinks tests that this driver can connect to every address of the other running drivers. The driver sends the
+// results to the leader. A working quorum can hide a broken connection: two drivers that cannot reach each other keep
+// serving as long as both reach the third.
 type driverLinks struct {
-	// states holds the test results of each link. Only the goroutine of watchLinks uses it.
+	// states holds the latest test result of each connection with another driver. Only the goroutine of watchLinks
+	// uses it.
 	states map[link]*linkState
-	// report holds the results. It is nil while any link is undecided: it has not passed its test, but has not been
-	// failing for linkFailedAfter either.
+	// report says which connections between this driver and the others are broken. A failing connection counts as
+	// broken only after the delay linkFailedAfter. During that delay the result is uncertain, and the report is nil.
 	report atomic.Pointer[pdpb.DriverLinks]
 	// silent names the drivers whose reports do not reach this driver. It applies only while this driver leads.
 	silent atomic.Pointer[[]string]
 }
 
-// link is one thing to test about another driver.
+// link is one connection that this driver tests. It leads from this driver to a port of another driver, or from
+// another driver to this one.
 type link struct {
 	name string
 	kind linkKind
@@ -50,8 +52,8 @@ type linkKind int
 const (
 	toEtcd linkKind = iota
 	toDriver
-	// fromDriver tests that the other driver's reports arrive here. The leader must check that, because a driver
-	// that cannot reach it cannot report the failure.
+	// fromDriver tests that the other driver's reports arrive at this driver, which is the leader. A driver that
+	// cannot reach the leader has no way to report that failure itself.
 	fromDriver
 )
 
@@ -64,7 +66,8 @@ type linkState struct {
 func (s *Server) watchLinks(ctx context.Context) error {
 	member := s.member.Load()
 	if member == nil {
-		// With an external etcd, the quorum does not depend on the links between drivers.
+		// This driver uses an external etcd, whose quorum does not depend on the connections between drivers. Skip
+		// the tests, and publish an empty report.
 		s.links.report.Store(&pdpb.DriverLinks{})
 		return nil
 	}
@@ -91,7 +94,9 @@ func (s *Server) listLinks(member *etcd.Server) (links []link) {
 			links = append(links, link{c.Name, toEtcd, port, e.Began(i)})
 		}
 		links = append(links, link{c.Name, toDriver, etcd.Port{Addr: c.Addr}, e.Began(i)})
-		if s.leading() != nil && c.Newest >= level.Repair { // an older release may send no reports
+		// If this driver leads, also test that the other driver's status reports arrive here. Skip drivers of older
+		// releases, which may send no reports.
+		if s.leading() != nil && c.Newest >= level.Repair {
 			links = append(links, link{c.Name, fromDriver, etcd.Port{Addr: c.Addr}, e.Began(i)})
 		}
 	}
@@ -126,7 +131,8 @@ func (s *Server) reachDriver(ctx context.Context, addr string) error {
 	return nil
 }
 
-// update tests the links that are due, and publishes the results.
+// update tests the connections to other drivers, and publishes the results. It skips connections that have passed a
+// test within linkTestInterval.
 func (d *driverLinks) update(links []link, members int, now time.Time, test func(link) error) {
 	states := map[link]*linkState{}
 	var tests sync.WaitGroup

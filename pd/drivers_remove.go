@@ -10,8 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// RemoveDriver implements pdpb.PlacementServer. It runs on the coordinator, which serialises removals. Two concurrent
-// removals could each assume that the other driver stays.
+// RemoveDriver implements pdpb.PlacementServer. It removes a driver from etcd's members, provided that the remaining
+// drivers have a quorum. Removals run one at a time, on the coordinator's goroutine. Otherwise two removals could
+// both pass the check, and together break the quorum.
 func (a *admin) RemoveDriver(ctx context.Context, req *pdpb.RemoveDriverRequest) (*pdpb.RemoveDriverResponse, error) {
 	s, resp := a.service.server, &pdpb.RemoveDriverResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
@@ -29,7 +30,9 @@ func (a *admin) RemoveDriver(ctx context.Context, req *pdpb.RemoveDriverRequest)
 			return refusal
 		}
 		if leaving.Name == s.config.Name {
-			return meta.ErrDeposed // this ends the term, and the caller asks the next leader
+			// The driver to remove is this one, the leader. Return an error that makes it step down. The client then
+			// retries, and the next leader does the removal.
+			return meta.ErrDeposed
 		}
 		if err := c.checkRemoval(ctx, exists, refusal); err != nil {
 			return err
@@ -40,7 +43,9 @@ func (a *admin) RemoveDriver(ctx context.Context, req *pdpb.RemoveDriverRequest)
 			}
 		}
 		if req.Replace || len(resp.Remaining)%2 == 0 {
-			return nil // cluster health will ask the administrator to add a driver
+			// If the driver is to be replaced, or an even number remains, leave the expected number of drivers
+			// unchanged. Cluster health then asks the administrator to add a driver.
+			return nil
 		}
 		return s.drivers.write(c.term, len(resp.Remaining))
 	})

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// durabilitySettings lists the settings of the durability with their target values.
+// durabilitySettings lists the durability settings, such as wal.sync. Each has the value that was last asked for,
+// even if the stores do not use it yet.
 func (c *coordinator) durabilitySettings() (list []*pdpb.Setting) {
 	target := c.durabilityPlan().Target
 	for _, s := range pdpb.DurabilitySettings() {
@@ -51,8 +52,8 @@ func (c *coordinator) setDurability(ctx context.Context, s pdpb.DurabilitySettin
 	return lines, nil
 }
 
-// planDurability returns the durability plan that a request asks for, or a refusal. The plan is nil if the request
-// changes nothing.
+// planDurability returns the record to write to etcd in order to begin the requested change of a durability setting.
+// It returns nil if nothing would change, and an error if the request is refused.
 func (c *coordinator) planDurability(s pdpb.DurabilitySetting, req *pdpb.SetConfigRequest) (next *metapb.DurabilityPlan, err error) {
 	before := c.durabilityPlan().Target
 	target, err := s.With(before, req.Value)
@@ -84,7 +85,8 @@ func refuseBelowLevel(setting string, needed, current level.Level) error {
 		setting, needed, current)
 }
 
-// advanceDurability takes the next step of a durability change, if the stores have confirmed the previous step.
+// advanceDurability moves a change of the durability settings, such as wal.sync, to its next step. It does nothing
+// until the stores have confirmed the previous step.
 func (c *coordinator) advanceDurability(ctx context.Context) error {
 	var next *metapb.DurabilityPlan
 	c.withView(func(v *cluster.View) { next = v.Durability().Advance() })
@@ -97,7 +99,7 @@ func (c *coordinator) advanceDurability(ctx context.Context) error {
 func (c *coordinator) writeDurability(ctx context.Context, next *metapb.DurabilityPlan) error {
 	written, err := c.metaTerm.WriteDurability(ctx, c.durability, next)
 	if err != nil {
-		c.stale = true // the write to etcd may have taken effect
+		c.stale = true // Reload the records from etcd later, because the write may have taken effect despite the error.
 		return err
 	}
 	c.applyDurability(written)

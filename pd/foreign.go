@@ -32,20 +32,25 @@ func (s *Server) checkStream(srv any, in grpc.ServerStream, info *grpc.StreamSer
 
 func (s *Server) checkCall(ctx context.Context, method string) error {
 	if method == pdpb.PD_OfferRecords_FullMethodName {
-		return nil // this call is meant for a driver that has lost its cluster's records
+		// Do not check the caller's cluster ID. Stores call OfferRecords to restore a driver that has lost its data,
+		// and such a driver no longer knows the right ID.
+		return nil
 	}
 	if t := s.leading(); t != nil {
 		return t.checkCaller(s.memberOf(ctx))
 	}
 	if needsLeader(method) {
-		return s.notLeader() // a term that begins right now must not serve the call unchecked
+		// Only the leader can check the caller's cluster ID, so refuse the call. Otherwise this driver could become
+		// the leader before the handler runs, and serve the call unchecked.
+		return s.notLeader()
 	}
 	return nil
 }
 
 // checkStore refuses a store of another cluster, as checkCaller does. It is needed for stores of older releases,
-// which name their cluster only in their identity message. The usual refusal would stop such a store. The code
-// Unavailable instead makes the store log the cause and try its next placement driver.
+// which name their cluster only in their RegisterRequest. Such a store would exit on the error from checkCaller.
+// checkStore therefore changes the gRPC code to Unavailable, which makes the store log the cause and try its next
+// placement driver.
 func (t *term) checkStore(identity *pdpb.RegisterRequest) error {
 	err := t.checkCaller(client.Caller{Cluster: ident.ClusterID(identity.GetCluster()), Member: "store at " + identity.GetAddr()})
 	if err != nil {
@@ -71,8 +76,9 @@ func (t *term) checkCaller(c client.Caller) error {
 	return (&client.ForeignError{Driver: t.cluster.ID, Caller: c.Cluster}).Refusal()
 }
 
-// checkNotLost fails if this driver may have lost its data. A router that does not know its cluster yet then tries
-// its next placement driver, instead of waiting here for shards that may never come.
+// checkNotLost runs before the driver sends routes to a router. It fails if the driver may have lost its data, or if
+// its records are outdated. The error makes the router try another driver. Otherwise a starting router could wait
+// here for ever for its first route table.
 func (t *term) checkNotLost() error {
 	var lost bool
 	t.withView(func(v *cluster.View) { lost = v.MayHaveLostData() })

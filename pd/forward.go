@@ -22,10 +22,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A follower forwards calls to the leader, so a client may call any driver. A client that can follow leader hints
-// gets the leader's address instead, so that its streams depend on one driver only.
+// A driver that does not lead forwards calls to the leader, so a client may call any driver. If the client can follow
+// a redirect, the driver answers with the leader's address instead. That is more robust, because a forwarded stream
+// breaks when either driver fails.
 
-// forwarder passes calls on to the leader.
+// forwarder passes gRPC calls on to the leading driver while this driver does not lead.
 type forwarder struct {
 	server      *Server
 	credentials credentials.TransportCredentials
@@ -55,7 +56,7 @@ func (f *forwarder) setLeader(addr string) {
 // leader returns the connection to the leader, or nil if no other driver leads.
 func (f *forwarder) leader() (*grpc.ClientConn, error) {
 	if f.server.withoutQuorum() {
-		return nil, nil // the known leader is gone, and a call to it would wait until its timeout
+		return nil, nil // Without a quorum, the last known leader no longer leads, and a call to it would only time out.
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -90,7 +91,7 @@ func (f *forwarder) target(ctx context.Context, method string) (context.Context,
 	return client.CallerOf(ctx).Outgoing(ctx), conn, err
 }
 
-// needsLeader reports whether only a leader can answer.
+// needsLeader reports whether the gRPC method must be served by the leading driver.
 func needsLeader(method string) bool {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	return service == pdpb.Placement_ServiceDesc.ServiceName || service == pdpb.Access_ServiceDesc.ServiceName ||
@@ -167,8 +168,9 @@ func pass(in grpc.ServerStream, out grpc.ClientStream, newRequest func() proto.M
 	}
 }
 
-// failure converts the error of a forwarded call. A closed connection means that the leader
-// has changed.
+// failure translates the error of a call that was forwarded to the leader. When the leader changes, the forwarder
+// closes its connection, which cancels the calls in flight. Such a cancellation becomes a "not leader" error. Other
+// errors are returned unchanged.
 func (f *forwarder) failure(ctx context.Context, err error) error {
 	if status.Code(err) == codes.Canceled && ctx.Err() == nil {
 		return f.server.notLeader()

@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// clusterStatus is the one source of issues for cluster health, metrics and alerts.
+// clusterStatus returns a summary of the cluster and all its health issues. `miructl cluster health`, the metrics and
+// the alerts all get their issues from here.
 func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, reviewTimeout)
 	defer cancel()
@@ -57,12 +58,13 @@ func actionRequired(status *pdpb.ClusterStatusResponse) (n int) {
 	return n
 }
 
-// refresh brings the cluster snapshot and the issues up to date for a request. It skips the work if the last refresh
-// was too recent, so that refreshes take at most a tenth of the coordinator's time.
+// refresh updates the cluster snapshot and the health issues before the driver answers a query, such as `miructl
+// cluster health`. It does nothing if the last refresh was too recent. This limits refreshes to a tenth of the
+// coordinator's time.
 func (c *coordinator) refresh() {
 	if snap := c.placing.snapshot; snap == nil || !snap.Settled {
-		// The stores' first reports are still arriving, and a new snapshot would let the request act on incomplete
-		// data.
+		// Skip the refresh while a newly elected driver is still waiting for the stores' first reports. The snapshot
+		// would be incomplete, and would mislead the caller.
 		return
 	}
 	if now := time.Now(); now.After(c.placing.nextRefresh) {
@@ -75,7 +77,7 @@ func (c *coordinator) refresh() {
 // asks for, so that the next query shows the effect.
 func (c *coordinator) updateSnapshot(now time.Time) {
 	if c.placing.snapshot == nil {
-		return // the records have not been read yet
+		return // There is nothing to update until the coordinator has loaded the cluster's state from etcd.
 	}
 	c.withView(func(v *cluster.View) { c.placing.snapshot = v.Snapshot(now) })
 	c.updateIssues(now)

@@ -10,19 +10,20 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// heartbeatStream is one store's stream in a term. One goroutine receives reports, and another responds. They share
-// the view and the channel named heard.
+// heartbeatStream serves one store's heartbeat stream while this driver leads. One goroutine receives the store's
+// reports, and another sends the responses. The two share the cluster.View and the "heard" channel.
 type heartbeatStream struct {
 	*term
 	stream  pdpb.PD_HeartbeatServer
 	session cluster.Session
-	// heard signals each report to the responding goroutine, and carries the version of the store list that the store
-	// has. A new report replaces one that has not been answered yet.
+	// heard wakes the sending goroutine when a report arrives. The value is the report's StoresVersion, which tells
+	// whether the store needs a newer list of all stores. Only the latest value is kept.
 	heard chan uint64
 	feed  *copyFeed
 }
 
-// Heartbeat implements pdpb.PDServer.
+// Heartbeat implements pdpb.PDServer. It receives one store's reports and sends it instructions, until the stream
+// breaks or this driver stops leading.
 func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 	t, err := s.leading()
 	if err != nil {
@@ -46,7 +47,9 @@ func (s *service) Heartbeat(stream pdpb.PD_HeartbeatServer) error {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	defer t.withView(func(v *cluster.View) { v.Hangup(h.session) })
-	// Send the term first. The store must ignore earlier drivers before it reports anything that this driver acts on.
+	// Send this driver's term number before reading any report, so that the store ignores earlier drivers from now
+	// on. Otherwise a late instruction from an earlier driver could change the store after it has reported, and this
+	// driver would act on a stale report.
 	if err := stream.Send(&pdpb.Orders{Term: t.metaTerm.Number(), Copy: &pdpb.RecordsCopy{}, Readiness: &pdpb.StoreReadiness{}}); err != nil {
 		return err
 	}
@@ -103,8 +106,9 @@ func (h *heartbeatStream) handleReport(report *pdpb.StoreReport) (err error) {
 	return nil
 }
 
-// respond sends instructions, and the store list if it changed, after each report and whenever
-// records change. It returns nil when the term is over.
+// respond is the sending loop of a heartbeat stream. It sends a response after each report from the store, and
+// whenever records in etcd change. A response holds the store's instructions, and the list of stores if that has
+// changed. The loop ends without an error when this driver stops leading.
 func (h *heartbeatStream) respond(received <-chan error) error {
 	var known, sentRevision uint64
 	for {
@@ -125,7 +129,9 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 		if resp.Copy, err = h.feed.next(); err != nil {
 			return err
 		}
-		// Wait for the store's first report, because only a report shows that this driver's records are not outdated.
+		// Send the revision of the access policy only after the store's first report on this stream. That report may
+		// reveal that the store has newer records than etcd. The driver's policy would then be outdated, and the
+		// store must not rely on it.
 		if reported || sentRevision > 0 {
 			resp.AccessRevision = h.policy.Load().Record().Revision
 		}

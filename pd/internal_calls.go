@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/pd/client"
 )
 
-// The calls of stores and routers share a port with the admin API, so the caller's certificate is checked for each
-// call. The check must come before a call is forwarded, because the forwarded call uses this driver's certificate.
+// Stores and routers call the driver on the same port as administrators do. So the driver checks for a node
+// certificate at each call, not at the TLS handshake. It must check before it forwards a call, because the leader
+// sees only the forwarding driver's certificate.
 
 func (s *Server) internalUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	if err := s.checkInternal(ctx, info.FullMethod); err != nil {
@@ -28,9 +29,11 @@ func (s *Server) internalStream(srv any, in grpc.ServerStream, info *grpc.Stream
 	return handle(srv, in)
 }
 
-// checkInternal refuses a call that is only for stores and routers if the caller lacks a node certificate. It
-// answers Unavailable, like a failed handshake. A permanent refusal would stop the stores and routers that still
-// serve with their former certificates.
+// checkInternal guards the calls that only stores and routers may make. If a CA is configured, the caller needs a
+// valid certificate. With --tls-require-role, it must be a node certificate.
+//
+// A refusal has the gRPC code Unavailable, so that the caller retries. A permanent error would make a running store
+// or router exit before it has been given its certificate.
 func (s *Server) checkInternal(ctx context.Context, method string) error {
 	if client.AudienceOf(method) != client.ForProcesses || s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
 		return nil

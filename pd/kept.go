@@ -16,16 +16,21 @@ import (
 )
 
 const (
-	// maxKeptCalls bounds the calls that wait for stores. Each answer is a page of about 1 MiB.
+	// Administrators can ask to read or discard a kept copy, and the driver relays these calls to the store.
+	// maxKeptCalls limits how many such calls may be waiting at once, over all stores. Each answer can hold about 1
+	// MiB of data.
 	maxKeptCalls = 8
-	// keptCallTimeout bounds the wait for a store that never answers a call. The caller may set an earlier deadline.
+	// keptCallTimeout is how long the driver waits for a store to answer an administrator's request that it has
+	// relayed. The administrator's client may set an earlier deadline.
 	keptCallTimeout = 30 * time.Second
 )
 
-// keptCalls passes on an administrator's calls to read or discard the replica data that a store has set aside (R65).
-// The driver never dials a store, so a call travels on the heartbeat stream, and the store answers with a call of its
-// own. Nothing is stored or repeated: both kinds of calls are idempotent, and the administrator's client retries
-// them.
+// keptCalls relays an administrator's requests to read or discard a kept copy (R65). That is data which a store no
+// longer serves, but which may hold writes that the cluster lacks.
+//
+// The driver never dials a store. It sends the request on the heartbeat stream, and the store answers by calling
+// AnswerKeptCall. The driver neither persists nor resends a request: reading and discarding are idempotent, and the
+// administrator's client retries them.
 type keptCalls struct {
 	mu      sync.Mutex
 	waiting []*keptCall
@@ -38,13 +43,15 @@ type keptCall struct {
 	answer  chan *pdpb.AnswerKeptCallRequest
 }
 
-// ReadKeptCopy implements pdpb.PlacementServer.
+// ReadKeptCopy implements pdpb.PlacementServer. It fetches one page of a kept copy, which is replica data that a
+// store still has but no longer serves.
 func (a *admin) ReadKeptCopy(ctx context.Context, req *pdpb.ReadKeptCopyRequest) (*pdpb.ReadKeptCopyResponse, error) {
 	answer, err := a.callStore(ctx, req.Store, &pdpb.KeptCall{Request: &pdpb.KeptCall_Read{Read: req}})
 	return answer.GetPage(), err
 }
 
-// DiscardKeptCopy implements pdpb.PlacementServer.
+// DiscardKeptCopy implements pdpb.PlacementServer. It tells a store to delete a kept copy, which is replica data that
+// the store no longer serves.
 func (a *admin) DiscardKeptCopy(ctx context.Context, req *pdpb.DiscardKeptCopyRequest) (*pdpb.DiscardKeptCopyResponse, error) {
 	_, err := a.callStore(ctx, req.Store, &pdpb.KeptCall{Request: &pdpb.KeptCall_Discard{Discard: req}})
 	return &pdpb.DiscardKeptCopyResponse{}, err
@@ -81,7 +88,9 @@ func (a *admin) callStore(ctx context.Context, store uint64, message *pdpb.KeptC
 	}
 }
 
-// AnswerKeptCall implements pdpb.PDServer. It ignores an answer whose caller has given up.
+// AnswerKeptCall implements pdpb.PDServer. When an administrator asks to read or discard a kept copy, the driver
+// relays the request to the store. The store sends its answer by calling AnswerKeptCall. The answer is dropped if the
+// administrator is no longer waiting.
 func (s *service) AnswerKeptCall(_ context.Context, req *pdpb.AnswerKeptCallRequest) (*pdpb.AnswerKeptCallResponse, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -118,7 +127,8 @@ func (k *keptCalls) remove(id uint64) *keptCall {
 	return nil
 }
 
-// takeUnsent returns the calls for a store that were not sent yet, and marks them as sent.
+// takeUnsent returns the administrators' requests that have yet to be relayed to the given store, and marks them as
+// sent.
 func (k *keptCalls) takeUnsent(store uint64) (due []*pdpb.KeptCall) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

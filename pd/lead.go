@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// lead campaigns and leads, one term after another, until ctx ends.
+// lead enters the drivers' leader election, and acts as the leader once it has won. Whenever it loses the leadership,
+// it starts over, until ctx ends.
 func (s *Server) lead(ctx context.Context) error {
 	if !s.waitForMember(ctx) {
 		return nil
@@ -57,7 +58,7 @@ func (s *Server) leadOnce(ctx context.Context) error {
 			return err
 		}
 	}
-	// Publish the term only after its view has loaded the records.
+	// Start serving calls as the leader only now, after the cluster's state has been loaded from etcd.
 	s.term.Store(t)
 	s.campaignErr.Store(nil)
 	defer s.term.Store(nil)

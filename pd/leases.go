@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// leaseSetting reads and changes the setting reads.lease. A change is stored in the durability plan (R80).
+// leaseSetting reads and changes the setting reads.lease. etcd stores it in the same record as the durability
+// settings (R80).
 type leaseSetting struct{ coordinator *coordinator }
 
 func (s leaseSetting) get() *pdpb.Setting {
@@ -50,8 +51,8 @@ func (s leaseSetting) set(ctx context.Context, value string) ([]string, error) {
 	}, nil
 }
 
-// plan returns the durability plan that sets reads.lease to the given value, or a refusal. The plan is nil if nothing
-// would change.
+// plan returns the record to write to etcd in order to change reads.lease to the given value. It returns nil if
+// nothing would change, and an error if the change is refused.
 func (s leaseSetting) plan(value string) (next *metapb.DurabilityPlan, err error) {
 	var on bool
 	switch value {

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// RaiseLevel implements pdpb.PlacementServer.
+// RaiseLevel implements pdpb.PlacementServer. It raises the cluster's feature level as far as all processes support,
+// or says what prevents that.
 func (a *admin) RaiseLevel(ctx context.Context, _ *pdpb.RaiseLevelRequest) (*pdpb.RaiseLevelResponse, error) {
 	return &pdpb.RaiseLevelResponse{}, a.do(ctx, func(c *coordinator) error {
 		var blockers []*pdpb.Finding
@@ -30,8 +31,8 @@ func (a *admin) RaiseLevel(ctx context.Context, _ *pdpb.RaiseLevelRequest) (*pdp
 	})
 }
 
-// raiseLevel raises the cluster to the feature level that the callback returns. It holds term.registry from the
-// decision to the write, so that no store of an older release can register in between (L8).
+// raiseLevel raises the cluster to the feature level that the callback returns. It blocks the registration of stores
+// until the level is written, so that no store of an older release can join in between (L8).
 func (c *coordinator) raiseLevel(ctx context.Context, target func(*cluster.View, time.Time) level.Level) error {
 	release, err := c.holdRegistry(ctx)
 	if err != nil {
@@ -44,7 +45,7 @@ func (c *coordinator) raiseLevel(ctx context.Context, target func(*cluster.View,
 		return nil
 	}
 	if err := c.metaTerm.RaiseLevel(ctx, to); err != nil {
-		c.stale = true // the write to etcd may have taken effect
+		c.stale = true // Reload the records from etcd later, because the write may have taken effect despite the error.
 		return err
 	}
 	c.withView(func(v *cluster.View) { v.SetLevel(to) })

@@ -2,148 +2,158 @@ package pd
 
 import "time"
 
-// For access.go.
+// Limits for changing users, roles and quotas (access.go).
 const (
 	// maxNonces is how many recent changes of the access policy are remembered, to recognise their retries. The retry
 	// of an older change is treated as a conflict.
 	maxNonces = 64
 )
 
-// For access_feed.go.
+// Timing for sending users, roles and quotas to routers (access_feed.go).
 const (
-	// confirmInterval is how often the driver confirms to a router that the router's access policy is current.
+	// confirmInterval is how often the driver tells each router that its copy of the users, roles and quotas is still
+	// current.
 	confirmInterval = time.Second
 )
 
-// For admin_requests.go.
+// Limits on the shard changes that administrators request (admin_requests.go).
 const (
 	// maxRequests bounds the pending requests of administrators.
 	maxRequests = 1000
-	// These are the times after which an administrator's pending request expires, because the cluster changes while
-	// the request waits. Leaders change faster than replicas, so requests for a leader transfer expire sooner.
+	// An administrator's pending request expires after requestLife, because by then it may no longer suit the
+	// cluster. A request for a leader transfer expires after only transferLife, because leaders move more often than
+	// replicas.
 	requestLife  = 24 * time.Hour
 	transferLife = 2 * time.Minute
-	// requestStuckAfter is how long an administrator's request may wait for an operation to start before cluster
-	// health reports the request.
+	// An administrator's request counts as stuck if no operation has started for it within requestStuckAfter. Cluster
+	// health then reports the request.
 	requestStuckAfter = time.Minute
 )
 
-// For admin_store.go.
+// The limit on the labels that an administrator may give one store (admin_store.go).
 const (
 	maxLabels = 32
 )
 
-// For certificates.go.
+// Limits on the certificate problems that stores and routers report (certificates.go).
 const (
-	// certificateReportShown is how long health shows a reported issue of a certificate. It spans three reports of a
-	// store or router.
+	// certificateReportShown is how long cluster health shows a certificate problem after a store or router has
+	// reported it. That is three times the interval between such reports.
 	certificateReportShown = 30 * time.Second
 	maxCertificateReports  = 50
 	maxIssuesPerReport     = 4
 )
 
-// For processes.go.
+// Limits on the status reports that processes send to the leading driver (processes.go).
 const (
-	// followerReportInterval is how often a driver that does not lead reports to the leader. It is short, so that the
-	// leader knows a follower's clock a few seconds after that follower has started.
+	// followerReportInterval is how often the other drivers send their status to the leading driver. The leader uses
+	// these reports to measure how far their clocks are off. The interval is short, so that a newly started driver is
+	// measured within seconds.
 	followerReportInterval = 2 * time.Second
 	followerReportTimeout  = 5 * time.Second
-	// passReportTimeout bounds the forwarding of a process's report to the leader. It is short, so that the reporting
-	// process still gets its answer in time.
+	// passReportTimeout is how long a driver that does not lead may take to forward a store's or router's report to
+	// the leader. It is short, because the sender of the report is waiting for an answer meanwhile.
 	passReportTimeout     = 500 * time.Millisecond
 	maxProcessReports     = 1024
 	maxProcessReportBytes = 4096
 )
 
-// For coordinator.go.
+// Timing of the leading driver's background work (coordinator.go).
 const (
 	// coordinatorInterval is how often the coordinator looks for work if nothing wakes it.
 	coordinatorInterval = time.Second
 )
 
-// For diskguard.go.
+// Thresholds for the free space on the driver's own disk (diskguard.go).
 const (
-	// diskFullBytes is the free space below which a placement driver stops, because
-	// etcd panics when a write fails.
+	// diskFullBytes is the free disk space below which a placement driver shuts down. Otherwise the embedded etcd
+	// would panic once the disk was full.
 	diskFullBytes = 8 << 20
 	// diskLowBytes is the free space below which cluster health warns. It is the size of two files of etcd's log.
 	diskLowBytes = 128 << 20
 )
 
-// For drivers_links.go.
+// Timing for testing the connections between drivers (drivers_links.go).
 const (
-	// A link that works is tested every linkTestInterval, and a new or failing one every linkRetryInterval.
+	// A working connection to another driver is tested every linkTestInterval, and a new or failing one every
+	// linkRetryInterval.
 	linkTestInterval  = 5 * time.Second
 	linkRetryInterval = time.Second
-	// linkFailedAfter is how long a link must fail before it is reported. By then a dead driver has left the
-	// election, and is reported as dead instead.
+	// linkFailedAfter is how long a connection to another driver must keep failing before it is reported as broken.
+	// The delay lets a dead driver's etcd lease expire first, so that a dead driver is not mistaken for a network
+	// problem.
 	linkFailedAfter = 10 * time.Second
 )
 
-// For health.go.
+// Limits for answering a request for the cluster's status (health.go).
 const (
 	// reviewTimeout bounds how long a status request waits for the coordinator, which may be blocked on etcd. After
 	// the timeout, the status shows the issues that the coordinator computed last.
 	reviewTimeout = 250 * time.Millisecond
 )
 
-// For member.go.
+// Limits for restarting the embedded etcd (member.go).
 const (
-	// memberRestartTimeout bounds the stop of the embedded etcd, and the attempts to start it again.
+	// memberRestartTimeout limits the total time for stopping the embedded etcd and starting it again, including
+	// retries.
 	memberRestartTimeout = time.Minute
 )
 
-// For placing.go.
+// Timing of the schedulers and their operations (placing.go).
 const (
-	// passInterval is the time between scheduling passes. The constant stride is the time between checks of running
-	// operations.
+	// passInterval is how often the schedulers run, and "stride" is how often the running operations are checked.
 	passInterval = time.Second
 	stride       = 200 * time.Millisecond
 )
 
-// For routers.go.
+// Limits on waiting for routers (routers.go).
 const (
 	// confirmTimeout is how long the driver waits for the routers to confirm a change of the access policy.
 	confirmTimeout = time.Second
 )
 
-// For service.go.
+// Limits of the gRPC service (service.go).
 const (
 	// maxMessageBytes is the bound of every message in the system.
 	maxMessageBytes = 16 << 20
 )
 
-// For split.go.
+// Limits on the history of splits (split.go).
 const (
-	// maxReplacedSplits bounds the abandoned splits that stay listed after a later attempt has overwritten their records.
+	// A new attempt to split a shard replaces the record of the previous attempt in etcd. The driver keeps the
+	// replaced records in memory, up to maxReplacedSplits for the whole cluster.
 	maxReplacedSplits = 100
 )
 
-// For watch.go.
+// Timing for sending routes to routers (watch.go).
 const (
 	// minUpdateGap is the shortest time between two route updates. It lets a burst of changes, such as the many new
 	// leaders after a store has failed, travel in one update.
 	minUpdateGap = 20 * time.Millisecond
 )
 
-// For rebuild_offers.go.
+// Limits for collecting the stores' copies of etcd's records, from which a lost etcd is rebuilt (rebuild_offers.go).
 const (
-	// offerLifetime is how long the driver remembers that a store has offered its copy of etcd's records for a
-	// rebuild. Stores repeat the offer every 2 s.
+	// If the drivers lose their records in etcd, each store offers its own copy of these records. offerLifetime is
+	// how long the driver remembers such an offer. Stores repeat the offer every 2 s.
 	offerLifetime = 10 * time.Second
-	// These bound the copies of etcd's records that stores offer for a rebuild. With 4,096 shards of five replicas
-	// each, the offers take about 5 MiB.
+	// When the drivers have lost etcd's records, stores offer their own copies of those records. These constants
+	// limit the number and size of the offers. With 4,096 shards of five replicas each, the offers take about 5 MiB.
 	maxOffers     = 4096
 	maxOfferBytes = 32 << 20
 )
 
-// For oldcopy.go.
+// Timing for detecting that a store or driver runs on an old copy of its data directory (oldcopy.go).
 const (
-	// witnessInterval is how often the driver writes to etcd how far each store has synced. After a failover or power
-	// failure, the stored positions are therefore out of date by at most this interval.
+	// witnessInterval is how often the driver saves in etcd the RocksDB sequence number that each store has synced to
+	// disk. A store that restarts with a lower number runs on an old copy of its data. After a failover or power
+	// failure, the saved numbers are out of date by at most this interval.
 	witnessInterval = 3 * time.Second
-	// servingAfter is a period that begins once enough stores have confirmed that etcd's records are current. During
-	// that period, a single store can still mark the records as outdated. Every running store calls a new leader
-	// within this time.
+	// Each store keeps a copy of etcd's records. If a copy has changes that etcd lacks, either etcd is outdated, or
+	// the store belongs to a copy of this cluster. A newly elected driver assumes that etcd is outdated. After the
+	// delay servingAfter, it trusts etcd, and refuses the store instead.
+	//
+	// The delay starts once enough stores have confirmed that etcd is up to date. It is long enough for every running
+	// store to call the new leader.
 	servingAfter = 5 * time.Second
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 )
 
-// The reasons to restart the embedded etcd.
+// These errors make the driver restart its embedded etcd.
 var (
 	errNewAuthorities = errors.New("--tls-ca has changed")
 	errSuperseded     = errors.New("this placement driver has run on another directory since it used this one, and joins again")
@@ -26,7 +26,8 @@ func (s *Server) openEtcd(ctx context.Context) (err error) {
 		return s.startMember(ctx)
 	}
 	files := s.config.TLS
-	files.RequireRole = false // an external etcd has its own certificate
+	// An external etcd is not a store, router or driver, so do not require it to show a node certificate.
+	files.RequireRole = false
 	s.etcd, err = etcd.Dial(s.config.EtcdEndpoints, files, s.log)
 	return err
 }
@@ -50,8 +51,10 @@ func (s *Server) startMember(ctx context.Context) error {
 	return nil
 }
 
-// useEtcd runs everything that needs etcd until ctx ends. The embedded etcd reads its CA certificates only when it
-// starts, so it is restarted when they change. The driver's own ports stay open.
+// useEtcd runs the driver's background tasks that need etcd, until ctx ends.
+//
+// The embedded etcd reads the CA certificates only at startup. So useEtcd restarts etcd when these certificates
+// change. The driver's own ports stay open during the restart.
 func (s *Server) useEtcd(ctx context.Context) error {
 	for {
 		if err := s.dropFormerCandidates(ctx); err != nil && ctx.Err() == nil {
@@ -72,7 +75,9 @@ func (s *Server) useEtcd(ctx context.Context) error {
 		}
 		s.log.Info("restarting the embedded etcd", "cause", cause)
 		if err := s.restartMember(ctx); ctx.Err() != nil {
-			return s.closeEtcd() // Server.stop may have run before the new member existed
+			// If the driver began to shut down during the restart, close the new etcd here. Server.stop may have
+			// closed only the old one.
+			return s.closeEtcd()
 		} else if err != nil {
 			return fmt.Errorf("restart the embedded etcd (%w): %w", cause, err)
 		}
@@ -104,14 +109,15 @@ func (s *Server) watchAuthorities(ctx context.Context) error {
 	return nil
 }
 
-// restartMember closes the embedded etcd and starts it again. It retries the start, because the files of the
-// certificate and key may be in the middle of a replacement too.
+// restartMember closes the embedded etcd and starts it again. It retries the start, which can fail while the TLS
+// certificate and key files are being replaced.
 func (s *Server) restartMember(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, memberRestartTimeout)
 	defer cancel()
 	last := s.member.Load().Close(ctx)
 	if last == nil {
-		// Ignore the error of Retry, which would report the timeout instead of the cause.
+		// Keep the last error of startMember, and ignore the error of Retry, which would only say that the time ran
+		// out.
 		_, _ = backoff.Retry(ctx, func() (any, error) {
 			last = s.startMember(ctx)
 			return nil, last

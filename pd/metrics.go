@@ -13,7 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// metrics holds the counters and collects cluster gauges, which only the leader exports.
+// metrics is the placement driver's Prometheus collector. Every driver exports the counters, but only the leader
+// exports the gauges that describe the cluster.
 type metrics struct {
 	server *Server
 

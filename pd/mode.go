@@ -10,13 +10,16 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// reportedMode is the newest cluster mode, such as read-only or standby, that routers have seen in the answers of
-// shards. The shards own and enforce the mode. The driver needs this copy for cluster health and modeRules, and
-// stores it in etcd so that it is known even without routers.
+// reportedMode is the driver's copy of the cluster's mode: read-write, read-only or standby. The shards own and
+// enforce the mode. Routers learn it from the shards, and report it to the driver.
+//
+// The driver shows the mode in cluster health, and refuses changes of the access policy that the mode forbids. It
+// saves the mode in etcd, so that the mode is known even while no router runs.
 type reportedMode struct {
 	mu     sync.Mutex
 	newest meta.Mode // guarded by the field mu
-	stored meta.Mode // the mode that etcd has; only the coordinator uses this field
+	// stored is the cluster's mode, such as read-only, as last saved in etcd. Only the coordinator uses this field.
+	stored meta.Mode
 }
 
 func (m *reportedMode) load(ctx context.Context, from *meta.Term) (err error) {
@@ -25,7 +28,8 @@ func (m *reportedMode) load(ctx context.Context, from *meta.Term) (err error) {
 	return err
 }
 
-// apply records the mode that a router has reported, and returns whether the cluster's mode has changed.
+// apply records the cluster mode that a router has reported, such as read-only or standby. It returns whether the
+// mode has changed.
 func (m *reportedMode) apply(seen *pdpb.ObservedMode) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -42,8 +46,10 @@ func (m *reportedMode) get() meta.Mode {
 	return m.newest
 }
 
-// store writes the newest mode to etcd if it has changed. It skips the write while the cluster stays a standby. A
-// standby raises the mode's epoch with each backup delta that it applies, and each would otherwise cause a write.
+// store writes the cluster's mode (read-write, read-only or standby) to etcd if it has changed.
+//
+// A standby cluster keeps applying another cluster's incremental backups, and each one raises the counter Mode.Epoch.
+// To avoid an etcd write per backup, a change of only this counter is ignored in standby mode.
 func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	newest := m.get()
 	if newest == m.stored || newest.Name == pdpb.ModeStandby && m.stored.Name == pdpb.ModeStandby {
@@ -56,8 +62,9 @@ func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	return nil
 }
 
-// modeName returns the cluster's mode. Routers of release 0.4 do not report the mode. If no mode was reported, the
-// cluster counts as a standby if a backup report says that it is one.
+// modeName returns the cluster's mode: read-write, read-only or standby. The driver normally learns the mode from
+// routers, but routers of release 0.4 do not report it. Without a report, the cluster counts as a standby if it is
+// known to apply another cluster's backups. Otherwise it counts as read-write.
 func (t *term) modeName() string {
 	if name := t.mode.get().Name; name != "" {
 		return name
@@ -68,7 +75,8 @@ func (t *term) modeName() string {
 	return pdpb.ModeReadWrite
 }
 
-// addMode adds the cluster's mode, and any issue about it, to a status. The backups must have been added already.
+// addMode puts the cluster's mode (read-write, read-only or standby) into a status response. It adds an issue if the
+// cluster is read-only, or is a standby with an unknown lag. The caller must fill in status.Backups first.
 func addMode(status *pdpb.ClusterStatusResponse, mode string) {
 	status.Mode = mode
 	switch {

@@ -19,7 +19,7 @@ import (
 var errRouterWithoutNamespaces = status.Errorf(codes.FailedPrecondition,
 	"this router is too old to keep databases and namespaces apart: install a release whose --version shows feature level %d or higher", level.Namespaces)
 
-// ListNamespaces implements pdpb.AccessServer.
+// ListNamespaces implements pdpb.AccessServer. It returns the status of each namespace that the caller may see.
 func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespacesRequest) (*pdpb.ListNamespacesResponse, error) {
 	t, err := a.service.leading()
 	if err != nil {
@@ -46,7 +46,7 @@ func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespac
 	return resp, nil
 }
 
-// checkNamespaces returns why the namespaces of a new policy cannot replace the stored ones, or nil.
+// checkNamespaces returns an error if a new access policy changes the namespaces in a way that is not allowed.
 func (t *term) checkNamespaces(next *pdpb.AccessPolicy) error {
 	var obstacle string
 	t.withView(func(v *cluster.View) { obstacle = v.KeyspaceObstacle(func([]byte) bool { return true }) })
@@ -56,8 +56,9 @@ func (t *term) checkNamespaces(next *pdpb.AccessPolicy) error {
 	return access.ValidateChange(next, t.policy.Load().Record())
 }
 
-// watchKeyFor returns the value of the field WatchKey for the next access policy. A random key is generated when the
-// policy first has a namespace, and is kept from then on.
+// watchKeyFor returns the WatchKey to put into a new version of the access policy. A client in a namespace gets
+// tokens for resuming its watches, and routers sign these tokens with the WatchKey. The key is generated along with
+// the first namespace, and never changes.
 func watchKeyFor(next, stored *pdpb.AccessPolicy) []byte {
 	if len(stored.WatchKey) > 0 || len(next.Namespaces) == 0 {
 		return stored.WatchKey
@@ -65,8 +66,9 @@ func watchKeyFor(next, stored *pdpb.AccessPolicy) []byte {
 	return []byte(rand.Text())
 }
 
-// reserveNewKeyspaces reserves the key prefixes of databases and namespaces in a cluster that has no shards yet, if
-// the feature level allows that. The prefixes are thus reserved before routers serve the first request.
+// reserveNewKeyspaces enables numbered databases and namespaces in a new cluster, by reserving their key prefixes. It
+// runs before the first shards exist, so no client can have used these prefixes. It does nothing if the feature level
+// is too low.
 func (c *coordinator) reserveNewKeyspaces(ctx context.Context) error {
 	var at level.Level
 	c.withView(func(v *cluster.View) { at = v.Level() })
@@ -76,16 +78,20 @@ func (c *coordinator) reserveNewKeyspaces(ctx context.Context) error {
 	return c.storeKeyspaceState(ctx, pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED)
 }
 
-// reserveDueKeyspaces takes the next step towards reserving the prefixes of databases and namespaces in a
-// cluster that may already have keys.
+// reserveDueKeyspaces takes the next step towards enabling numbered databases and namespaces in an existing cluster.
+// First a router checks that no existing key begins with the prefixes that these features need. Then the driver
+// reserves the prefixes.
 func (c *coordinator) reserveDueKeyspaces(ctx context.Context) error {
 	var due pdpb.KeyspaceState
 	c.withView(func(v *cluster.View) { due = v.DueKeyspaceState() })
 	return c.storeKeyspaceState(ctx, due)
 }
 
-// storeKeyspaceState records in the access policy how far the key prefixes of databases and namespaces have been
-// reserved. The policy keeps its revision, because no administrator's edit can conflict with this change.
+// Numbered databases and namespaces need reserved key prefixes. storeKeyspaceState saves the progress of that
+// reservation, as a field of the access policy.
+//
+// It leaves the policy's revision unchanged. A new revision would make an administrator's concurrent edit fail
+// needlessly, since such edits never change this field.
 func (c *coordinator) storeKeyspaceState(ctx context.Context, state pdpb.KeyspaceState) error {
 	if state == c.policy.Load().Record().Keyspaces {
 		return nil

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// namespaceMetrics describes the gauges of namespaces. They avoid the label name "namespace", because Kubernetes sets
-// that label on every scrape target.
+// namespaceMetrics describes the Prometheus gauges about namespaces. None has a label called "namespace", because
+// that would clash with the label that Kubernetes adds.
 type namespaceMetrics struct {
 	count, keys, bytes, reads, writes, maxBytes, eviction *prometheus.Desc
 }

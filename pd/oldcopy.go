@@ -12,12 +12,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A store exits if the driver refuses it permanently, as it does for an old copy of a data directory. But it may
-// be the driver whose records are old, so the driver first compares them with the store's copy of the records
-// (R70). The errors of this file are not permanent: the store keeps running, and calls again.
+// This file detects that etcd has been restored from old data (R70). Each store keeps a copy of etcd's records, and
+// the checks here compare that copy with etcd. A store that they refuse keeps running, and tries again.
+//
+// These checks must run before the usual checks of a store's identity. The usual checks blame any mismatch on the
+// store, and make it exit. That would be wrong if etcd is the outdated side.
 
-// checkRegistration runs before a store registers. It refuses a store that has seen newer records than etcd has,
-// or that may still run at another address.
+// checkRegistration runs before a store registers. It refuses the store if its copy of etcd's records is newer than
+// etcd, or if the same store may still be running at another address.
 func (t *term) checkRegistration(caller *pdpb.RegisterRequest) (err error) {
 	if !t.copies.covers(caller.Store, caller.Copy) {
 		return t.refuseNewerRecords(caller)
@@ -29,12 +31,15 @@ func (t *term) checkRegistration(caller *pdpb.RegisterRequest) (err error) {
 	return err
 }
 
-// checkHeartbeat runs before a store's session opens. A store opens a session only after it has registered its boot.
-// If etcd does not know that boot, etcd must therefore be outdated. This check works even if the store keeps no copy
-// of the records.
+// checkHeartbeat refuses a new heartbeat stream if the store shows that etcd has lost changes. There are two signs of
+// this:
+//
+//   - The store's copy of etcd's records is newer than etcd.
+//   - etcd does not know the store's current boot, although a store registers each boot before it sends heartbeats.
+//     This works even for a store that keeps no copy.
 func (t *term) checkHeartbeat(caller *pdpb.RegisterRequest) error {
 	if caller.GetCluster() == 0 {
-		return nil // the view refuses a store without a cluster ID later
+		return nil // Skip the checks. View.Connect will refuse this store, because it has no cluster ID.
 	}
 	record := t.recordOf(caller)
 	unknownBoot := record.GetBoot() < caller.Boot && record.GetState() != metapb.StoreState_STORE_STATE_REMOVED
@@ -49,9 +54,13 @@ func (t *term) recordOf(caller *pdpb.RegisterRequest) (record *metapb.Store) {
 	return record
 }
 
-// refuseNewerRecords handles a store that has seen records which etcd lacks. If the driver has only just
-// started, and the caller is one of its recorded stores, the driver marks its own records as outdated and ends
-// its term. Otherwise it only refuses the caller, which may belong to a clone.
+// refuseNewerRecords refuses a store whose copy of etcd's records has changes that etcd lacks. Either etcd is
+// outdated, or the store belongs to a copy of this cluster. The driver marks etcd as outdated, and steps down, only
+// if all of these hold:
+//   - The driver has not yet served for the duration servingAfter.
+//   - The store has not been removed from the cluster.
+//   - The store runs at its recorded address. This is waived if the drivers' own addresses have changed since the
+//     store last registered.
 func (t *term) refuseNewerRecords(caller *pdpb.RegisterRequest) (err error) {
 	record, vouched := t.recordOf(caller), t.copies.vouched.Load()
 	isOwn := record.GetState() != metapb.StoreState_STORE_STATE_REMOVED && (record.GetAddr() == caller.Addr || t.relocation.Doubts(record))
@@ -60,21 +69,25 @@ func (t *term) refuseNewerRecords(caller *pdpb.RegisterRequest) (err error) {
 		t.withView(func(v *cluster.View) { err = v.RefuseUnknownRecords(caller, time.Now()) })
 		return err
 	}
-	// MarkOutdated fails if this driver has merely been deposed. If the call succeeds, the next leader finds the mark
-	// in etcd.
+	// The store has newer records than etcd. Mark etcd as outdated, and step down, so that the next leader starts
+	// with that knowledge.
+	//
+	// The newer records could also come from a driver that has just taken over as leader. No false mark results,
+	// because the former leader's writes fail.
 	err = errors.Join(errors.New("a store has newer records than this placement driver"), t.metaTerm.MarkOutdated(t.ctx))
 	t.end(err)
 	return err
 }
 
-// storedSynced remembers what the driver last wrote to etcd about how far each store has synced, and when (R1).
+// The driver saves in etcd how far each store has synced its data to disk. This reveals a store that restarts on an
+// old copy of its data (R1). storedSynced holds the values that were last saved, and the time when they were saved.
 type storedSynced struct {
 	all []meta.Synced
 	at  time.Time
 }
 
-// loadSynced reads from etcd how far each store has synced. It must run after loadRecords, which adds the stores
-// to the view.
+// loadSynced reads from etcd the RocksDB sequence number that each store has synced to disk. It must run after
+// loadRecords, which adds the stores to the view.
 func (c *coordinator) loadSynced(ctx context.Context) (err error) {
 	c.synced.all, err = c.metaTerm.ReadSynced(ctx)
 	c.withView(func(v *cluster.View) {
@@ -85,8 +98,8 @@ func (c *coordinator) loadSynced(ctx context.Context) (err error) {
 	return err
 }
 
-// storeSynced writes to etcd how far each store has synced, at most once per witnessInterval, and only if that
-// has changed.
+// storeSynced writes to etcd the RocksDB sequence number that each store has synced to disk. It writes at most once
+// per witnessInterval, and only if a number has changed.
 func (c *coordinator) storeSynced(ctx context.Context, now time.Time) error {
 	if now.Sub(c.synced.at) < witnessInterval {
 		return nil

@@ -18,13 +18,15 @@ func (s *Server) originOf(ctx context.Context) client.Origin {
 	if len(metadata.ValueFromIncomingContext(ctx, client.ForwardedByKey)) == 0 {
 		return direct
 	}
-	// A driver of an older release forwards calls without saying who made them. Such calls count as anonymous.
+	// The call was forwarded, so read the original caller from its header. Treat the call as anonymous if the
+	// forwarder is not trusted, or if the header is missing, as it is with older releases.
 	var o client.Origin
 	if !direct.Trusted || json.Unmarshal([]byte(header(ctx, client.OriginKey)), &o) != nil {
 		return client.Origin{Remote: direct.Remote}
 	}
 	o.Node = o.Node && direct.Node
-	// The follower that forwarded the call may run with less strict flags than this driver.
+	// Apply --tls-require-role to the original caller here, because the driver that forwarded the call may run
+	// without that flag.
 	if s.config.TLS.RequireRole && !o.Node {
 		o.Trusted, o.User = false, ""
 	}
@@ -37,12 +39,13 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 		return client.Origin{}
 	}
 	sender, o := tlsconfig.PeerFrom(ctx), client.PeerOrigin(ctx)
-	// Trusting a sender without a node certificate adds no risk here. That happens only without --tls-require-role,
-	// and such a sender can then also read and write etcd.
+	// Decide whether the sender counts as a cluster process, which may read password hashes and act for users. A node
+	// certificate is always enough. Without --tls-require-role, passing the TLS checks is enough on loopback, or with
+	// --insecure. That adds no risk, because such a sender could read and write etcd directly anyway.
 	o.Trusted = sender.Node || s.config.TLS.AdmitsAsNode(sender) && (s.config.Insecure || isLoopback(from.Addr))
 	if users := metadata.ValueFromIncomingContext(ctx, client.UserKey); o.Trusted && len(users) > 0 {
-		// A call that a router makes for a client never gets the router's rights, even if the client has no user
-		// name.
+		// A router is calling on behalf of a client, so use the client's identity. If the client has no user name,
+		// use the placeholder noUser. An empty name would give the call the router's own rights.
 		o.User, o.Remote = cmp.Or(users[0], noUser), header(ctx, client.RemoteKey)+" via "+o.Remote
 	}
 	return o
@@ -51,8 +54,9 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 // noUser stands for a router's client that has no user name. No real user can have this name.
 const noUser = "-"
 
-// memberOf returns the caller's description of itself, as client.CallerOf does. With --tls-require-role, it drops the
-// name of a caller without a node certificate, so that a client cannot pose as a store or router in cluster health.
+// memberOf returns the cluster ID and the process name that the caller has sent. With --tls-require-role, it clears
+// the name unless the caller has a node certificate. Otherwise any client could appear as a store or router in
+// cluster health.
 func (s *Server) memberOf(ctx context.Context) client.Caller {
 	c := client.CallerOf(ctx)
 	if s.config.TLS.RequireRole && !s.originOf(ctx).Node {

@@ -22,26 +22,26 @@ type placing struct {
 	numbered uint64
 	config   meta.SchedulerConfig
 	rules    placement.Rules
-	// ignored are the stored settings that have no effect, with the cause.
+	// ignored holds the stored settings that are unknown or invalid. It maps each setting's name to the error.
 	ignored map[string]error
 	// snapshot is the latest snapshot of the cluster.
 	snapshot *cluster.Snapshot
-	// The fields looked and cost are the start time and the duration of the last call of coordinator.place. They are
-	// used to space out the checks of running operations, so that these take at most a tenth of the coordinator's
-	// time.
+	// looked is when the coordinator last began to check the running operations, and "cost" is how long that took.
+	// The coordinator uses both to limit these checks to a tenth of its time.
 	looked time.Time
 	cost   time.Duration
 	passed time.Time
-	// nextRefresh is the earliest time at which a query takes a new cluster snapshot.
+	// nextRefresh is the earliest time at which a client's query may cause a new snapshot of the cluster. It limits
+	// the time that the coordinator spends on such snapshots.
 	nextRefresh time.Time
-	// pendingRemovals holds, for each shard, the stores that are leaving and the fence that the shard must apply
-	// first.
+	// pendingRemovals holds, for each shard, the stores that are leaving it. Each entry also has the fence that the
+	// shard must apply before these stores are dropped from its record.
 	pendingRemovals map[ident.ShardID]pendingRemoval
 	// drains records how much data each draining store held when this driver first saw it draining.
 	drains map[ident.StoreID]drain
-	// hostsChanged says that the heartbeat streams have yet to be notified of changed shard records. They are
-	// notified only once per coordinator round, because each notification makes every stream scan all replicas of its
-	// store.
+	// hostsChanged is set if the list of stores in a shard's record has changed, and the heartbeat streams have not
+	// been notified yet. The coordinator sends one notification for many changes, because each notification makes
+	// every stream scan all replicas of its store.
 	hostsChanged bool
 	// splitting says that a split is under way.
 	splitting bool
@@ -51,14 +51,14 @@ type placing struct {
 	locality schedule.Locality
 }
 
-// pendingRemoval lists the stores that are leaving a shard, and the fence that the shard must apply first. That fence
-// invalidates every earlier instruction that could add one of these stores back.
+// pendingRemoval lists the stores that are about to be dropped from a shard's record. Before they are dropped, the
+// shard must apply the fence. It then rejects any delayed instruction that would add one of these stores back.
 type pendingRemoval struct {
 	fence  *metapb.Fence
 	stores []ident.StoreID
 }
 
-// drain is how much a draining store held, and when.
+// drain records when this driver first saw a store draining, and how many bytes the store held then.
 type drain struct {
 	began time.Time
 	bytes float64
@@ -73,7 +73,8 @@ func newPlacing() placing {
 	}
 }
 
-// due reports whether running operations, removals or splits need another check.
+// due reports whether it is time to check the progress of running operations, removals and splits. It spaces the
+// checks so that they take at most a tenth of the coordinator's time.
 func (p *placing) due(now time.Time) bool {
 	return now.Sub(p.looked) > 10*p.cost && (len(p.controller.Running()) > 0 || len(p.pendingRemovals) > 0 || p.splitting)
 }
@@ -111,8 +112,8 @@ func (c *coordinator) place(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// act handles the next actions of operations. It writes changes of shard records to etcd, and returns the
-// instructions to send, by store.
+// act carries out what the running operations need next. It writes changes of shard records to etcd, and returns the
+// instructions that the caller must send to each store.
 func (c *coordinator) act(ctx context.Context, acts []*operation.Act) (map[ident.StoreID][]*pdpb.Order, error) {
 	instructions := map[ident.StoreID][]*pdpb.Order{}
 	for _, act := range acts {
@@ -131,7 +132,8 @@ func (c *coordinator) act(ctx context.Context, acts []*operation.Act) (map[ident
 	return instructions, nil
 }
 
-// changeHosts adds a store to a shard's record, or drops it from the record.
+// A shard's record in etcd lists its hosts, the stores that may have a replica. changeHosts adds or drops one host by
+// running the given callback. It then updates the driver's cached copy of the record.
 func (c *coordinator) changeHosts(ctx context.Context, id ident.ShardID, store ident.StoreID,
 	change func(context.Context, meta.Shard, ident.StoreID) (meta.Shard, error),
 ) error {
@@ -144,9 +146,9 @@ func (c *coordinator) changeHosts(ctx context.Context, id ident.ShardID, store i
 	return nil
 }
 
-// advanceRemovals drops from each shard's record the stores that are neither members nor targets of an operation. It
-// first raises the shard's fence, so that no instruction in flight adds them back, and then changes the record. Their
-// data is discarded last.
+// A shard's record may still list a store that has no replica of the shard, and is not about to get one.
+// advanceRemovals removes such stores in two steps. First it raises the shard's fence, so that no delayed instruction
+// can add them back. Then it drops them from the record. The stores discard the shard's data only after that.
 func (c *coordinator) advanceRemovals(ctx context.Context, instructions map[ident.StoreID][]*pdpb.Order) error {
 	for i := range c.placing.snapshot.Shards {
 		sh := &c.placing.snapshot.Shards[i]
@@ -159,8 +161,8 @@ func (c *coordinator) advanceRemovals(ctx context.Context, instructions map[iden
 		if !known || slices.ContainsFunc(leavers, func(s ident.StoreID) bool { return !slices.Contains(f.stores, s) }) {
 			c.withView(func(v *cluster.View) { f.fence = v.NextFence() })
 		}
-		// Forget the stores that have left. If such a store is added and removed again, its removal needs a new
-		// fence.
+		// Forget the stores that are no longer leaving the shard. If one of them rejoins and later leaves again, the
+		// check above must issue a new fence. The old fence would not block the instructions sent in between.
 		f.stores = leavers
 		c.placing.pendingRemovals[sh.ID] = f
 		gone, err := c.dropHosts(ctx, sh, f, leavers)
@@ -193,8 +195,8 @@ func (c *coordinator) leavers(sh *cluster.ShardInfo) []ident.StoreID {
 	return leavers
 }
 
-// dropHosts removes from a shard's record each leaving store that can safely go. It reports whether all leaving
-// stores are gone.
+// dropHosts tries to remove the given stores from the shard's record in etcd. It skips a store whose removal is not
+// safe yet. It returns true if it has removed them all.
 func (c *coordinator) dropHosts(ctx context.Context, sh *cluster.ShardInfo, f pendingRemoval, leavers []ident.StoreID) (gone bool, err error) {
 	gone = true
 	for _, s := range leavers {
@@ -272,7 +274,7 @@ func (c *coordinator) logEnd(r operation.Record) {
 	c.log.Info("operation ended", "number", r.Number, "shard", r.Shard, "outcome", r.Message(), "after", r.Ended.Sub(r.Began).Round(time.Millisecond))
 }
 
-// input is what the schedulers look at.
+// input collects the cluster state and the settings that the schedulers need for one run.
 func (c *coordinator) input() schedule.Input {
 	return schedule.Input{
 		Snapshot:   c.placing.snapshot,
@@ -286,7 +288,7 @@ func (c *coordinator) input() schedule.Input {
 	}
 }
 
-// everything is the name under which all schedulers are paused at once.
+// everything is a special scheduler name. Pausing it pauses all schedulers.
 const everything = "all"
 
 func (c *coordinator) paused(name string) bool {

@@ -17,7 +17,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// processReports holds what other processes have reported about themselves in their Discover calls.
+// processReports holds the latest status report of each store, router and other driver. They send these reports with
+// the Discover RPC.
 type processReports struct {
 	mu  sync.Mutex
 	all map[processKey]processReport
@@ -33,7 +34,8 @@ type processReport struct {
 	status  *pdpb.ProcessStatus
 }
 
-// note stores a process's report in place of its previous report.
+// note saves the latest status report of a store, router or driver. The report replaces the previous one from the
+// same process.
 func (p *processReports) note(req *pdpb.DiscoverRequest, now time.Time) {
 	if req.GetProcess() == nil || proto.Size(req.Process) > maxProcessReportBytes {
 		return
@@ -48,7 +50,8 @@ func (p *processReports) note(req *pdpb.DiscoverRequest, now time.Time) {
 		return
 	}
 	if known {
-		// A delayed report makes the sender's clock look slow, so use the higher of the last two estimates.
+		// Each report gives an estimate of how far the sender's clock is ahead. A delayed report gives too low an
+		// estimate, so use the higher of the last two.
 		report.status.ClockAheadMs = new(max(report.aheadMs, previous.aheadMs))
 	}
 	if p.all == nil {
@@ -57,7 +60,8 @@ func (p *processReports) note(req *pdpb.DiscoverRequest, now time.Time) {
 	p.all[key] = report
 }
 
-// list returns the reports that have not expired, together with the leading driver's own report, sorted by name.
+// list returns the latest status of each store, router and driver, sorted by name. It leaves out expired reports. The
+// caller passes the report of this driver, the leader, as the first argument.
 func (p *processReports) list(own *pdpb.DiscoverRequest, now time.Time) []*pdpb.ProcessStatus {
 	leader := processStatus(own)
 	leader.ClockAheadMs = new(int64(0))
@@ -72,7 +76,7 @@ func (p *processReports) list(own *pdpb.DiscoverRequest, now time.Time) []*pdpb.
 	return all
 }
 
-// reportedSince reports whether a process of this name has reported after a time.
+// reportedSince reports whether a status report from the named process has arrived after the given time.
 func (p *processReports) reportedSince(name string, since time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,7 +88,8 @@ func (p *processReports) reportedSince(name string, since time.Time) bool {
 	return false
 }
 
-// expire removes the old reports. The caller holds mu.
+// expire removes the old status reports. They have the same lifetime as reports of certificate problems. The caller
+// must hold p.mu.
 func (p *processReports) expire(now time.Time) {
 	maps.DeleteFunc(p.all, func(_ processKey, r processReport) bool { return now.Sub(r.at) > certificateReportShown })
 }
@@ -104,8 +109,9 @@ func (s *Server) noteProcess(ctx context.Context, req *pdpb.DiscoverRequest) {
 	}
 }
 
-// passReportOn forwards to the leading driver what a process has reported to this driver. A process that has once
-// failed to reach the leader keeps reporting to another driver, for as long as its stream to that driver lasts.
+// passReportOn forwards the status report of a store, router or driver to the leading driver. A process may be
+// connected to a driver that does not lead. It keeps sending its reports there while that connection lasts, so the
+// leader would otherwise never see them.
 func (s *Server) passReportOn(ctx context.Context, req *pdpb.DiscoverRequest, own ident.ClusterID) {
 	caller := client.CallerOf(ctx)
 	conn, _ := s.forward.leader()
@@ -123,7 +129,8 @@ func (s *Server) fromProcess(ctx context.Context) bool {
 	return s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) && s.memberOf(ctx).Member != ""
 }
 
-// driverPrefix, followed by the driver's address, is the name of a driver in a report.
+// driverPrefix begins the name that a placement driver gives itself in its status reports. The driver's address
+// follows.
 const driverPrefix = "placement driver at "
 
 // ownReport describes this driver.
@@ -133,8 +140,8 @@ func (s *Server) ownReport() *pdpb.DiscoverRequest {
 	return &pdpb.DiscoverRequest{Process: report, CertificateIssues: client.CertificateIssues(s.config.TLS)}
 }
 
-// reportToLeader sends this driver's report to the leading driver at intervals, until ctx ends. It sends nothing
-// while this driver leads.
+// reportToLeader periodically sends this driver's status to the leading driver, until ctx ends. The status includes
+// certificate problems and broken connections to other drivers. Nothing is sent while this driver leads.
 func (s *Server) reportToLeader(ctx context.Context) error {
 	for tick := time.Tick(followerReportInterval); ; {
 		select {
@@ -146,13 +153,16 @@ func (s *Server) reportToLeader(ctx context.Context) error {
 		if conn == nil {
 			continue
 		}
-		// Ask the leader for the cluster's ID each time. The ID changes when the drivers are recovered, and a report
-		// with the former ID would count as a call from another cluster.
+		// Call Discover twice: first to get the leader's cluster ID, and then to send the report with that ID.
+		//
+		// The ID cannot be cached. Drivers that have lost their data create a new ID, and get the old one back when
+		// the data is restored. A report with a stale ID would seem to come from another cluster.
 		leader := pdpb.NewDiscoveryClient(conn)
 		call, cancel := context.WithTimeout(ctx, followerReportTimeout)
 		if resp, err := leader.Discover(call, &pdpb.DiscoverRequest{}); err == nil {
 			self := client.Caller{Cluster: ident.ClusterID(resp.Cluster), Member: s.memberName()}
-			_, _ = leader.Discover(self.Outgoing(call), s.ownReport()) // the next tick reports again
+			// An error is ignored, because the next tick sends another report.
+			_, _ = leader.Discover(self.Outgoing(call), s.ownReport())
 		}
 		cancel()
 	}

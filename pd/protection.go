@@ -17,8 +17,9 @@ import (
 const needsRoles = "run all processes with node certificates and --tls-require-role (docs/operations/enable-tls.md), " +
 	"or the placement drivers with --insecure if a firewall guards their ports and those of the stores (docs/operations/security.md)"
 
-// checkProtectable fails if authentication cannot be enforced. That is the case if the driver cannot tell clients
-// from routers, because routers are allowed to read the password hashes.
+// checkProtectable returns an error if clients could bypass user authentication. Without --tls-require-role, a client
+// could pose as a router, and read the password hashes. So that flag is required, unless --insecure is set or the
+// driver listens only on loopback.
 func (s *Server) checkProtectable() error {
 	if s.config.TLS.RequireRole || s.config.Insecure || isLoopback(s.listener.Addr()) {
 		return nil

@@ -10,13 +10,14 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// roleMarker is an empty file in the data directory. It says that the embedded etcd last ran with --tls-require-role.
-// A record in etcd would not do: reading it requires starting etcd, which would already be open to clients by then.
+// roleMarker names an empty file in the data directory. The file exists if the driver last ran with
+// --tls-require-role. The next start uses it to detect that the flag was dropped by mistake. A key in etcd would be
+// read too late, because etcd would already be accepting ordinary client certificates.
 const roleMarker = "tls-require-role"
 
-// checkRoleKept refuses a start that drops --tls-require-role. Such a start would open etcd to the certificates of
-// clients, and go unnoticed because everything else keeps working. A start without any TLS is allowed, because it
-// cannot go unnoticed.
+// checkRoleKept refuses to start without --tls-require-role if the driver last ran with that flag. Without the flag,
+// etcd would accept the certificates of ordinary clients. An administrator would not notice, because everything keeps
+// working. Turning TLS off entirely is allowed, because that change is obvious.
 func (c Config) checkRoleKept() error {
 	if !c.TLS.Enabled() || c.TLS.RequireRole || c.Insecure {
 		return nil
@@ -32,8 +33,8 @@ func (c Config) checkRoleKept() error {
 		"set the flag again, or remove %s if you accept that", marker)
 }
 
-// recordRole creates the file roleMarker if --tls-require-role is set, and removes it otherwise. The embedded etcd
-// must already hold the lock of the data directory.
+// recordRole creates a marker file if --tls-require-role is set, and removes the file otherwise. The next start can
+// thus detect that the flag was dropped. The embedded etcd must already hold the lock of the data directory.
 func (c Config) recordRole() error {
 	marker := filepath.Join(c.DataDir, roleMarker)
 	if c.TLS.RequireRole {

@@ -22,19 +22,22 @@ import (
 
 var (
 	errRebuilt = errors.New("the records are being rebuilt from the stores")
-	// Only a caller that acts as the cluster itself may rebuild the records. Users cannot be authenticated here: an
-	// empty driver knows no users, and an outdated driver would accept revoked ones.
+	// errNotOwner refuses a request to rebuild etcd's records if the caller lacks the cluster's own credentials, such
+	// as a node certificate. A password is not enough, because the driver's list of users is lost or outdated at that
+	// point.
 	errNotOwner = status.Error(codes.PermissionDenied, "only the cluster's owner may recover the placement drivers: "+
 		"call a placement driver with a node certificate (--tls-cert, --tls-key), or over loopback if the cluster has none")
 )
 
-// RecoverDrivers implements pdpb.PlacementServer.
+// RecoverDrivers implements pdpb.PlacementServer. It rebuilds lost or outdated etcd records from the copies that the
+// stores keep. Unless req.Commit is set, it only describes the plan.
 func (a *admin) RecoverDrivers(ctx context.Context, req *pdpb.RecoverDriversRequest) (*pdpb.RecoverDriversResponse, error) {
 	t, err := a.service.leading()
 	if err != nil {
 		return nil, err
 	}
-	// This lock keeps stores from registering between the check below and the end of the term.
+	// Block the registration of stores until this call ends. Otherwise a store could register after the check below
+	// has found etcd empty, and the rebuild would overwrite its record.
 	release, err := t.holdRegistry(ctx)
 	if err != nil {
 		return nil, a.service.statusOf(t, err)
@@ -81,7 +84,8 @@ func nothingToRecover(t *term) *pdpb.RecoverDriversResponse {
 		"if that is a new cluster by mistake, stop its stores, and start the drivers with empty directories", t.cluster.ID)}}
 }
 
-// plannedRebuild is the newest copy of the records that any store has, and the changes that a rebuild makes to it.
+// plannedRebuild is a plan to restore the driver's lost etcd records. It holds the newest copy of these records that
+// any store has, and the changes to be made to that copy.
 type plannedRebuild struct {
 	meta.Contents
 	image  meta.Image
@@ -110,8 +114,8 @@ func planRebuild(from *storeOffers, dead []uint64) (*plannedRebuild, error) {
 	return r, r.separateFromOriginal()
 }
 
-// separateFromOriginal adapts the records if this cluster is, or may be, a clone. The stores of a clone run on copies
-// of the recorded stores' directories.
+// separateFromOriginal handles a cluster that is, or may be, a clone: its stores run on copies of another cluster's
+// data directories. It changes the restored etcd records so that the clone is not mistaken for the original cluster.
 func (r *plannedRebuild) separateFromOriginal() error {
 	if restored := ident.ClusterID(r.offers[0].Identity.Cluster); restored != r.Cluster.ID {
 		r.plan.Notes = append(r.plan.Notes, fmt.Sprintf("it is restored from volumes of cluster %v, and needs a backup location of its own", r.Cluster.ID))
@@ -127,8 +131,9 @@ func (r *plannedRebuild) separateFromOriginal() error {
 	return r.image.Relocate()
 }
 
-// commit stages the rebuilt records in etcd and ends the term, so that the next term installs them. It continues
-// even if the caller disconnects.
+// commit writes the rebuilt records to a staging area in etcd, and makes this driver step down. The next leader
+// installs the staged records in place of the current ones. The write continues even if the administrator's client
+// disconnects.
 func (r *plannedRebuild) commit(t *term) error {
 	image, err := r.image.Rebuilt(r.plan.Stores, r.plan.Shards, r.plan.TermBase)
 	if err != nil {

@@ -21,24 +21,27 @@ var outdatedIssue = health.Issue{
 	Todo: "`miructl pd recover` takes the records from the stores (docs/operations/placement-driver.md)",
 }
 
-// storeCopies tracks, for one term, the copies of etcd's records that the stores keep (R51).
+// Each store keeps a copy of etcd's records, so that a lost or outdated etcd can be detected and rebuilt (R51).
+// storeCopies tracks the state of these copies while this driver leads.
 type storeCopies struct {
-	// The fields history and outdated do not change during the term. The field outdated is set if an earlier leader
-	// has found that a store has newer records than etcd.
+	// history lists the drivers' recent leadership terms. The driver needs it to tell whether a store's copy of
+	// etcd's records is newer than etcd. The field "outdated" is true if an earlier leader has found such a copy.
+	// Neither field changes while this driver leads.
 	history  meta.History
 	outdated bool
-	// vouched is when enough stores had confirmed that their copies are no newer than etcd's records. It is nil until
-	// then.
+	// vouched is the time when enough stores had confirmed that etcd is up to date. It is nil until then. Each store
+	// keeps a copy of etcd's records, and counts as a confirmation if etcd has everything in that copy.
 	vouched atomic.Pointer[time.Time]
 
 	mu sync.Mutex
-	// saved has, for each heartbeat stream, the version of the records that its store has synced. Stores that keep no
-	// copy are left out.
+	// saved holds, for each connected store, the version of etcd's records that the store has synced to its disk.
+	// Stores that keep no copy of the records are left out.
 	saved   map[*copyFeed]uint64
 	changed notifier
-	// checked lists the stores whose copy was found to be no newer than etcd. The value is false if a store had no
-	// copy that could confirm the records. A listed store needs no further check, because its later copies come from
-	// this term.
+	// Each store keeps a copy of etcd's records, and the driver checks that the copy is not newer than etcd. checked
+	// holds the IDs of the stores that have passed. The value is false if the copy was unexpectedly empty, and so
+	// proves nothing about etcd. One check per store is enough, because all later updates of its copy come from this
+	// driver.
 	checked map[uint64]bool
 }
 
@@ -51,8 +54,8 @@ func (c *storeCopies) load(ctx context.Context, from *meta.Term) (err error) {
 	return err
 }
 
-// checkCurrent refuses the call of a store or router if this driver's records are outdated. The caller keeps serving,
-// and tries again.
+// checkCurrent refuses the call of a store or router if this driver's etcd records are outdated. That store or router
+// keeps serving its clients, and calls again later.
 func (c *storeCopies) checkCurrent() error {
 	if c.outdated {
 		return status.Error(codes.Unavailable, outdatedIssue.String())
@@ -60,16 +63,20 @@ func (c *storeCopies) checkCurrent() error {
 	return nil
 }
 
-// awaitVouched waits until enough stores have confirmed that etcd's records are current. A router must not get the
-// access policy earlier. The records may date from before authentication was enabled or a password was revoked, and
-// only a store's copy can show that.
+// awaitVouched waits until the driver knows whether etcd was restored from old data. To find out, the driver compares
+// etcd with the copies of the records that stores keep.
+//
+// Call it before sending the access policy to a router. An old policy could have authentication off, or accept a
+// revoked password.
 func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 	for {
 		changed := t.routes.listen()
 		var hasShards bool
 		t.withView(func(v *cluster.View) { hasShards = v.Bootstrapped() })
 		if !hasShards || c.outdated || c.vouched.Load() != nil {
-			return nil // if the records are outdated, checkCurrent refuses the router's call
+			// Stop waiting once the driver knows whether etcd's records are up to date. A new cluster without shards
+			// need not wait at all. Outdated records are no error here, because checkCurrent reports them separately.
+			return nil
 		}
 		select {
 		case <-changed:
@@ -81,8 +88,9 @@ func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 	}
 }
 
-// await waits until the connected stores have synced their copies of the current records. A later rebuild from these
-// copies then cannot undo an acknowledged change. The wait takes at most half of the caller's remaining time.
+// await waits until every connected store has saved the current version of etcd's records to disk. Call it before
+// acknowledging a change, so that the change survives the loss of etcd. It gives up silently after confirmTimeout, or
+// halfway to the deadline of ctx if that is sooner.
 func (c *storeCopies) await(ctx context.Context, t *term) {
 	wait := confirmTimeout
 	if deadline, ok := ctx.Deadline(); ok {
@@ -92,7 +100,9 @@ func (c *storeCopies) await(ctx context.Context, t *term) {
 	defer cancel()
 	snapshot, err := t.metaTerm.Snapshot(ctx)
 	if err != nil {
-		return // the stores get the change with their next heartbeats
+		// If etcd cannot be read, do not wait for the stores to save its records. They will still get the records
+		// with their next heartbeats.
+		return
 	}
 	t.instructions.notify()
 	for ctx.Err() == nil {
@@ -118,7 +128,7 @@ func (c *storeCopies) allHave(version uint64) bool {
 	return true
 }
 
-// covers reports whether etcd has every change that a store's copy of the records has.
+// covers reports whether etcd's records are at least as up to date as the copy of them that a store has saved.
 func (c *storeCopies) covers(store uint64, saved *pdpb.RecordsCopy) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,8 +136,9 @@ func (c *storeCopies) covers(store uint64, saved *pdpb.RecordsCopy) bool {
 	return checked && saved.GetTermNonce() == 0 || c.history.Covers(saved)
 }
 
-// note remembers the version of a store's copy of the records. The caller has checked that the copy is no newer than
-// etcd. If enough stores have now passed that check, note marks etcd's records as confirmed.
+// note remembers which version of etcd's records a store has saved. The caller must have checked that the store's
+// copy is not newer than etcd. When enough stores have passed that check, etcd counts as up to date, and c.vouched is
+// set.
 func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +151,10 @@ func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 	}
 	t := f.term
 	t.withView(func(v *cluster.View) {
-		if !checked { // Stores up to release 0.4 keep no copy of the records, so a store may also count without a copy.
+		// The store's copy of the records is not newer than etcd. Count that as a confirmation that etcd is up to
+		// date, unless the copy is empty. Releases up to 0.4 make no copies, so always count the store if it or the
+		// cluster is that old.
+		if !checked {
 			c.checked[f.store.Store] = saved == nil || saved.Version != 0 || v.Level() <= level.Namespaces
 		}
 		if c.vouched.Load() == nil && v.Vouched(c.checked, !t.policy.Load().Enabled()) {
@@ -152,16 +166,22 @@ func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 
 // copyFeed keeps one store's copy of etcd's records up to date, through that store's heartbeat stream.
 type copyFeed struct {
-	store   *pdpb.RegisterRequest
-	term    *term
-	trusted bool        // the store may read password hashes
-	sent    uint64      // sent is the version of the records that was last sent. The responding goroutine owns it.
-	wanted  atomic.Bool // set if the store keeps a copy of the records
+	store *pdpb.RegisterRequest
+	term  *term
+	// trusted is true if the store's copy of etcd's records may include the user accounts and their password hashes.
+	trusted bool
+	// sent is the version of etcd's records that was last sent to the store. Only the goroutine that sends the
+	// heartbeat responses uses it.
+	sent   uint64
+	wanted atomic.Bool // set if the store keeps a copy of etcd's records, and so needs updates
 }
 
-// observe checks the copy of the records that a store's report describes. It must be called before the report is
-// applied. That way every instruction is sent with the records from which it derives, and outdated records never
-// replace a store's newer copy.
+// Each store keeps a copy of etcd's records, and reports the copy's version in its heartbeats. observe records that
+// version, and enables updates of the copy. It fails if the copy is newer than etcd, because such a copy must not be
+// overwritten.
+//
+// Call observe before handling the rest of the heartbeat. Otherwise the store could get an instruction without the
+// records on which it is based.
 func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
 	t, c := f.term, &f.term.copies
 	if !c.covers(f.store.Store, saved) {
@@ -173,7 +193,9 @@ func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
 	return nil
 }
 
-// close stops tracking the store's copy of the records. The method observe must not be called afterwards.
+// close is called when the store's heartbeat stream ends. After some changes, the driver waits until all connected
+// stores have saved a copy of etcd's records. close removes this store from that set. Do not call f.observe
+// afterwards.
 func (f *copyFeed) close() {
 	c := &f.term.copies
 	c.mu.Lock()
@@ -182,8 +204,11 @@ func (f *copyFeed) close() {
 	c.changed.notify()
 }
 
-// next returns the records that the store's copy lacks, which may be none. Call it after choosing the store's
-// instructions, so that the result includes the records from which the instructions derive.
+// next returns the etcd records that have changed since the last response to this store. The store uses them to
+// update its copy. The result may be empty.
+//
+// Choose the response's instructions before calling next. The store then gets each instruction together with the
+// records on which it is based.
 func (f *copyFeed) next() (*pdpb.RecordsCopy, error) {
 	if !f.wanted.Load() {
 		return &pdpb.RecordsCopy{}, nil

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// OfferRecords implements pdpb.PDServer. It declines a valid offer with the code Unavailable, so that the store tries
-// its next driver.
+// OfferRecords implements pdpb.PDServer. A store calls it to offer its copy of etcd's records to a driver that has
+// lost them. A driver that does not need the copy answers Unavailable, so that the store tries the next driver.
 func (s *service) OfferRecords(_ context.Context, offer *pdpb.OfferRecordsRequest) (*pdpb.OfferRecordsResponse, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -31,31 +31,33 @@ func (s *service) OfferRecords(_ context.Context, offer *pdpb.OfferRecordsReques
 		return nil, status.Error(codes.Unavailable, "this placement driver does not need these records")
 	}
 	if t.copies.outdated && len(offer.Replicas) == 0 && t.copies.history.Covers(offer.Copy) {
-		// Ignore the copy of a new store. It comes from the outdated records, and its version may by now exceed that of
-		// the records to be recovered.
+		// etcd was restored from old data, and will be rebuilt from the newest copy of its records on any store. But
+		// this store is new, and got its copy from the outdated etcd. That copy may still have the highest version
+		// number. Treat it as empty, so that the rebuild does not choose it.
 		offer.Copy = &pdpb.RecordsCopy{Term: offer.Copy.Term}
 	}
 	wanted, err := t.offers.add(offer, time.Now())
 	return &pdpb.OfferRecordsResponse{WantsRecords: wanted}, err
 }
 
-// needsRecords reports whether this driver's records are empty or outdated, so that a rebuild would replace nothing
-// of value.
+// needsRecords reports whether this driver's etcd records are empty or outdated. Only then may they be replaced with
+// a copy from a store.
 func (t *term) needsRecords() bool {
 	var empty bool
 	t.withView(func(v *cluster.View) { empty = v.StoresVersion() == 0 })
 	return empty || t.copies.outdated
 }
 
-// storeOffers tracks the stores that have recently offered their copies of etcd's records for a rebuild. It keeps the
-// contents of the newest copy only.
+// If the drivers lose their records in etcd, each store offers its own copy of these records. storeOffers collects
+// the recent offers. It keeps the actual records of the newest copy only.
 type storeOffers struct {
 	mu sync.Mutex
-	// byAddr holds the offers without their records. The key is the address, because two processes may claim to be
-	// the same store.
+	// byAddr holds the latest offer of each store. An offer says which version of etcd's records the store could
+	// supply, but does not include the records. The key is the store's address, because two processes may report the
+	// same store ID.
 	byAddr map[string]receivedOffer
-	// whole has the records of the copy that was last found to be the newest. The field wholeOf is the ID of that
-	// copy's cluster.
+	// At first, stores report only the version of their copy of etcd's records. The store with the newest copy then
+	// sends the whole copy, which is kept in "whole". wholeOf is the ID of that store's cluster.
 	whole   *pdpb.RecordsCopy
 	wholeOf uint64
 }
@@ -66,8 +68,8 @@ type receivedOffer struct {
 	bytes int
 }
 
-// add remembers that a store offers its copy of the records, and reports whether the store should send the copy's
-// contents.
+// add remembers that a store offers its copy of etcd's records. It returns true if the store should now send the
+// contents, because its copy is the newest and this driver does not have it yet.
 func (s *storeOffers) add(offer *rebuild.Offer, now time.Time) (wanted bool, err error) {
 	sent := offer.Copy
 	offer.Copy = &pdpb.RecordsCopy{Term: sent.Term, Version: sent.Version, Abandoned: sent.Abandoned}
@@ -99,13 +101,14 @@ func (s *storeOffers) add(offer *rebuild.Offer, now time.Time) (wanted bool, err
 	return false, nil
 }
 
-// holds reports whether the records of the offered copy have arrived. The caller holds mu.
+// holds reports whether this driver has already received the version of etcd's records that a store offers. The
+// caller holds mu.
 func (s *storeOffers) holds(offer *rebuild.Offer) bool {
 	return offer != nil && s.wholeOf == offer.Identity.Cluster && s.whole.GetVersion() == offer.Copy.Version
 }
 
-// recent returns the offers that have not expired. A store stops repeating its offer when it exits, or finds a
-// driver of its cluster. The caller holds mu.
+// If the drivers lose their records in etcd, each store keeps offering its own copy. recent deletes the offers that
+// have not been repeated within offerLifetime, and returns the rest. The caller must hold s.mu.
 func (s *storeOffers) recent(now time.Time) (offers []*rebuild.Offer) {
 	maps.DeleteFunc(s.byAddr, func(_ string, r receivedOffer) bool { return now.Sub(r.at) > offerLifetime })
 	for _, addr := range slices.Sorted(maps.Keys(s.byAddr)) {
@@ -114,7 +117,8 @@ func (s *storeOffers) recent(now time.Time) (offers []*rebuild.Offer) {
 	return offers
 }
 
-// get returns the recent offers, and the records of the newest copy if they have arrived.
+// get returns the input for rebuilding a lost etcd. The first result lists the stores' recent offers of their copies
+// of etcd's records. The second holds the records of the newest copy, or is nil if they have not arrived yet.
 func (s *storeOffers) get(now time.Time) (offers []*rebuild.Offer, records map[string][]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

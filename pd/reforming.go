@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// resolve advances the recovery of shards. If a shard cannot elect a leader, it ends the shard's generation and
-// begins a new generation.
+// resolve writes the next steps of all shard recoveries to etcd. A shard needs a recovery if too few replicas still
+// have a Raft log to elect a leader. The recovery ends the shard's generation, and begins a new one.
 func (c *coordinator) resolve(ctx context.Context) error {
 	for {
 		due := c.resolutions()
@@ -50,7 +50,8 @@ func (c *coordinator) resolutions() []meta.Resolved {
 	return due
 }
 
-// logResolution logs and counts a step of a recovery.
+// logResolution logs that a shard's recovery has begun, was abandoned or has finished, and updates the metrics. The
+// arguments are the shard's old and new records.
 func (c *coordinator) logResolution(was, is *metapb.Shard) {
 	log := c.log.With("shard", is.Id, "attempt", is.GetSeal().GetAttempt())
 	switch f := is.Formation; {
@@ -76,7 +77,8 @@ type recovery struct {
 	done  chan error // receives the result; buffered, so that the coordinator does not block
 }
 
-// RecoverShard implements pdpb.PDServer.
+// RecoverShard implements pdpb.PDServer. It lets an administrator force a shard's recovery, at the risk of losing
+// writes. Unless req.Commit is set, it only describes the possible loss.
 func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardRequest) (*pdpb.RecoverShardResponse, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -91,7 +93,8 @@ func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardReques
 		resp = v.Recovery(forced.shard, forced.dead, time.Now())
 		resp.Committed = req.Commit && v.Accepted(forced.shard, forced.dead, req.Generation, req.Attempt)
 	})
-	if resp.Committed { // a retry after a lost response
+	// If this recovery was already accepted, the call is a retry after a lost response, so report success.
+	if resp.Committed {
 		resp.Obstacle = ""
 		return resp, nil
 	}
@@ -101,7 +104,8 @@ func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardReques
 	if !req.Commit || resp.Obstacle != "" {
 		return resp, nil
 	}
-	// If the shard has changed since the caller's dry run, repeating this request cannot succeed.
+	// Refuse the request if the shard has changed since the administrator's dry run. The administrator has accepted
+	// only the loss of writes that the dry run showed, and must review it again.
 	if req.Generation != resp.Generation || req.Attempt != resp.Attempt {
 		return nil, status.Errorf(codes.FailedPrecondition, "shard %d is in generation %d, attempt %d by now, not %d, %d: review the possible loss again",
 			req.Shard, resp.Generation, resp.Attempt, req.Generation, req.Attempt)
@@ -127,7 +131,8 @@ func (s *service) RecoverShard(ctx context.Context, req *pdpb.RecoverShardReques
 	return resp, nil
 }
 
-// forceRecovery records that an administrator has forced a shard's recovery, and accepts that writes may be lost.
+// forceRecovery writes to etcd an administrator's decision to recover a shard even though acknowledged writes may be
+// lost.
 func (c *coordinator) forceRecovery(ctx context.Context, forced recovery) error {
 	var next *metapb.Shard
 	var obstacle string

@@ -10,10 +10,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Drivers that start at new addresses cannot tell whether they have moved or are a clone (R69). They assume that they
-// are a clone. They give out a store's address only once that store has registered again, and they give the cluster
-// another ID in backups. If a store then calls from its recorded address, that shows that the drivers have only
-// moved.
+// Placement drivers that start at new addresses may simply have moved. They may also belong to a clone: a second
+// cluster that runs on copies of the original's data directories (R69). The drivers cannot tell which, so they assume
+// a clone. They give out a store's address only once that store has registered again, and they use a new cluster ID
+// in backups. If a store then calls from its old address, the drivers know that they have only moved.
 
 // pendingRelocation returns the change of address that the embedded etcd detected at its start. It returns nil if
 // there was none, or if the change is already recorded in etcd.
@@ -24,8 +24,9 @@ func (s *Server) pendingRelocation() *etcd.Relocation {
 	return nil
 }
 
-// dropFormerCandidates removes the old election keys from an etcd that has started at a new address. It must run
-// before this driver campaigns.
+// dropFormerCandidates deletes all candidates from the drivers' leader election if this driver has moved to a new
+// address. Their keys in etcd still hold the old addresses, and clients would be redirected there. Call it before
+// this driver enters the election.
 func (s *Server) dropFormerCandidates(ctx context.Context) error {
 	if r := s.pendingRelocation(); r == nil || r.NewEtcd || !s.waitForMember(ctx) {
 		return nil
@@ -33,8 +34,8 @@ func (s *Server) dropFormerCandidates(ctx context.Context) error {
 	return meta.DropCandidates(ctx, s.etcd)
 }
 
-// importFormerEtcd copies the former keys into an etcd that was newly created at new addresses. It must run
-// before the term reads any record.
+// importFormerEtcd handles drivers that had to create a new etcd because their addresses changed. It copies the keys
+// of the old etcd into the new one. It must run before the leading driver reads any record.
 func (s *Server) importFormerEtcd(ctx context.Context, t *meta.Term) error {
 	r := s.pendingRelocation()
 	if r == nil || !r.NewEtcd {
@@ -46,9 +47,12 @@ func (s *Server) importFormerEtcd(ctx context.Context, t *meta.Term) error {
 	return s.member.Load().FinishRelocation()
 }
 
-// recordRelocation writes a pending change of the drivers' addresses to etcd, and returns the latest such record. It
-// must run after ExtendHistory, which notes the version of the records at the start of the term. Otherwise this write
-// would raise the noted version, and a store's newer copy could look older than etcd's records.
+// recordRelocation notes in etcd that this driver has started at a new address, if it has. It always returns etcd's
+// current Relocation record.
+//
+// Call it after ExtendHistory, which notes the version of etcd's records at the start of the term. etcd counts as
+// outdated if a store has saved a later version. Writing before ExtendHistory would raise the noted version, and
+// could hide that etcd is outdated.
 func (s *Server) recordRelocation(ctx context.Context, t *meta.Term) (meta.Relocation, error) {
 	if s.pendingRelocation() != nil {
 		if err := t.Relocate(ctx); err != nil {
@@ -61,9 +65,12 @@ func (s *Server) recordRelocation(ctx context.Context, t *meta.Term) (meta.Reloc
 	return t.ReadRelocation(ctx)
 }
 
-// checkRelocation checks whether a store still has its old address after the drivers have changed theirs. If so, the
-// cluster is not a clone, and the record of the relocation is cancelled. The term then ends, so that all stores and
-// routers get the whole list of stores again.
+// Drivers that start at new addresses may be running on copies of another cluster's disks. As a precaution, they do
+// not give out the stores' recorded addresses.
+//
+// checkRelocation lifts the precaution if the calling store still runs at its recorded address, which proves that
+// only the drivers have moved. This driver then steps down, so that the next leader sends out the whole list of
+// stores.
 func (t *term) checkRelocation(caller *pdpb.RegisterRequest, record *metapb.Store) error {
 	if !t.relocation.Doubts(record) || record.Addr != caller.Addr {
 		return nil

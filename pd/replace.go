@@ -13,8 +13,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ReplaceStore implements pdpb.PDServer. The coordinator serialises the calls, so no other
-// replacement comes between the check and the write (R48).
+// ReplaceStore implements pdpb.PDServer. A store with an unusable data directory calls it for permission to start
+// over as a new, empty store. The driver checks that this is safe, and marks the old store as replaced in etcd. Calls
+// run one at a time, so no other store is replaced between the check and the write (R48).
 func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreRequest) (*pdpb.ReplaceStoreResponse, error) {
 	resp := &pdpb.ReplaceStoreResponse{}
 	return resp, (&admin{service: s}).do(ctx, func(c *coordinator) error {
@@ -42,7 +43,9 @@ func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreReques
 	})
 }
 
-// approveReplacement lets one store be replaced without the usual waiting time after the previous replacement (R67).
+// A store with an unusable data directory is normally replaced by an empty store automatically. A second replacement
+// within 6 hours suggests a common cause, and needs an administrator's approval (R67). approveReplacement records
+// that approval for one store.
 func (c *coordinator) approveReplacement(id ident.StoreID, dryRun bool) (statement []string, err error) {
 	c.withView(func(v *cluster.View) { err = v.Replacements().Approve(id, dryRun) })
 	if err != nil {
@@ -57,7 +60,8 @@ func (c *coordinator) approveReplacement(id ident.StoreID, dryRun bool) (stateme
 	}, nil
 }
 
-// CheckRebuilt implements pdpb.PDServer.
+// CheckRebuilt implements pdpb.PDServer. A store that has started over with an empty data directory calls it to ask
+// whether it may delete its old files.
 func (s *service) CheckRebuilt(ctx context.Context, req *pdpb.CheckRebuiltRequest) (*pdpb.CheckRebuiltResponse, error) {
 	resp := &pdpb.CheckRebuiltResponse{}
 	return resp, (&admin{service: s}).do(ctx, func(c *coordinator) error {

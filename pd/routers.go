@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// AttachRouter implements pdpb.PDServer.
+// AttachRouter implements pdpb.PDServer. It receives a router's status reports, and lists the router as running while
+// the stream is open.
 func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 	t, err := s.leading()
 	if err != nil {
@@ -58,13 +59,14 @@ func (t *term) receiveRouter(stream pdpb.PD_AttachRouterServer, attached cluster
 			return err
 		}
 		state := report.State
-		// Take the field State out of the report. The report is published, and every change of a published report is
-		// sent to all routers.
+		// Take the router's State out of the report. Each change of a report is broadcast to all routers, and a
+		// change of State alone should not cause a broadcast.
 		report.State = nil
 		t.handleRouter(attached, report, state)
 		if state.GetStopping() {
-			// Store the list of routers at once, because this driver may be the next process to stop. If that fails, the
-			// coordinator tries again.
+			// If the router is stopping, save the list of routers to etcd at once. This driver may be stopped next,
+			// and the next leader would otherwise report the router as missing. If the write fails, the coordinator
+			// tries again.
 			return t.runOnCoordinator(stream.Context(), func(c *coordinator) error { return c.storeRoster(t.ctx) })
 		}
 	}
@@ -88,9 +90,9 @@ func (t *term) handleRouter(attached cluster.Attachment, report *pdpb.RouterRepo
 	}
 }
 
-// awaitRouters returns the routers that do not confirm the current access policy in time. It waits for at most half
-// of the caller's remaining time. The policy has already changed, so the call must not time out and look like a
-// failure.
+// awaitRouters waits for the routers to confirm the current access policy, and returns those that do not confirm in
+// time. It gives up halfway to the deadline of ctx at the latest. Otherwise the administrator's call could time out,
+// and a change that is already stored would seem to have failed.
 func (t *term) awaitRouters(ctx context.Context) (unconfirmed []*pdpb.UnconfirmedRouter) {
 	revision, wait := t.policy.Load().Record().Revision, confirmTimeout
 	if deadline, ok := ctx.Deadline(); ok {
@@ -111,7 +113,8 @@ func (t *term) awaitRouters(ctx context.Context) (unconfirmed []*pdpb.Unconfirme
 	}
 }
 
-// ForgetRouter implements pdpb.PlacementServer.
+// ForgetRouter implements pdpb.PlacementServer. It removes a missing router from the list of expected routers, so
+// that cluster health stops reporting it.
 func (a *admin) ForgetRouter(ctx context.Context, req *pdpb.ForgetRouterRequest) (*pdpb.ForgetRouterResponse, error) {
 	return &pdpb.ForgetRouterResponse{}, a.do(ctx, func(c *coordinator) error {
 		var missing bool
@@ -124,7 +127,8 @@ func (a *admin) ForgetRouter(ctx context.Context, req *pdpb.ForgetRouterRequest)
 	})
 }
 
-// loadRoster reads the list of routers that an earlier leader has stored in etcd, and adds them to the view.
+// loadRoster reads the list of routers that an earlier leading driver has stored in etcd, and adds them to the
+// cluster state in memory.
 func (c *coordinator) loadRoster(ctx context.Context) (err error) {
 	c.roster, err = c.metaTerm.ReadRouters(ctx)
 	if err != nil {
@@ -138,7 +142,7 @@ func (c *coordinator) loadRoster(ctx context.Context) (err error) {
 	return nil
 }
 
-// storeRoster writes the view's routers to etcd if they have changed.
+// storeRoster writes the list of known routers to etcd if it has changed.
 func (c *coordinator) storeRoster(ctx context.Context) error {
 	var roster []meta.Router
 	c.withView(func(v *cluster.View) {

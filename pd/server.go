@@ -37,29 +37,30 @@ type Server struct {
 	grpc      *grpc.Server
 	telemetry *telemetry.Server
 
-	// Run sets the next two fields before anything uses them. A test may supply its own etcd client.
-	member atomic.Pointer[etcd.Server] // nil if etcd runs elsewhere
-	// etcd is replaced whenever the embedded etcd restarts. Only the goroutines that Server.useEtcd runs may
-	// therefore use it.
+	// The next two fields give access to etcd. Server.Run sets them at startup, although a test may supply its own
+	// etcd client.
+	member atomic.Pointer[etcd.Server] // the embedded etcd server; nil if etcd runs elsewhere
+	// etcd is the etcd client. Server.useEtcd replaces it whenever the embedded etcd restarts. So use it only in
+	// goroutines started by useEtcd.
 	etcd *clientv3.Client
 
-	// entryErr says why the embedded etcd is waiting for its peers before it can start. It is nil if etcd is not
-	// waiting.
+	// The embedded etcd may have to wait for the other drivers before it can enter their etcd cluster. entryErr holds
+	// the reason for that wait, and is nil at other times.
 	entryErr atomic.Pointer[error]
 
-	// term holds this server's state as the leader. It is nil while the server does not lead.
+	// term holds the state that only the leading driver has. It is nil while this driver does not lead.
 	term atomic.Pointer[term]
 	// campaignErr is the error of this server's last attempt to lead, or nil if that attempt succeeded.
 	campaignErr atomic.Pointer[error]
 	// election is the state of the drivers' election as last read from etcd. It is nil until the first read.
 	election atomic.Pointer[meta.Election]
-	// forward passes calls on to the server that leads.
+	// forward passes calls on to the leading placement driver.
 	forward *forwarder
 
 	certificates certificateReports
 	processes    processReports
-	// The fields share and started go into the driver's report about itself. Run sets them before the server answers
-	// calls.
+	// The next two fields are for the driver's status report. They hold this process's share of the machine's memory,
+	// and its start time. Server.Run sets both before the server answers calls.
 	share   memory.Share
 	started time.Time
 	drivers driverCount
@@ -119,14 +120,14 @@ func New(c Config) (*Server, error) {
 // Addr is where the server can be called.
 func (s *Server) Addr() string { return s.config.AdvertiseAddr }
 
-// MetricsAddr is where /metrics, /readyz and their like are served.
+// MetricsAddr returns the address that serves /metrics, /readyz and the other diagnostic pages.
 func (s *Server) MetricsAddr() string { return s.telemetry.Addr() }
 
-// Run serves until ctx ends, then stops within 5 s. It returns early if etcd
-// cannot go on.
+// Run serves until ctx ends, and then stops within 5 s. It returns earlier if etcd fails permanently.
 func (s *Server) Run(ctx context.Context) error {
 	s.share, s.started = memory.ShareFrom(ctx), time.Now()
-	// Serve the ports before starting etcd, because a driver with an empty directory may wait long for its peers.
+	// Start the gRPC and metrics servers before etcd. With an empty data directory, etcd may wait a long time for its
+	// peers. The driver should answer calls and health checks during that wait.
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.grpc.Serve(s.listener) })
 	group.Go(s.telemetry.Serve)
@@ -157,8 +158,9 @@ func (s *Server) Run(ctx context.Context) error {
 	return group.Wait()
 }
 
-// stop shuts the server down in at most 4.5 s. It gives up the leadership first, so that another driver takes over at
-// once. It then ends the calls. It stops etcd last, because the first two steps need etcd.
+// stop shuts the server down in at most 4.5 s. First it waits for the goroutines that use etcd. They give up the
+// leadership, so that another driver takes over at once. Next it ends the open gRPC calls. It stops etcd last,
+// because the first two steps need etcd.
 func (s *Server) stop(atEtcd *sync.WaitGroup) {
 	within(1500*time.Millisecond, atEtcd.Wait)
 	s.closePorts()
@@ -217,10 +219,11 @@ func (s *Server) ready() error {
 	return nil
 }
 
-// errNoQuorum means that no driver can lead, whatever the last election said.
+// errNoQuorum means that etcd has no quorum. No driver can lead then, not even the winner of the last election.
 var errNoQuorum = errors.New("the placement drivers have no quorum: most of them do not run, or cannot reach each other")
 
-// withoutQuorum reports whether the embedded etcd is cut off from a majority of its members.
+// withoutQuorum reports whether the embedded etcd knows no leader. That is taken as a sign that it cannot reach a
+// majority of etcd's members.
 func (s *Server) withoutQuorum() bool {
 	member := s.member.Load()
 	return member != nil && !member.HasLeader()

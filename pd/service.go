@@ -44,7 +44,8 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.MaxSendMsgSize(maxMessageBytes),
 		grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
-		// Keepalives end the stream of a store or router that has vanished, so that it does not stay listed.
+		// Send keepalive pings to detect a store or router that has vanished. Otherwise its stream would stay open,
+		// and the driver would keep listing it.
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 	)
@@ -60,8 +61,11 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 	return g
 }
 
-// trust classifies a caller by its certificate alone. Users get no higher limits than unknown callers, because
-// only the leader can check passwords, and administrative calls are small.
+// trust chooses the resource limits for a caller. A node of the cluster gets high limits, and any other caller gets
+// low ones.
+//
+// Passwords are ignored here, because trust runs on every driver and only the leader can check them. So
+// administrators with a password get the low limits, which are enough for their small calls.
 func (s *Server) trust(ctx context.Context) untrusted.Trust {
 	if s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
 		return untrusted.Node
@@ -69,7 +73,7 @@ func (s *Server) trust(ctx context.Context) untrusted.Trust {
 	return untrusted.Unknown
 }
 
-// Register implements pdpb.PDServer.
+// Register gives a new store its ID, or checks the identity of a known store. It returns the cluster's settings.
 func (s *service) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdpb.RegisterResponse, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -86,8 +90,8 @@ func (s *service) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdp
 	t.withView(func(v *cluster.View) {
 		_, resp.Stores = v.Stores()
 		resp.Stores = t.relocation.Confirmed(resp.Stores)
-		// The view already has the store, so any later step of a durability change waits for this store's
-		// confirmation.
+		// Tell the store the current durability settings. The store cannot miss a change that begins right
+		// afterwards. Every registered store must confirm such a change, and this store is already registered.
 		resp.Durability = v.Durability().Stored()
 	})
 	return resp, nil
@@ -123,7 +127,7 @@ func (t *term) register(ctx context.Context, req *pdpb.RegisterRequest) (meta.St
 	return store, nil
 }
 
-// ClusterStatus implements pdpb.PDServer.
+// ClusterStatus returns a summary of the cluster's state and health.
 func (s *service) ClusterStatus(ctx context.Context, _ *pdpb.ClusterStatusRequest) (*pdpb.ClusterStatusResponse, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -132,7 +136,7 @@ func (s *service) ClusterStatus(ctx context.Context, _ *pdpb.ClusterStatusReques
 	return s.server.clusterStatus(ctx, t), nil
 }
 
-// ListStores implements pdpb.PDServer.
+// ListStores returns the status of every store.
 func (s *service) ListStores(context.Context, *pdpb.ListStoresRequest) (*pdpb.ListStoresResponse, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -143,7 +147,7 @@ func (s *service) ListStores(context.Context, *pdpb.ListStoresRequest) (*pdpb.Li
 	return resp, nil
 }
 
-// ListShards implements pdpb.PDServer.
+// ListShards returns the status of the requested shards.
 func (s *service) ListShards(_ context.Context, req *pdpb.ListShardsRequest) (*pdpb.ListShardsResponse, error) {
 	t, err := s.leading()
 	if err != nil {
@@ -162,8 +166,8 @@ func (s *service) ListShards(_ context.Context, req *pdpb.ListShardsRequest) (*p
 	return resp, nil
 }
 
-// Discover implements pdpb.PDServer and pdpb.DiscoveryServer. Every driver answers this call. A driver that does not
-// lead asks the leader for the list of routers.
+// Discover lists the cluster's placement drivers and routers. Every driver answers this call. If this driver does not
+// lead, it gets the list of routers from the leader.
 func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	if t, err := s.leading(); err == nil {
 		s.server.noteCertificates(ctx, req.GetCertificateIssues())
@@ -189,9 +193,10 @@ func (s *service) Discover(ctx context.Context, req *pdpb.DiscoverRequest) (*pdp
 	return resp, nil
 }
 
-// askLeader forwards a Discover call to the leader, unless the call was forwarded already. Two drivers that take each
-// other for the leader thus do not forward it in circles. It reuses the forwarder's connection, because opening a
-// connection may take longer than one call may last.
+// askLeader forwards a Discover call to the leading driver. It refuses a call that another driver has already
+// forwarded. Without that check, two drivers could pass a call back and forth forever.
+//
+// askLeader reuses a long-lived connection, because opening a new one may take longer than the call's timeout.
 func (s *service) askLeader(ctx context.Context) (*pdpb.DiscoverResponse, error) {
 	conn, err := s.server.forward.leader()
 	if err != nil {
@@ -205,7 +210,8 @@ func (s *service) askLeader(ctx context.Context) (*pdpb.DiscoverResponse, error)
 	return pdpb.NewPDClient(conn).Discover(ctx, &pdpb.DiscoverRequest{}, grpc.WaitForReady(true))
 }
 
-// leading returns the current term if this driver leads, and otherwise the error to send to the caller.
+// leading returns the current term, which holds the state that only the leading driver has. If this driver does not
+// lead, the result is a "not leader" error for the client.
 func (s *service) leading() (*term, error) {
 	if t := s.server.leading(); t != nil {
 		return t, nil
@@ -213,7 +219,8 @@ func (s *service) leading() (*term, error) {
 	return nil, s.server.notLeader()
 }
 
-// leading returns the current term, or nil if this server does not lead.
+// leading returns the current term, which holds the state that only the leading driver has. The result is nil if this
+// driver does not lead.
 func (s *Server) leading() *term {
 	if t := s.term.Load(); t != nil && t.ctx.Err() == nil {
 		return t
@@ -233,7 +240,7 @@ func (s *Server) notLeader() error {
 	return client.NotLeader("", "no placement driver leads at the moment")
 }
 
-// statusOf converts an error that occurred while this driver was leading to a gRPC status.
+// statusOf returns the gRPC status for an error that occurred while this driver was the leader.
 func (s *service) statusOf(t *term, err error) error {
 	var refusal meta.Refusal
 	var oldCopy *lineage.OldCopyError

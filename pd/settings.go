@@ -19,7 +19,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// GetConfig implements pdpb.PlacementServer.
+// GetConfig lists the cluster's settings, with their current and default values.
 func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.GetConfigResponse, error) {
 	resp := &pdpb.GetConfigResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
@@ -37,7 +37,7 @@ func (a *admin) GetConfig(ctx context.Context, _ *pdpb.GetConfigRequest) (*pdpb.
 	return resp, err
 }
 
-// SetConfig implements pdpb.PlacementServer.
+// SetConfig changes one setting of the cluster, for "miructl config set".
 func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
 	resp := &pdpb.SetConfigResponse{}
 	err := a.do(ctx, func(c *coordinator) (err error) {
@@ -70,10 +70,11 @@ func (a *admin) SetConfig(ctx context.Context, req *pdpb.SetConfigRequest) (*pdp
 	return resp, err
 }
 
-// rules returns the rules in effect.
+// rules returns the current settings that govern where replicas are placed.
 func (c *coordinator) rules() placement.Rules { return c.placing.rules.For(c.placing.snapshot) }
 
-// checkConfirmed refuses a risky change unless the client has had the administrator confirm its consequence.
+// checkConfirmed refuses a risky change of a setting, unless the request says that the administrator has confirmed
+// the warning.
 func (c *coordinator) checkConfirmed(req *pdpb.SetConfigRequest) error {
 	var consequence string
 	switch {
@@ -110,7 +111,7 @@ func (c *coordinator) describeChange(name string, before placement.Rules) []stri
 	return lines
 }
 
-// survival says how many failed stores a shard with that many voters tolerates.
+// survival returns a sentence for administrators that says how many store failures a shard survives.
 func survival(voters int) string {
 	replicas := plural.Of(voters, "replica")
 	if voters < 3 {
@@ -119,13 +120,17 @@ func survival(voters int) string {
 	return "a shard with " + replicas + " survives the failure of " + plural.Of((voters-1)/2, "store")
 }
 
-// inputWithSetting returns the input that the schedulers would have if a setting were changed. It treats paused
-// schedulers as running, because pauses are temporary. It leaves out the requests of administrators, which no setting
-// affects.
+// inputWithSetting returns the input that the schedulers would get after a setting is changed. It is used to preview
+// the change.
+//
+// The preview includes paused schedulers, because pauses are temporary. It leaves out the scheduler "admin". That
+// scheduler only carries out administrators' requests, and no setting affects it.
 func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Input, error) {
 	in := c.input()
 	in.Paused = func(name string) bool { return name == "admin" }
-	if s, ok := pdpb.LookupDurabilitySetting(req.Name); ok { // such a setting moves no replica
+	// This function prepares a preview of the replica moves that a setting would cause. A durability setting causes
+	// none, so only validate its new value.
+	if s, ok := pdpb.LookupDurabilitySetting(req.Name); ok {
 		_, err := c.planDurability(s, req)
 		return in, err
 	}
@@ -139,7 +144,9 @@ func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Inp
 	}
 	rules, _ := placement.RulesOf(settings)
 	in.Rules = rules.For(in.Snapshot)
-	// The view needs the changed settings too, because they decide which stores count as lost.
+	// The preview needs the cluster's state as it would be under the proposed settings. For example, the settings
+	// decide which stores count as lost. So apply the proposed settings, copy the state, and restore the real
+	// settings.
 	c.withView(func(v *cluster.View) {
 		c.applyRules(v, settings)
 		in.Snapshot = v.Snapshot(in.Snapshot.At)
@@ -156,7 +163,7 @@ func (c *coordinator) updateConfig(ctx context.Context, change func(*pdpb.Schedu
 	}
 	written, err := c.metaTerm.WriteSchedulerConfig(ctx, c.placing.config, next)
 	if err != nil {
-		c.stale = true // the write to etcd may have taken effect
+		c.stale = true // The write may have reached etcd despite the error, so the cached records must be read again.
 		return err
 	}
 	c.applyConfig(written)
@@ -164,7 +171,8 @@ func (c *coordinator) updateConfig(ctx context.Context, change func(*pdpb.Schedu
 	return nil
 }
 
-// applyConfig puts the settings, pauses and requests that etcd holds into effect.
+// applyConfig puts the scheduler config from etcd into effect. The config holds the settings, the paused schedulers,
+// and the pending requests of administrators.
 func (c *coordinator) applyConfig(s meta.SchedulerConfig) {
 	rules, ignored := placement.RulesOf(s.Settings)
 	for name, cause := range ignored {
@@ -178,7 +186,7 @@ func (c *coordinator) applyConfig(s meta.SchedulerConfig) {
 	c.withView(func(v *cluster.View) { c.applyRules(v, s.Settings) })
 }
 
-// applyRules passes the settings to the view.
+// applyRules parses the settings, and puts them into effect in v, the driver's in-memory state of the cluster.
 func (c *coordinator) applyRules(v *cluster.View, settings map[string]string) {
 	rules, ignored := placement.RulesOf(settings)
 	isSet := func(name string) bool { return settings[name] != "" && ignored[name] == nil }
@@ -228,8 +236,8 @@ func (c *coordinator) settingIssues() []health.Issue {
 	return issues
 }
 
-// findShrunk reports that too few stores are left for the number of replicas with which the cluster was created. That
-// can happen after a forced recovery has banned stores.
+// findShrunk returns a health issue if too few stores are left to give each shard the configured number of replicas.
+// This can happen after a forced recovery has permanently removed dead stores.
 func findShrunk(snap *cluster.Snapshot, replicas int) []health.Issue {
 	short := func(sh cluster.ShardInfo) bool { return sh.Leader != 0 && len(sh.Peers) < replicas }
 	if snap.Hosts() >= replicas || !slices.ContainsFunc(snap.Shards, short) {
@@ -241,7 +249,7 @@ func findShrunk(snap *cluster.Snapshot, replicas int) []health.Issue {
 	}}
 }
 
-// pauseIssues reports paused schedulers.
+// pauseIssues returns a health issue for each paused scheduler.
 func (c *coordinator) pauseIssues(now time.Time) []health.Issue {
 	var issues []health.Issue
 	pauses := c.placing.config.GetPaused()

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// maySplit returns why a shard cannot be split now, as a refusal, or nil.
+// maySplit returns nil if a shard can be split now. Otherwise it returns a meta.Refusal with the reason.
 func (c *coordinator) maySplit(id ident.ShardID, now time.Time) (err error) {
 	if op := c.placing.controller.On(id); op != nil {
 		return meta.Refuse("operation %d of %s is running for shard %v; wait for it, or `miructl op cancel %d`", op.Number, op.By, id, op.Number)
@@ -28,8 +28,9 @@ func (c *coordinator) maySplit(id ident.ShardID, now time.Time) (err error) {
 	return nil
 }
 
-// beginSplit begins to split a shard, for an administrator or a scheduler, and returns the shard's new record. It
-// gives the split an operation number. If the shard cannot be split now, the error is a meta.Refusal.
+// beginSplit begins to split a shard, and returns the shard's updated record. The request comes from an administrator
+// or a scheduler. The split gets a number that identifies it in the list of operations. If the shard cannot be split
+// now, the error is a meta.Refusal.
 func (c *coordinator) beginSplit(ctx context.Context, id ident.ShardID, origin cluster.SplitOrigin) (*metapb.Shard, error) {
 	if err := c.maySplit(id, time.Now()); err != nil {
 		return nil, err
@@ -53,11 +54,14 @@ func (c *coordinator) beginSplit(ctx context.Context, id ident.ShardID, origin c
 	if was.Split != nil {
 		c.replacedSplits = append(c.replacedSplits[max(0, len(c.replacedSplits)+1-maxReplacedSplits):], was)
 	}
-	c.updateSnapshot(time.Now()) // The snapshot must show the split, so that nothing else is planned for the shard.
+	// Refresh the schedulers' copy of the cluster state, so that they see the split and plan nothing else for the
+	// shard.
+	c.updateSnapshot(time.Now())
 	return step.Parent, nil
 }
 
-// advanceSplits writes the next step to etcd for every split that can advance.
+// advanceSplits moves each running split to its next step, if the split is ready for it, and records that step in
+// etcd.
 func (c *coordinator) advanceSplits(ctx context.Context) error {
 	var steps []cluster.SplitStep
 	c.withView(func(v *cluster.View) { steps = v.SplitSteps(time.Now()) })
@@ -68,7 +72,9 @@ func (c *coordinator) advanceSplits(ctx context.Context) error {
 	}
 	c.withView(func(v *cluster.View) { c.placing.splitting = v.Splitting() })
 	if c.placing.splitting {
-		c.instructions.notify() // After one store's report, an instruction to another store may be due.
+		// Make every store's heartbeat stream check for new instructions to send. During a split, one store's
+		// progress can produce an instruction for another store.
+		c.instructions.notify()
 	}
 	return nil
 }
@@ -84,10 +90,12 @@ func (c *coordinator) writeSplit(ctx context.Context, step cluster.SplitStep) er
 	}
 	written, err := c.metaTerm.Split(ctx, parent, children)
 	if err != nil {
-		c.stale = true // the write to etcd may have taken effect
+		c.stale = true // The write may have reached etcd despite the error, so the cached records must be read again.
 		return err
 	}
-	c.withView(func(v *cluster.View) { // apply all records under one lock, or the routes would have a gap
+	// Update the original shard and the new shards under one lock. Otherwise routers could be sent a routing table in
+	// which some keys have no shard.
+	c.withView(func(v *cluster.View) {
 		for _, s := range written {
 			c.recordShard(v, s)
 		}

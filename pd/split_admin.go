@@ -17,11 +17,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// SplitShard implements pdpb.PlacementServer.
+// SplitShard begins to split a shard at an administrator's request.
 func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error) {
 	resp := &pdpb.SplitShardResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
-		if c.stale { // an earlier attempt of this call may have reached etcd
+		// c.stale means that a write to etcd has failed, but may still have taken effect. An earlier attempt of this
+		// call may thus have begun the split. Reload the shards' records to find out.
+		if c.stale {
 			if err := c.loadRecords(ctx); err != nil {
 				return err
 			}
@@ -41,12 +43,12 @@ func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*p
 	return resp, err
 }
 
-// splitOnRequest begins the split that an administrator has requested, and returns the parent's new record. In a dry
-// run it only returns the record that would be written.
+// splitOnRequest begins the split that an administrator has requested, and returns the new record of the shard being
+// split. In a dry run it only returns the record that would be written.
 func (c *coordinator) splitOnRequest(ctx context.Context, req *pdpb.SplitShardRequest, needsConfirmation bool) (record *metapb.Shard, err error) {
 	id, now := ident.ShardID(req.Shard), time.Now()
 	if was := c.shards[id].Shard; req.Nonce != 0 && was.GetSplit().GetNonce() == req.Nonce {
-		return was, nil // a retry after a lost response
+		return was, nil // This request has already begun the split, and is being retried after a lost response.
 	}
 	if err := c.maySplit(id, now); err != nil {
 		return nil, err
@@ -74,8 +76,8 @@ func splitStatement(parent *metapb.Shard) []string {
 	}
 }
 
-// copyTime estimates the shortest time in which a store copies a shard. It assumes the default rate limit,
-// because stores do not report theirs.
+// copyTime estimates the shortest time in which a store can copy a shard of the given size. It assumes the default
+// limit on the copy rate, because stores do not report their configured limit.
 func copyTime(bytes uint64) time.Duration {
 	const bytesPerSecond = 64 << 20
 	return time.Duration(max(1, bytes/bytesPerSecond)) * time.Second
@@ -83,8 +85,8 @@ func copyTime(bytes uint64) time.Duration {
 
 func hashesInWords(r *metapb.HashRange) string { return fmt.Sprintf("%08x-%08x", r.First, r.Last) }
 
-// describedSplit converts the split in a parent's record for the API. A split without an operation number is a dry
-// run.
+// describedSplit converts a shard's split to a pdpb.Operator, the form in which the API shows operations. A split
+// from a dry run has the operation number zero, and is shown without progress.
 func (c *coordinator) describedSplit(parent *metapb.Shard) *pdpb.Operator {
 	split := parent.Split
 	o := &pdpb.Operator{
@@ -107,14 +109,16 @@ func (c *coordinator) describedSplit(parent *metapb.Shard) *pdpb.Operator {
 	return o
 }
 
-// splitRecords returns the parent shard's record for every known attempt to split.
+// splitRecords lists all known split attempts in the cluster. Each element is the record of the shard being split,
+// and its field Split describes the attempt.
 func (c *coordinator) splitRecords() (all []*metapb.Shard) {
 	c.withView(func(v *cluster.View) { all = v.SplitRecords() })
 	return append(all, c.replacedSplits...)
 }
 
-// addSplits adds the splits to a list of operations. Splits are stored in etcd, so unlike other operations they are
-// still listed after a failover.
+// addSplits adds the running and finished splits to a list of operations. The last argument is the maximum number of
+// finished operations to list. Unlike other operations, splits are stored in etcd, so a newly elected driver still
+// lists them.
 func (c *coordinator) addSplits(resp *pdpb.ListOperatorsResponse, history int) {
 	for _, parent := range c.splitRecords() {
 		if parent.Split.EndedMs == 0 {
@@ -128,8 +132,8 @@ func (c *coordinator) addSplits(resp *pdpb.ListOperatorsResponse, history int) {
 	resp.History = resp.History[:min(history, len(resp.History))]
 }
 
-// cancelSplit cancels the split that the request names. The result found is false if the request names no split that
-// is running or was cancelled.
+// cancelSplit cancels the split that the request names. It returns false if the split is unknown, or has already
+// completed or failed. Cancelling a split twice by its operation number succeeds.
 func (c *coordinator) cancelSplit(ctx context.Context, req *pdpb.CancelOperatorRequest) (found bool, err error) {
 	all := c.splitRecords()
 	i := slices.IndexFunc(all, func(parent *metapb.Shard) bool {
@@ -142,8 +146,8 @@ func (c *coordinator) cancelSplit(ctx context.Context, req *pdpb.CancelOperatorR
 		return false, nil
 	}
 	if split := all[i].Split; split.EndedMs != 0 {
-		// The split is already over. If it was cancelled, treat this call as a retry after a lost response. Otherwise
-		// there is no running split to cancel.
+		// The split has already ended. If it was cancelled, report success, because this call may be a retry after a
+		// lost response. Otherwise report that no running split was found.
 		return splitOutcome(split).Outcome == operation.Cancelled, nil
 	}
 	var next *metapb.Shard

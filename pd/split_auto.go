@@ -11,13 +11,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// splitAutomatically begins the splits that the scheduler wants. It observes the load even while split.auto is off.
-// When that setting is turned on, the scheduler thus need not wait, and already knows the last day's scans.
+// splitAutomatically begins the splits that the scheduler chooses.
+//
+// It first adds the current load to a history, because the scheduler looks at past load too. For example, more shards
+// make scans slower, so the scheduler checks the last day for scans. The history is updated even while the setting
+// split.auto is off, so that it is complete when the setting is turned on.
 func (c *coordinator) splitAutomatically(ctx context.Context) error {
 	c.placing.history.Observe(c.placing.snapshot, c.placing.rules)
 	for _, s := range schedule.Splits(c.input()) {
 		_, err := c.beginSplit(ctx, s.Shard, cluster.SplitOrigin{By: schedule.SplitScheduler, Why: s.Why, Cut: s.Cut})
-		// A refusal means that a store's report has changed the view since the decision. The next pass decides again.
+		// The scheduler has worked on a copy of the cluster's state. If a store's newer report rules the split out,
+		// beginSplit refuses. Ignore that refusal: the scheduler decides again in its next run.
 		if err != nil && !errors.As(err, new(meta.Refusal)) {
 			return err
 		}
@@ -25,8 +29,8 @@ func (c *coordinator) splitAutomatically(ctx context.Context) error {
 	return nil
 }
 
-// plannedSplits lists the automatic splits that are due. The list is shown when an administrator previews the change
-// of a setting.
+// plannedSplits lists the automatic splits that would be due with the given input. An administrator sees this list
+// when previewing a change to a setting.
 func plannedSplits(in schedule.Input) (moves []*pdpb.PlannedMove) {
 	for _, s := range schedule.DueSplits(in) {
 		sh := in.Snapshot.Shard(s.Shard)

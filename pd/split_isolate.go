@@ -17,12 +17,15 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// IsolateNamespace implements pdpb.PlacementServer. It stores nothing but the split that it begins. Each call plans
-// from the present shards, so the next call also works under a new leader (S30).
+// IsolateNamespace gives a namespace its own shard. That can take two splits, and each call begins at most one, so
+// the client calls it repeatedly. Each call plans again from the current shards, so no plan is lost if another driver
+// becomes the leader (S30). It implements pdpb.PlacementServer.
 func (a *admin) IsolateNamespace(ctx context.Context, req *pdpb.IsolateNamespaceRequest) (*pdpb.IsolateNamespaceResponse, error) {
 	resp := &pdpb.IsolateNamespaceResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
-		if c.stale { // an earlier attempt of this call may have reached etcd
+		// c.stale means that a write to etcd has failed, but may still have taken effect. An earlier attempt of this
+		// call may thus have begun a split. Reload the shards' records to find out.
+		if c.stale {
 			if err := c.loadRecords(ctx); err != nil {
 				return err
 			}
@@ -35,8 +38,8 @@ func (a *admin) IsolateNamespace(ctx context.Context, req *pdpb.IsolateNamespace
 	return resp, err
 }
 
-// checkIsolable returns why a namespace cannot be isolated, or nil. An existing namespace can be isolated even
-// in a read-only cluster or a standby, because a split changes no key.
+// checkIsolable returns an error if a namespace cannot be given its own shard. A read-only or standby cluster is no
+// obstacle for an existing namespace, because splitting a shard changes no key.
 func checkIsolable(req *pdpb.IsolateNamespaceRequest, policy *access.Policy, mode string) error {
 	if err := keyspace.CheckName(req.Name); err != nil {
 		return meta.Refuse("%v", err)
@@ -59,8 +62,8 @@ func checkIsolable(req *pdpb.IsolateNamespaceRequest, policy *access.Policy, mod
 	return nil
 }
 
-// checkCreatable returns an error if the access policy would not accept a new namespace of this name. No shard should
-// be split for such a namespace.
+// checkCreatable returns an error if creating a namespace with this name would fail. An administrator can give a
+// namespace its own shard before creating the namespace. Without this check, such a shard might never be used.
 func checkCreatable(name string, policy *access.Policy) error {
 	next := proto.CloneOf(policy.Record())
 	next.Namespaces = append(next.Namespaces, &pdpb.Namespace{Name: name, Id: max(1, rand.Uint64())})
@@ -73,7 +76,9 @@ func checkCreatable(name string, policy *access.Policy) error {
 // isolate begins the next split that is needed to give a namespace its own shard, if that is possible now. The
 // response describes what remains to be done.
 func (c *coordinator) isolate(ctx context.Context, req *pdpb.IsolateNamespaceRequest, resp *pdpb.IsolateNamespaceResponse) error {
-	c.updateSnapshot(time.Now()) // the split point must fit the current namespaces and ranges
+	// Refresh the schedulers' copy of the cluster state, so that the split is planned for the current namespaces and
+	// shard ranges.
+	c.updateSnapshot(time.Now())
 	hash := partition.Of(keyspace.Namespace{Name: req.Name}.Prefix())
 	plan, err := schedule.Isolate(c.input(), cluster.NamespaceInfo{Name: req.Name, Hash: hash})
 	if err != nil {
@@ -99,7 +104,9 @@ func (c *coordinator) isolate(ctx context.Context, req *pdpb.IsolateNamespaceReq
 	}
 	record, err := c.beginSplit(ctx, id, cluster.SplitOrigin{By: "admin", Why: "to isolate namespace " + req.Name, Cut: plan.Cuts[0]})
 	switch {
-	case errors.As(err, new(meta.Refusal)): // A store's report has changed the view since the check.
+	// If beginSplit has refused, tell the client what the split is waiting for. A refusal is possible even after
+	// maySplit has passed, because reports from stores can change the shard's state at any time.
+	case errors.As(err, new(meta.Refusal)):
 		resp.Waits = err.Error()
 	case err != nil:
 		return err

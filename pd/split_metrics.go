@@ -15,7 +15,7 @@ import (
 // voidCancelled is the metric label for a split that was abandoned because an administrator cancelled it.
 const voidCancelled = "cancelled"
 
-// splitMetrics counts splits, and describes the gauges of running splits.
+// splitMetrics holds the Prometheus metrics of shard splits.
 type splitMetrics struct {
 	begun, void *prometheus.CounterVec
 	ended       prometheus.Counter

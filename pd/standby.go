@@ -12,12 +12,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A standby cluster reports to the driver after each incremental backup (delta) that it has applied. It uses the same
-// reports as a continuous backup. The reports are only informational: the shards store and enforce the standby mode
-// themselves.
+// A standby cluster is a read-only copy of a primary cluster. A separate process keeps it current by applying the
+// primary's incremental backups. That process reports its progress to the standby's placement driver, in the same
+// format as a backup process does.
+//
+// The driver only displays these reports. The shards themselves keep the standby read-only.
 
-// standbyIssue describes the state of a standby. Even a healthy standby gets a notice, so that cluster health and the
-// console always show that the cluster is a standby.
+// standbyIssue describes the state of a standby cluster, which is a read-only copy of another cluster. Even a healthy
+// standby gets a notice, so that the health report and the console always show that the cluster is a standby.
 func standbyIssue(b meta.Backup, lag time.Duration) health.Issue {
 	name, cause := "this cluster is a read-only standby of "+b.Location, ""
 	if b.Error != "" {

@@ -9,9 +9,10 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// completeSuccessions removes the stores whose address another store has taken, once no shard needs them (R75). They
-// are marked as replaced. If a process later starts on the directory of such a store, it sets the files aside and
-// joins as a new store (R48).
+// completeSuccessions finishes the replacement of old stores by their successors. A successor is a new store that has
+// taken over an old store's address. Once no shard needs the old store, it is marked as removed and replaced (R75).
+// If a process later starts on the old store's data directory, it moves the files aside and joins as a new store
+// (R48).
 func (c *coordinator) completeSuccessions(ctx context.Context) error {
 	var completed []ident.StoreID
 	c.withView(func(v *cluster.View) { completed = v.CompletedSuccessions(time.Now()) })

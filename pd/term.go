@@ -13,37 +13,41 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// term holds the state of this driver during one period of leadership: the right to write to etcd, and the view of
-// the cluster.
+// term holds the state that this driver has only while it leads the placement drivers. That state includes the right
+// to write to etcd, and the in-memory model of the cluster. Each election that the driver wins creates a new term.
 type term struct {
-	// ctx is cancelled when the term ends. Calling the field end ends the term.
+	// ctx is cancelled when this driver stops leading. Calling term.end cancels ctx, and so gives up the leadership.
 	ctx context.Context
 	end context.CancelCauseFunc
 
 	metaTerm *meta.Term
 	cluster  meta.Cluster
-	// relocation records the last change of the drivers' addresses. It is constant during the term, because the
-	// driver ends the term when it cancels that record.
+	// relocation says whether the placement drivers have started with their old data at new addresses. If so, they
+	// may be running on copied disks, and the recorded store addresses cannot be trusted. The field is read from etcd
+	// and never modified. If the driver changes the record in etcd, it steps down.
 	relocation meta.Relocation
 	log        *slog.Logger
 	metrics    *metrics
 
-	// registry is a lock that serialises changes of store records, which the view must get in order. It is held
-	// during writes to etcd, so it is a channel, on which a wait can be cancelled.
+	// registry is a lock for changing store records. It ensures that the in-memory copy (term.view) gets the changes
+	// in the same order as etcd. The lock is held during writes to etcd, so a wait for it can be long. It is a
+	// channel instead of a mutex, so that such a wait can be cancelled.
 	registry chan struct{}
-	// policy is the access policy that etcd stores. It changes only while the lock in the field registry is held.
+	// policy is the access policy that etcd stores. It changes only while the lock term.registry is held.
 	policy atomic.Pointer[access.Policy]
-	// informed is set once the coordinator's cluster snapshot has the reports of all stores, or the driver has
-	// stopped waiting for these reports.
+	// A newly elected driver waits for a first report from every store. "informed" becomes true once the schedulers
+	// can see all those reports, or the driver gives up waiting.
 	informed atomic.Bool
-	// work wakes the coordinator.
+	// work signals to the coordinator's goroutine that there may be something to do.
 	work chan struct{}
-	// timing holds the timeouts that the view uses unless settings override them.
+	// timing holds default timeouts, such as how long a store may be silent before it counts as disconnected. The
+	// cluster's settings can override them.
 	timing cluster.Timing
-	// calls queues functions for the coordinator.
+	// The coordinator is the goroutine that makes the leading driver's decisions. Other goroutines send a function to
+	// this channel to have the coordinator run it.
 	calls chan func(*coordinator)
-	// placementIssues lists the problems that placement cannot repair by itself, as the coordinator last computed
-	// them.
+	// placementIssues lists the problems in placing replicas that the schedulers cannot repair by themselves. The
+	// coordinator's goroutine keeps it up to date.
 	placementIssues atomic.Pointer[[]health.Issue]
 	backups         backupReports
 	mode            reportedMode
@@ -51,19 +55,21 @@ type term struct {
 	copies          storeCopies
 	offers          storeOffers
 
-	mu   sync.Mutex
-	view *cluster.View // guarded by the field mu, which is never held during I/O
-	// verifier schedules the comparison of replicas. It is guarded by the field mu.
+	mu sync.Mutex
+	// view is the driver's in-memory state of the cluster. It is guarded by mu, which is never held during I/O.
+	view *cluster.View
+	// verifier schedules the checks that all replicas of a shard hold the same data. It is guarded by the field mu.
 	verifier *cluster.Verifier
 
-	// The field routes wakes the streams that watch routes, and the field instructions wakes the heartbeat streams.
+	// These wake gRPC streams when there is something new to send. "routes" wakes the WatchRoutes streams, and
+	// "instructions" wakes the stores' heartbeat streams.
 	routes, instructions notifier
-	// routerStates wakes the calls that wait for routers to confirm a change.
+	// routerStates wakes the calls that wait for routers to confirm a change of the access policy.
 	routerStates notifier
 }
 
-// openTerm reads the records from etcd. The view starts without any store reports, so instructions and new
-// generations rest only on reports from this term.
+// openTerm builds the state of a newly elected driver from the records in etcd. It carries over no reports from
+// stores. So the driver's instructions and shard recoveries rely only on reports that arrive after its election.
 func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaTerm *meta.Term) (*term, error) {
 	if err := metaTerm.Prepare(ctx); err != nil {
 		return nil, err
@@ -110,8 +116,8 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 	t.verifier = cluster.NewVerifier(t.view, verifications)
 	t.timing = s.config.timing
 	t.view.SetTiming(t.timing)
-	// Read the durability plan now. A new store needs it when it registers, which may be before the coordinator has
-	// read the records.
+	// Read the durability settings here, without waiting for the coordinator's goroutine to load them. A new store
+	// may register before then, and needs the settings in the response.
 	durability, err := metaTerm.ReadDurability(ctx)
 	if err != nil {
 		return nil, err
@@ -130,15 +136,15 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 	return t, nil
 }
 
-// withView calls the function with the view, under the view's lock.
+// withView calls the function with the driver's in-memory state of the cluster, and holds t.mu meanwhile.
 func (t *term) withView(do func(*cluster.View)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	do(t.view)
 }
 
-// updateDrivers records the live placement drivers. It reads them under the view's lock, so an
-// older list cannot overwrite a newer one.
+// updateDrivers copies the list of live placement drivers into the in-memory cluster state. It reads the list while
+// it holds the lock on that state, so an older list cannot overwrite a newer one.
 func (t *term) updateDrivers(election *atomic.Pointer[meta.Election]) {
 	t.withView(func(v *cluster.View) {
 		if e := election.Load(); e != nil {
@@ -149,7 +155,7 @@ func (t *term) updateDrivers(election *atomic.Pointer[meta.Election]) {
 	t.routes.notify()
 }
 
-// wakeCoordinator has the coordinator look for work.
+// wakeCoordinator signals the coordinator's goroutine that there may be work to do. It never blocks.
 func (t *term) wakeCoordinator() {
 	select {
 	case t.work <- struct{}{}:

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ListTransactions implements pdpb.PlacementServer.
+// ListTransactions reports each shard's open transactions, and how often requests run into their locks.
 func (a *admin) ListTransactions(context.Context, *pdpb.ListTransactionsRequest) (*pdpb.ListTransactionsResponse, error) {
 	t, err := a.service.leading()
 	if err != nil {
@@ -29,7 +29,8 @@ func (t *term) transactions() (list *pdpb.ListTransactionsResponse) {
 	return list
 }
 
-// txnMetrics describes the gauges of open transactions in the whole cluster.
+// txnMetrics describes three cluster-wide gauges: the number of open transactions, the age of the oldest, and the
+// number of shards with a stuck transaction.
 type txnMetrics struct{ open, oldest, stuck *prometheus.Desc }
 
 func newTxnMetrics() txnMetrics {

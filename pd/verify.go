@@ -15,17 +15,22 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// VerifyShards implements pdpb.PlacementServer.
+// VerifyShards starts comparing the data of the requested shards' replicas. It does not wait, and returns the
+// progress so far. The client must repeat the call until all shards are done.
 func (a *admin) VerifyShards(ctx context.Context, req *pdpb.VerifyShardsRequest) (*pdpb.VerifyShardsResponse, error) {
 	return askVerifier(ctx, a, (*cluster.Verifier).Request, req)
 }
 
-// RebuildReplica implements pdpb.PlacementServer. The request's field Copy identifies the copy of the replica's data
-// to be replaced. If that field is zero, the current copy is chosen and recorded, so that a retry does not rebuild
-// the replica a second time.
+// RebuildReplica replaces a replica's data with a fresh copy. Each copy of the data has an ID. req.Copy names the
+// copy to replace, and zero means the current copy.
+//
+// A retried call must not replace the fresh copy too. So if req.Copy is zero, the first attempt saves the current
+// copy's ID in etcd, and retries use that ID.
 func (a *admin) RebuildReplica(ctx context.Context, req *pdpb.RebuildReplicaRequest) (*pdpb.RebuildReplicaResponse, error) {
 	if req.Copy == 0 {
-		req = proto.CloneOf(req) // Copy the request, because the coordinator may still use it after this call has returned.
+		// Clone the request, because chooseCopy modifies it on the coordinator's goroutine, possibly after this call
+		// has returned.
+		req = proto.CloneOf(req)
 		if err := a.do(ctx, func(c *coordinator) error { return c.chooseCopy(ctx, req) }); err != nil {
 			return nil, err
 		}
@@ -41,7 +46,7 @@ func (c *coordinator) chooseCopy(ctx context.Context, req *pdpb.RebuildReplicaRe
 	}
 	c.withVerifier(func(x *cluster.Verifier) { req.Copy = x.CopyOf(ident.ShardID(req.Shard), ident.StoreID(req.Store)) })
 	if req.Copy == 0 {
-		return nil // the verifier refuses the request, and gives the reason
+		return nil // The store has reported no data for this shard. Verifier.Rebuild runs next, and returns a suitable error.
 	}
 	return c.metaTerm.WriteCallTarget(ctx, client.CallID(ctx), uint64(req.Copy))
 }
@@ -66,8 +71,9 @@ func (t *term) withVerifier(do func(*cluster.Verifier)) {
 	t.withView(func(*cluster.View) { do(t.verifier) })
 }
 
-// advanceVerification advances the verification of replicas, and saves the progress in etcd. It runs on the
-// coordinator. If that write is lost, the next leader only verifies a few ranges again.
+// advanceVerification takes the next step in comparing the data of each shard's replicas. It runs on the
+// coordinator's goroutine, and saves the progress in etcd. Losing the latest progress is harmless: the next leading
+// driver just compares some keys again.
 func (t *term) advanceVerification(ctx context.Context) error {
 	var instructs bool
 	var unsaved map[ident.ShardID]*pdpb.VerifyRecord
@@ -88,15 +94,16 @@ func (t *term) advanceVerification(ctx context.Context) error {
 	return nil
 }
 
-// findDifferences reports the replicas whose data differs. The issues name the affected keys only if the caller is
-// also allowed to call VerifyShards.
+// findDifferences returns health issues for the replicas whose data differs from the rest of their shard. The issues
+// name the affected keys only if the caller p is an administrator, or if authentication is off.
 func (t *term) findDifferences(p principal) (issues []health.Issue) {
 	withKeys := !t.policy.Load().Enabled() || p.owner || p.user != nil && p.user.Administers()
 	t.withVerifier(func(x *cluster.Verifier) { issues = health.DifferenceIssues(x.Differences(), withKeys) })
 	return issues
 }
 
-// verifyMetrics describes the gauges of the verification of replicas.
+// verifyMetrics describes the Prometheus gauges for verification. Verification compares the data of each shard's
+// replicas.
 type verifyMetrics struct{ replicas, age, interval *prometheus.Desc }
 
 func newVerifyMetrics() verifyMetrics {

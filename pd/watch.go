@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// WatchRoutes implements pdpb.PDServer. It keeps no queue of updates: a slow watcher gets the latest state of each
-// shard once it can receive again.
+// WatchRoutes streams the routing table and its changes to a watcher, such as a router. Updates are not queued. A
+// slow watcher skips intermediate states, and gets the latest state of each shard.
 func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_WatchRoutesServer) error {
 	t, err := s.leading()
 	if err != nil {
@@ -18,8 +18,8 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		if err := t.copies.awaitVouched(stream.Context(), t); err != nil {
 			return s.statusOf(t, err)
 		}
-		// Check that this driver still leads. A newer leader may have changed the access policy, and a new router has no
-		// revision by which to notice that.
+		// Confirm with etcd that this driver still leads. A deposed leader could send an outdated access policy. A
+		// newly started router would accept it, because the router has no other policy to compare it with.
 		if err := t.metaTerm.Confirm(stream.Context()); err != nil {
 			return s.statusOf(t, err)
 		}
@@ -54,7 +54,7 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		select {
 		case <-confirm.C:
 		case <-changed:
-			time.Sleep(minUpdateGap) // collects further changes for the next update
+			time.Sleep(minUpdateGap) // wait, so that several changes share one update
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		case <-t.ctx.Done():

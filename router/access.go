@@ -14,12 +14,13 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// AccessPlacement is a Placement that also stores the users. With any other Placement, the router requires no
-// authentication.
+// AccessPlacement is a client of the placement driver that also provides the access policy: the users and their
+// permissions. If a router's Placement does not implement this interface, the router requires no authentication.
 type AccessPlacement interface {
 	Placement
-	// WatchRoutesAndAccess passes route updates to the callback apply, and access policies to the callback enforce.
-	// The first policy comes before the first routes. guard.Guard.Enforce describes the second callback's argument.
+	// WatchRoutesAndAccess passes each route update to "apply", and each update of the access policy to "enforce". It
+	// delivers the policy before the first routes. It calls "enforce" with nil to confirm that the previous policy is
+	// still current.
 	WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error
 	// EditAccess changes the policy atomically and returns its new revision.
 	EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (uint64, error)
@@ -41,8 +42,8 @@ func (r *Router) openGuard(registry *prometheus.Registry) error {
 	return nil
 }
 
-// routeSource returns the source of routes. If the placement driver also has an access policy, the source passes that
-// policy to Router.onPolicy.
+// routeSource returns the source from which the router gets route updates. If r.placement also provides the access
+// policy, the source passes each update of that policy to Router.onPolicy.
 func (r *Router) routeSource() routes.Source {
 	if p, ok := r.placement.(AccessPlacement); ok {
 		return policySource{p, r.onPolicy}
@@ -55,12 +56,13 @@ type policySource struct {
 	enforce func(*pdpb.AccessPolicy)
 }
 
-// WatchRoutes implements routes.Source.
+// WatchRoutes passes each route update to the callback, and each update of the access policy to s.enforce.
 func (s policySource) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
 	return s.WatchRoutesAndAccess(ctx, apply, s.enforce)
 }
 
-// onPolicy enforces a policy, and logs when authentication is turned on or off.
+// onPolicy puts an access policy (the users and their permissions) into effect, and logs when authentication is
+// turned on or off.
 func (r *Router) onPolicy(record *pdpb.AccessPolicy) {
 	old, silence := r.guard.Policy(), r.guard.Age()
 	r.guard.Enforce(record)

@@ -16,8 +16,9 @@ import (
 
 // ceiling keeps the router within its memory limit, and reports how the memory is used.
 //
-// The budgets count what clients make the router hold, but their charges are estimates, and leave out small things.
-// So the ceiling also watches the live heap, and lets no budget grow while the heap is too large.
+// Each component counts the memory that it holds for clients against a budget. These counts are only estimates, and
+// omit small allocations. So the ceiling also watches the size of Go's live heap. While the heap is too large, no
+// component may take more memory from its budget.
 type ceiling struct {
 	*budget.Ceiling
 
@@ -35,8 +36,8 @@ func (r *Router) openCeiling(*prometheus.Registry) error {
 	return nil
 }
 
-// registerCeiling registers the metrics of the memory budgets and of their common limit. It must run after all
-// components with a memory budget are created.
+// registerCeiling registers metrics for each memory budget, and for the ceiling that limits the budgets' sum. It must
+// run after all components with a memory budget are created.
 func (r *Router) registerCeiling(registry *prometheus.Registry) error {
 	c := r.ceiling
 	if c == nil {
@@ -60,7 +61,8 @@ func (r *Router) registerCeiling(registry *prometheus.Registry) error {
 
 func asFloat(value func() int64) func() float64 { return func() float64 { return float64(value()) } }
 
-// run looks at the heap after each garbage collection, until the given channel is closed.
+// run measures the live heap after each garbage collection. While the heap exceeds c.maxLive, it freezes the router's
+// memory budgets, so that their usage cannot grow. It returns when the given channel is closed.
 func (c *ceiling) run(stopping <-chan struct{}) {
 	var denials int64
 	var warned time.Time
@@ -72,9 +74,12 @@ func (c *ceiling) run(stopping <-chan struct{}) {
 		case <-collected:
 			collected = memory.NextCollection()
 		case <-time.After(remeasureAfter):
-			// A router that refuses work makes little garbage, so Go may not collect for a long time. Force a
-			// collection, because the live heap is measured only then. A collection also releases the memory charged
-			// for responses to broken connections (vtcodec.Charged).
+			// If the router is refusing work for lack of memory, force a garbage collection. Such a router makes
+			// little garbage, so Go might not collect for a long time. Without a collection the refusals would go on,
+			// for two reasons:
+			//   - Only a collection measures the live heap again.
+			//   - If a connection breaks, its unsent responses count against the memory budget until they are
+			//     collected (see vtcodec.Charged).
 			if c.Frozen() || c.denials() > denials {
 				runtime.GC()
 			}

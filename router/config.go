@@ -24,27 +24,32 @@ import (
 // Placement is the router's interface to the placement driver.
 type Placement interface {
 	routes.Source
-	// AttachRouter keeps this router listed for Discover until ctx ends.
+	// AttachRouter keeps this router in the placement driver's list of routers until ctx ends. Clients get that list
+	// with the Discover call.
 	AttachRouter(ctx context.Context, self *pdpb.RouterReport) error
 }
 
 // Off is the address that disables a listener.
 const Off = "off"
 
-// minAccessAge is the lowest Config.MaxAccessAge. Every second the placement driver confirms that the router's list
-// of users is current. A few late confirmations must not make the router refuse its clients.
+// minAccessAge is the lowest value allowed for Config.MaxAccessAge. That setting makes a router refuse clients if the
+// placement driver has not recently confirmed the router's list of users. Confirmations come once a second, so this
+// minimum tolerates a few late ones.
 const minAccessAge = 5 * time.Second
 
-// maxWriteInterval is the highest Config.WriteInterval. The interval also delays the requests by which watches
-// read changes, and those must arrive while the leader still has the changes in memory (F6).
+// maxWriteInterval is the highest value allowed for Config.WriteInterval. That setting delays writes in order to
+// batch them.
+//
+// The limit protects watches. The router polls shard leaders for changes, and the setting delays those polls too.
+// After a longer delay, a leader might no longer have the changes in memory (F6).
 const maxWriteInterval = 20 * time.Millisecond
 
 // maxWatchTimeout is how long a shard may be unavailable before the watches on its keys end. Their clients then learn
 // of the outage, and try another router.
 const maxWatchTimeout = 5 * time.Second
 
-// remeasureAfter is how long a router whose memory is full waits for Go to collect garbage, before the router forces
-// a collection.
+// remeasureAfter is how long a router with full memory waits before it forces a garbage collection. Only the garbage
+// collector measures the live heap. Until it runs, the router cannot notice that memory is free again.
 const remeasureAfter = 2 * time.Second
 
 // memoryWarningEvery is the shortest time between two warnings that the router's memory is full.
@@ -52,35 +57,39 @@ const memoryWarningEvery = time.Minute
 
 // Config configures a Router.
 //
-// The daemon computes the fields marked "derived from --memory" in internal/process/memory/router.go. Their fixed
-// defaults apply only to other callers, such as tests.
+// Some fields below give their default as "derived from --memory, or N". A router that is started from the command
+// line computes these defaults from its memory limit (see internal/process/memory/router.go). Other routers, such as
+// those in tests, use N.
 type Config struct {
-	// Memory bounds the sum of the byte limits below. DivideMemory sets it. Default: the limits are independent.
+	// Memory holds the router's overall memory limit. It caps the combined use of the separate budgets below, such as
+	// MaxHeldBytes. DivideMemory sets it. If it is nil, there is no overall limit.
 	Memory *memory.Router
-	// Addr serves gRPC. Default 127.0.0.1:7400.
+	// Addr is the address of the gRPC listener. Default 127.0.0.1:7400.
 	Addr string
-	// MaxClients bounds the connections of gRPC clients. A connection over the limit has its calls answered BUSY, and
-	// is closed. Default: derived from --memory, or 10,000.
+	// MaxClients bounds the number of gRPC connections. On any further connection, the router answers calls with BUSY
+	// and then closes the connection. Default: derived from --memory, or 10,000.
 	MaxClients int
-	// MaxHeldBytes bounds the large responses that gRPC clients have not read. Beyond the limit, reads fail with
-	// BUSY. Default: derived from --memory, or 256 MiB.
+	// MaxHeldBytes bounds the total memory of large responses that gRPC clients have not received yet. Beyond the
+	// limit, new reads fail with BUSY. Default: derived from --memory, or 256 MiB.
 	MaxHeldBytes int64
 	// RedisAddr serves the Redis protocol. Default 127.0.0.1:7401; Off disables it.
 	RedisAddr string
 	// RedisMaxClients bounds the connections of Redis clients. Default: derived from --memory, or 10,000.
 	RedisMaxClients int
-	// RedisMaxHeldBytes bounds the large commands and answers of all Redis clients together. Beyond the limit they
-	// are refused. Default: derived from --memory, or 256 MiB.
+	// RedisMaxHeldBytes bounds the total memory for the large commands and replies of all Redis clients. A command or
+	// reply that does not fit is refused. Default: derived from --memory, or 256 MiB.
 	RedisMaxHeldBytes int64
-	// RedisMaxCursors bounds the stored SCAN cursors. Default 65,536. Evicting a cursor ends its
-	// scan.
+	// RedisMaxCursors is how many SCAN cursors the router remembers. Beyond that number it evicts cursors, and a scan
+	// with an evicted cursor cannot continue. Default 65,536.
 	RedisMaxCursors int
-	// RedisAllowFlush allows FLUSHALL in the root namespace, and FLUSHDB in database 0 of that namespace.
+	// RedisAllowFlush lets FLUSHDB and FLUSHALL clear database 0 of the root namespace. That database is protected by
+	// default, because it also holds the keys of gRPC and HTTP clients.
 	RedisAllowFlush bool
 	// RedisSplitMulti lets EXEC run a separate transaction for each hash tag, instead of a single transaction over
 	// all its keys.
 	RedisSplitMulti bool
-	// RedisMultiKey is how MSET, MGET, DEL and the like treat their keys: "atomic", the default, or "per-key".
+	// RedisMultiKey says whether commands such as MSET, MGET and DEL are atomic over all their keys. The default is
+	// "atomic". The cheaper "per-key" handles each key on its own.
 	RedisMultiKey string
 	// RedisPipelines is how pipelined commands on different keys run: "concurrent", the default, or "ordered".
 	RedisPipelines string
@@ -90,14 +99,18 @@ type Config struct {
 	// RedisKeyspaceEvents is the value of notify-keyspace-events for namespaces that have not set their own. Default:
 	// no events.
 	RedisKeyspaceEvents string
-	// SentinelAddr serves the discovery commands of Redis Sentinel. Default Off. It requires that RedisAddr is on.
-	// The limit RedisMaxClients applies to this port separately.
+	// SentinelAddr is the address at which the router answers the discovery commands of Redis Sentinel. The default,
+	// Off, disables it. It requires RedisAddr to be enabled. The limit RedisMaxClients applies separately to this
+	// port.
 	SentinelAddr string
-	// SentinelMasterAddr is a further Redis port, which Sentinel announces in place of RedisAddr. Default Off,
-	// because a firewall must let clients reach it. It needs SentinelAddr.
+	// SentinelMasterAddr is an extra Redis port, which Sentinel announces as the master instead of RedisAddr. This
+	// port calls itself a master on only one router at a time. Clients thus send all writes to that router, which
+	// keeps the writes in order.
+	//
+	// The setting requires SentinelAddr. The default is Off, because a firewall might block the extra port.
 	SentinelMasterAddr string
-	// SentinelReplicaAddr is a further Redis port, which Sentinel lists as a replica. Default Off. It
-	// needs SentinelAddr.
+	// SentinelReplicaAddr is an extra address that serves the Redis protocol. Clients that ask SentinelAddr for
+	// replicas get this address. It requires SentinelAddr. The default, Off, disables it.
 	SentinelReplicaAddr string
 	// SentinelNoPassword lets clients without credentials use the Sentinel port.
 	SentinelNoPassword bool
@@ -105,26 +118,29 @@ type Config struct {
 	HTTPAddr string
 	// HTTPMaxClients bounds the connections of HTTP clients. Default: derived from --memory, or 10,000.
 	HTTPMaxClients int
-	// HTTPMaxBodyBytes bounds the bodies of all HTTP clients together. Default: derived from --memory, or 256 MiB.
+	// HTTPMaxBodyBytes bounds the total memory for HTTP request and response bodies. Default: derived from --memory,
+	// or 256 MiB.
 	HTTPMaxBodyBytes int64
 	// HTTPHosts, unless empty, restricts the host names that the HTTP listener accepts. The name localhost and the
 	// names in the field ConsoleHosts are accepted too.
 	HTTPHosts []string
 	// NoConsole turns off the console, which the HTTP listener otherwise serves at /console/.
 	NoConsole bool
-	// ConsoleHosts are the names under which other machines may open the console without a login.
+	// ConsoleHosts lets browsers on other machines use the web console without a login. The host name in the
+	// browser's URL must be in this list, and the cluster must admit clients without credentials.
 	ConsoleHosts []string
-	// AdminActions lets administrators change the cluster in the console. In a cluster without authentication, it
-	// also lets every client close the connections of other clients.
+	// AdminActions lets administrators change the cluster in the web console. In a cluster without authentication, it
+	// also lets every client administer the cluster through this router. That includes reading diagnostic pages and
+	// closing other clients' connections.
 	AdminActions bool
 	// MetricsAddr serves metrics, health and profiles. Default 127.0.0.1:7403.
 	MetricsAddr string
-	// MetricsReach says from where metrics and profiles can be read.
+	// MetricsReach controls access to the metrics port, such as whether other machines may read profiles.
 	MetricsReach telemetry.Reach
 	// OTLPEndpoint is the OpenTelemetry collector that gets the spans of sampled calls. Default: no tracing.
 	OTLPEndpoint string
-	// Advertise is the address that Discover gives to clients. Default: the address to which the gRPC listener is
-	// bound.
+	// Advertise is the address at which clients reach this router. It is published in the cluster's list of routers.
+	// Default: the address of the gRPC listener.
 	Advertise string
 	// AdvertisePeer is the address at which other routers reach this router's gRPC listener. It defaults to the field
 	// Advertise.
@@ -142,8 +158,8 @@ type Config struct {
 	// MaxInflightBytes bounds the bytes of the requests that the router works on at once. Default: derived from
 	// --memory, or 256 MiB.
 	MaxInflightBytes int64
-	// MaxQueueDelay is how long requests may wait in the router to be sent to a store. While the wait is longer, new
-	// requests for that store are answered BUSY. Default 250 ms.
+	// MaxQueueDelay limits the waiting time in the router's queue for each store. If a queue's delay exceeds it, new
+	// requests for that store fail with BUSY. Default 250 ms.
 	MaxQueueDelay time.Duration
 	// WriteInterval is how long writes may wait in the router, so that more of them share a message.
 	// Default 0: they leave at once.
@@ -156,8 +172,8 @@ type Config struct {
 	// MaxInflightPerStream bounds the requests in flight on one client's gRPC stream. Default 4,096. At the limit,
 	// the router stops reading from that stream.
 	MaxInflightPerStream int
-	// MaxInflightPerStore bounds the requests in flight to one store, per stream.
-	// Default 8,192.
+	// MaxInflightPerStore bounds the requests in flight to one store. If the router has several streams to the store,
+	// each stream gets this limit. Default 8,192.
 	MaxInflightPerStore int
 	// StreamsPerStore is how many streams the router opens to each store, from 1 to 4. Default 1.
 	StreamsPerStore int
@@ -166,9 +182,9 @@ type Config struct {
 	// ScanSendTimeout is how long a scan waits for its gRPC client to read the next message. After that time the scan
 	// fails. Default 30 s.
 	ScanSendTimeout time.Duration
-	// ScanWindowBytes is the size of one scan's buffer, which is divided among the shards. Records larger than a
-	// shard's part come one at a time, so the true bound is this size plus one record per shard. Default: derived
-	// from --memory, or 8 MiB.
+	// ScanWindowBytes is the size of each scan's buffer, which is divided among the shards. If a record is too large
+	// for its shard's part, the scan fetches it anyway. So a scan can exceed this size by one record per shard.
+	// Default: derived from --memory, or 8 MiB.
 	ScanWindowBytes int
 	// MaxWatches bounds the open watches. A further watch is answered BUSY. Default: derived from --memory, or
 	// 10,000.
@@ -177,7 +193,8 @@ type Config struct {
 	// --memory, or 64 MiB.
 	WatchRingBytes int
 	// LeaveDelay is how long a stopping router keeps serving, so that load balancers have time to notice the stop.
-	// During that time the router reports that it is not ready, and Discover omits it. Default 0.
+	// During that time the router reports that it is not ready, and is left out of the list of routers that clients
+	// discover. Default 0.
 	LeaveDelay time.Duration
 	// StopTimeout bounds how long a stopping router waits for requests in flight, once LeaveDelay has passed. Default
 	// 4 s.
@@ -242,8 +259,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// DivideMemory divides the router's memory among its budgets. It sets the field Memory, and each field marked
-// "derived from --memory" that is still zero.
+// DivideMemory divides the given amount of memory among the router's budgets. It sets c.Memory, and fills in the
+// memory-dependent limits that are still zero, such as MaxInflightBytes and MaxClients.
 func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 	m := &memory.Router{
 		Requests: memory.Size(c.MaxInflightBytes), Responses: memory.Size(c.MaxHeldBytes),

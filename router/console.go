@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/api/rest"
 )
 
-// consoleDriver implements console.Driver.
+// consoleDriver gives the web console its access to the placement driver. It implements console.Driver.
 type consoleDriver struct {
 	*pd.Client
 	pd.Placement
@@ -21,15 +21,15 @@ func (c Config) consoleOptions() console.Options {
 	return console.Options{Actions: c.AdminActions, Hosts: c.ConsoleHosts}
 }
 
-// openConsole creates the console, and returns the value for rest.Config.Console. It returns nil if the console is
-// turned off, or if Config.Placement is not a real client of a placement driver.
+// openConsole creates the web console, and returns the constructor of its HTTP handler. It returns nil if the console
+// is turned off. It also returns nil if r.placement is not a *pd.Client, which the console needs.
 func (r *Router) openConsole(registry *prometheus.Registry) func(rest.Host) http.Handler {
 	client, ok := r.placement.(*pd.Client)
 	if r.config.NoConsole || !ok {
 		return nil
 	}
-	// The console gets a registry with only the request metrics, because gathering all metrics would read /proc
-	// for each sample.
+	// The console samples the request metrics once a second, so give it a registry with only those metrics. The full
+	// registry includes process metrics, which would read /proc for every sample.
 	requests := prometheus.NewRegistry()
 	requests.MustRegister(r.dispatcher.RequestMetrics()...)
 	r.console = console.New(console.Config{

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// Daemon describes the router as a program, which runs either in its own process or in a store's process. The
-// program's flags are parsed into the given Config.
+// Daemon returns the router's name, flags and start function, for running it in its own process or in a store's
+// process. The flags are parsed into the given Config.
 func Daemon(c *Config) daemon.Daemon {
 	return daemon.Daemon{
 		Name: "miruvor-router", Short: "Run the stateless proxy that directs each request to its shard's leader",

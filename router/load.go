@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// openLoad creates the components that record and report which clients cause load.
-// The gRPC, Redis and HTTP servers pass their requests to the recorder.
+// openLoad creates the components that show which clients cause load. The Recorder samples the gRPC, Redis and HTTP
+// requests, and the Service reports the resulting statistics.
 func (r *Router) openLoad(*prometheus.Registry) error {
 	creds, err := r.config.TLS.Client()
 	if err != nil {

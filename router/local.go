@@ -14,12 +14,12 @@ type LocalStore interface {
 	// Identity returns the IDs of the cluster and the store, or zeros until the store knows them. The result changes
 	// if the store is replaced.
 	Identity() (ident.ClusterID, ident.StoreID)
-	// Connect opens a stream without a socket, which lives until ctx ends.
+	// Connect opens an in-process stream to the store, without using a socket. The stream stays open until ctx ends.
 	Connect(ctx context.Context) (callstream.Wire, error)
-	// ReadNow answers a Get, Fetch or FetchNodes on the caller's goroutine. It returns nil if it cannot,
-	// and the router then uses the stream.
+	// ReadNow answers a Get, Fetch or FetchNodes on the caller's goroutine. If it cannot, it returns nil, and the
+	// router sends the request over a stream from Connect instead.
 	//
-	// It must do little work, and wait for nothing, not even the disk: the goroutine may serve other clients,
+	// ReadNow must do little work, and wait for nothing, not even the disk: the goroutine may serve other clients,
 	// and no deadline interrupts it. It neither changes nor retains the request. The router owns the response.
 	ReadNow(r *kvpb.Request) *kvpb.Response
 }

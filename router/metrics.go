@@ -32,8 +32,9 @@ func (r *Router) registerRoutes(registry *prometheus.Registry) error {
 	return nil
 }
 
-// registerLinks exports the broken links to stores as metrics. A router that reaches no placement driver has no
-// other way to report them.
+// registerLinks registers a gauge for the number of stores that this router cannot reach directly. The router also
+// reports those stores to the placement driver. The gauge has the advantage of working while the driver is
+// unreachable too.
 func (r *Router) registerLinks(registry *prometheus.Registry) error {
 	for _, relayed := range []bool{false, true} {
 		gauge := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
@@ -54,7 +55,8 @@ func (r *Router) registerLinks(registry *prometheus.Registry) error {
 	return nil
 }
 
-// registerBatches returns the function that counts the requests of each message to a store.
+// registerBatches registers a histogram of the number of requests per message sent to a store. It returns the
+// function that records one message.
 func registerBatches(registry *prometheus.Registry) func(requests int) {
 	batches := prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: "miruvor_router_batch_requests", Help: "Requests per message sent to a store.",

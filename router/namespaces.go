@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// openKeyCounts creates the Counter of the namespaces' keys. The Counter reaches r.scanner through closures, because
-// the scanner does not exist yet at this point.
+// openKeyCounts creates the component that counts the keys of each namespace. It wraps the methods of r.scanner in
+// closures, because r.scanner is not set yet.
 func (r *Router) openKeyCounts(*prometheus.Registry) error {
 	r.keyCounts = keycount.New(keycount.Config{
 		Guard: r.guard, Routes: r.cache, Log: r.config.Log,

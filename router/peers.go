@@ -46,8 +46,8 @@ func (r *Router) readPage(ctx context.Context, req *diagpb.GetPageRequest) (*dia
 	return r.telemetry.Pages().Read(ctx, req)
 }
 
-// relay serves the calls of other routers, and marks their connections so that they are not listed as ordinary
-// clients.
+// relay is the gRPC service that other routers call, for example to forward Pub/Sub messages. The Mesh does the work.
+// This wrapper labels each calling connection as a router's, to tell it apart from clients' connections.
 type relay struct{ *pubsub.Mesh }
 
 func (r relay) Forward(ctx context.Context, request *relaypb.ForwardRequest) (*relaypb.ForwardResponse, error) {
@@ -71,7 +71,8 @@ func (c Config) peerAddr(ctx context.Context, bound string) string {
 	}
 	dialer := net.Dialer{Timeout: time.Second}
 	for _, driver := range c.PD {
-		// Dialing UDP only selects a network route, and sends nothing.
+		// Find the local IP address from which this machine reaches the placement driver. Dialing UDP makes the
+		// kernel choose that address, but sends nothing.
 		if conn, err := dialer.DialContext(ctx, "udp", driver); err == nil {
 			host, _, _ = net.SplitHostPort(conn.LocalAddr().String())
 			_ = conn.Close()

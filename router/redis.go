@@ -57,7 +57,7 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 	return r.openSentinel(registry)
 }
 
-// RedisAddr is where Redis clients reach the router, "" if they do not.
+// RedisAddr returns the address on which the router listens for Redis clients, or "" if it does not serve Redis.
 func (r *Router) RedisAddr() string {
 	if r.redis == nil {
 		return ""
@@ -65,7 +65,7 @@ func (r *Router) RedisAddr() string {
 	return r.redis.listener.Addr().String()
 }
 
-// Serve serves until Drain.
+// Serve accepts and serves Redis connections until Drain is called.
 func (f *redis) Serve() error { return f.protocol.Serve(context.Background(), f.listener) }
 
 // Drain closes the listener, and lets the commands in flight finish until ctx ends.

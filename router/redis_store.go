@@ -20,7 +20,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// redisStore adapts the router to resp.Store.
+// redisStore implements resp.Store, the interface through which the Redis server reads and writes the cluster's data.
 type redisStore struct {
 	calls   *calls.Runner
 	scanner *scan.Scanner
@@ -32,7 +32,7 @@ func (s redisStore) Start(ctx context.Context, r *kvpb.Request, respond func(*kv
 	s.StartUntil(ctx, r, time.Now().Add(s.calls.DefaultTimeout), respond)
 }
 
-// Timeout returns how long Start tries a request.
+// Timeout returns how long the method Start keeps retrying a request before it gives up.
 func (s redisStore) Timeout() time.Duration { return s.calls.DefaultTimeout }
 
 // StartUntil is like Start, but takes a deadline. It is for a command that has already used some of its time.
@@ -49,8 +49,8 @@ var internalCtx = guard.Trusted(context.Background())
 // StartInternal sends a request under the router's own identity. It works even while the router drains, so that
 // running scripts can commit.
 func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
-	// Skip request.CheckOwn for the kinds of requests that only the router may send, because the check would refuse
-	// them.
+	// Validate the request. Skip that for FetchNodes, ScanPage and LargeTxn, because request.CheckOwn accepts only
+	// the request types of the public API.
 	if r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil {
 		if d := request.CheckOwn(r); d != nil {
 			respond(kvpb.ErrorResponse(d))
@@ -77,10 +77,11 @@ func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest)
 	return s.scanner.DeleteRange(ctx, r, func(*kvpb.DeleteRangeResponse) error { return nil })
 }
 
-// follow implements resp.Feed. It runs a single watch of all keys, however many clients there are.
+// follow passes the changes of all keys, without values, to the Redis server (see resp.Feed). It runs a single watch,
+// however many Redis clients there are.
 func (s redisStore) follow(ctx context.Context, send func([]*kvpb.Change)) error {
-	// This watch needs no memory limit, because it holds only one message without values at a time. It must not wait
-	// for slow clients to free memory.
+	// This watch needs no memory limit, because it holds one message at a time and the messages have no values. If it
+	// shared the memory limit of the clients' watches, slow clients could stall it.
 	unlimited := &budget.Budget{Max: math.MaxInt64}
 	return s.watches.Watch(guard.Trusted(ctx), &kvpb.WatchRequest{KeysOnly: true}, watch.Sink{
 		Budget: unlimited,
@@ -103,7 +104,8 @@ func (s redisStore) shardOf(key []byte) ident.ShardID {
 	return 0
 }
 
-// Status tells the state of the routes.
+// Status summarizes the router's routing table, such as its age and how many shards have a leader. It also counts the
+// requests in flight.
 func (s redisStore) Status() resp.Status {
 	st := resp.Status{Inflight: s.calls.Dispatcher.Inflight(), RoutesAge: -time.Millisecond}
 	table := s.calls.Routes.Table()
@@ -124,8 +126,9 @@ func (s redisStore) Status() resp.Status {
 	return st
 }
 
-// StartTxn runs a Txn or an atomic batch over any keys. A Txn must be within the size limits of transactions over
-// shards (X16), or within the limits for the commit of a job with very many keys (X30).
+// StartTxn starts a transaction or an atomic batch, whose keys may lie in different shards. It first checks the
+// request's size. The limits of cross-shard transactions normally apply (X16). A transaction in a namespace that is
+// kept in one shard can have more keys (X30).
 func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
 	if d := cmp.Or(checkLarge(r), s.calls.CheckServing()); d != nil {
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})
@@ -134,7 +137,8 @@ func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Op
 	s.calls.Dispatcher.StartTxn(ctx, r, o, s.until(o), respond)
 }
 
-// StartTxnInternal is like StartTxn, but runs under the router's own identity, and also while the router drains.
+// StartTxnInternal is like StartTxn, but runs under the router's own identity instead of a client's. It works even
+// while the router is shutting down.
 func (s redisStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
 	if d := checkLarge(r); d != nil {
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})

@@ -11,20 +11,21 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// reportingPlacement is a Placement that takes the router's state for cluster health.
+// reportingPlacement is a placement driver client that can also send the router's state. The driver uses that state
+// to judge the cluster's health.
 type reportingPlacement interface {
 	ReportRouter(ctx context.Context, self *pdpb.RouterReport, state pd.RouterState) error
 }
 
 var _ reportingPlacement = (*pd.Client)(nil)
 
-// report keeps the router attached to the placement driver until ctx ends.
+// report keeps the router registered with the placement driver, and sends it the router's state, until ctx ends.
 func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 	p, ok := r.placement.(reportingPlacement)
 	if !ok {
 		return r.placement.AttachRouter(ctx, self)
 	}
-	host, _ := os.Hostname() // if the hostname is unknown, address and port identify the router
+	host, _ := os.Hostname() // The error can be ignored, because the router's address still identifies it.
 	_, port, _ := net.SplitHostPort(r.Addr())
 	instance := strings.ToValidUTF8(net.JoinHostPort(host, port), "?")
 	kernel := pd.KernelID()
@@ -44,7 +45,8 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 	})
 }
 
-// traffic says where the router runs, and which shards it uses.
+// traffic builds the report that tells the placement driver where this router runs and which shards it sends requests
+// to.
 func (r *Router) traffic(kernel string) *pdpb.RouterTraffic {
 	traffic := r.recorder.Traffic(time.Now())
 	traffic.Labels, traffic.Kernel = r.config.Labels, kernel

@@ -58,7 +58,7 @@ type Router struct {
 	cache     *routes.Cache
 	pool      *backend.Pool
 	guard     *guard.Guard
-	ceiling   *ceiling // nil without Config.Memory
+	ceiling   *ceiling // limits the total memory of all buffers; nil if Config.Memory is not set
 	accounts  memory.Accounts
 
 	dispatcher *dispatch.Dispatcher
@@ -83,18 +83,19 @@ type Router struct {
 	console   *console.Console // nil if disabled
 	frontends []frontend       // all frontends that are enabled
 	telemetry *telemetry.Server
-	leaving   chan struct{} // closed when Run's context ends
-	stopping  chan struct{} // closed when new requests are turned away
+	// "leaving" signals that the router has begun to shut down. It is closed when the context passed to Run ends.
+	leaving  chan struct{}
+	stopping chan struct{} // closed when new requests are turned away
 }
 
-// frontend serves one client protocol. Its port is open from construction.
+// frontend serves one client protocol. Its port is opened when the frontend is created, before Serve is called.
 type frontend interface {
-	// Serve answers until Drain, and then returns nil.
+	// Serve handles clients until Drain is called, and then returns nil.
 	Serve() error
 	// Drain stops accepting connections, waits for requests in flight until ctx ends, and aborts the rest. By the
 	// time of the call, the router already rejects new requests.
 	Drain(ctx context.Context)
-	// Close releases the port. After Serve it does nothing.
+	// Close releases the port of a frontend that has never served. It does nothing once Serve has returned.
 	Close()
 }
 
@@ -121,7 +122,7 @@ func New(c Config) (*Router, error) {
 // Addr is where clients reach the router over gRPC.
 func (r *Router) Addr() string { return r.grpc.Addr() }
 
-// MetricsAddr returns the address of metrics, health checks and profiles.
+// MetricsAddr returns the address on which the router serves metrics, health checks and profiles.
 func (r *Router) MetricsAddr() string { return r.telemetry.Addr() }
 
 // Ready returns why the router cannot serve, or nil.
@@ -246,7 +247,7 @@ func (r *Router) openTracer(registry *prometheus.Registry) error {
 	return err
 }
 
-// openCalls creates what all listeners share to run the calls of their clients.
+// openCalls creates the components that run clients' requests, scans and watches. All client protocols share them.
 func (r *Router) openCalls(registry *prometheus.Registry) error {
 	r.unread = &budget.Budget{Max: r.config.MaxHeldBytes}
 	r.unread.Join(r.accounts.GRPCResponses)
@@ -295,7 +296,8 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 	return err
 }
 
-// onRoutes is called with every table from the placement driver.
+// onRoutes handles each new route table from the placement driver. It passes the lists of stores and routers to the
+// components that need them, and marks the router as ready.
 func (r *Router) onRoutes(t *routes.Table) {
 	r.pool.Keep(t.Addrs())
 	r.mesh.SetRouters(t.Cluster, t.Routers)
@@ -303,7 +305,8 @@ func (r *Router) onRoutes(t *routes.Table) {
 	r.grpc.SetReady()
 }
 
-// attach keeps this router registered for discovery.
+// attach registers this router's addresses with the placement driver until ctx ends, so that clients can discover the
+// router.
 func (r *Router) attach(ctx context.Context) error {
 	self := &pdpb.RouterReport{
 		GrpcAddr: cmp.Or(r.config.Advertise, r.Addr()), MetricsAddr: r.MetricsAddr(), NewestLevel: uint32(level.Newest),
@@ -334,12 +337,14 @@ func (r *Router) advertised(addr string) string {
 	return net.JoinHostPort(host, port)
 }
 
-// stop reports not ready, waits for LeaveDelay, rejects new requests and drains the frontends.
+// stop shuts the router down. It first reports "not ready", but keeps serving for LeaveDelay while clients move to
+// other routers. It then rejects new requests, and waits for those in flight.
 func (r *Router) stop(cause error) {
 	r.config.Log.Info("router stopping", "inflight", r.dispatcher.Inflight())
 	r.grpc.SetLeaving()
 	close(r.leaving)
-	// Skip the delay if the store in this process has failed, because the process must restart soon.
+	// Keep serving for LeaveDelay, so that clients can move to other routers. Skip that if the router runs inside a
+	// store's process and the store has failed, because the process must then restart soon.
 	if !errors.Is(cause, daemon.ErrHostEnded) {
 		<-time.After(r.config.LeaveDelay)
 	}
@@ -360,7 +365,7 @@ func (r *Router) stop(cause error) {
 	_ = r.telemetry.Close(ctx) // an error only means that a request for metrics was cut off
 }
 
-// release frees the resources that New has acquired. It may be called after r.stop.
+// release frees the resources that New has acquired. It is safe to call even if the router has already been stopped.
 func (r *Router) release() {
 	r.tracer.Close()
 	if r.mesh != nil {

@@ -50,16 +50,16 @@ func (r *Router) openSentinel(registry *prometheus.Registry) error {
 	return nil
 }
 
-// rolePort is a further Redis port, which reports the role of a master or a replica to Sentinel's clients. It shares
-// the limits and metrics of the Redis frontend.
+// rolePort is an extra Redis port for clients that use Redis Sentinel. On this port the router presents itself as a
+// Redis master or as a Redis replica. The port shares the limits and metrics of the main Redis port.
 type rolePort struct {
 	redis
 
 	serve func(context.Context, net.Listener) error
 }
 
-// openRolePorts opens the Redis ports that act as master and as replica for Sentinel's clients. It stores their
-// addresses in its argument.
+// Clients of Redis Sentinel expect a master and a replica at separate addresses. openRolePorts opens a port for each
+// of these roles, and writes the two addresses into "self".
 func (r *Router) openRolePorts(self *relaypb.Sentinel) (err error) {
 	self.MasterAddr, err = r.openRolePort(r.config.SentinelMasterAddr, "sentinel-master-addr", r.redis.protocol.ServeAsMaster)
 	if err != nil {
@@ -85,11 +85,11 @@ func (r *Router) openRolePort(addr, flag string, serve func(context.Context, net
 	return r.dialable(l.Addr().String()), nil
 }
 
-// Serve serves until Drain.
+// Serve accepts and serves Redis connections on this port until Drain is called.
 func (f *rolePort) Serve() error { return f.serve(context.Background(), f.listener) }
 
-// dialable returns the advertised address of a listener. A wildcard host is replaced by the host at which other
-// routers reach this router.
+// dialable returns the address that clients can use to reach a listener, normally the listener's advertised address.
+// A wildcard host such as 0.0.0.0 is replaced by the host at which other routers reach this router.
 func (r *Router) dialable(addr string) string {
 	host, port, _ := net.SplitHostPort(r.advertised(addr))
 	if net.ParseIP(host).IsUnspecified() {

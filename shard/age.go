@@ -8,8 +8,8 @@ func (e *logEnds) tick(last uint64) {
 	e[0] = last
 }
 
-// AgeTicks returns for how many ticks the log has held the entry at the given index, up to MaxAgeTicks. A retired
-// replica, which no longer takes part in Raft, ignores ticks. All its entries count as MaxAgeTicks old.
+// AgeTicks returns how many ticks ago the entry at the given index was appended, up to MaxAgeTicks. It always returns
+// MaxAgeTicks for a retired replica, which no longer takes part in Raft and so counts no ticks.
 func (r *Replica) AgeTicks(index uint64) int {
 	if r.retired {
 		return MaxAgeTicks

@@ -6,27 +6,31 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Apply is a run (a consecutive series) of committed entries. A replica hands the run to its state machine, and gets
-// the run back once it is applied.
+// Apply is a batch of consecutive committed entries, also called a run. A replica hands it to its state machine, and
+// gets it back once the entries are applied.
 type Apply struct {
 	fsm.Run
 	Replica *Replica
 	reply   []raftpb.Message // messages for the replica, to be delivered once the entries are applied
 }
 
-// Extend appends the replica's next run of entries to a, and reports whether it could. It cannot if either run has
-// waiting proposals or a boundary entry (see fsm.Run.Boundary), or if the result would exceed Config.RunBytes.
+// Extend appends the entries of next to a, so that they are applied together. It does nothing and returns false in
+// these cases:
+//   - A proposal waits for an entry of either Apply.
+//   - Either Apply holds an entry that must be applied alone (see fsm.Run.Boundary).
+//   - The joined entries would exceed Config.RunBytes.
 func (a *Apply) Extend(next *Apply) bool {
 	if len(a.Bound)+len(next.Bound) > 0 || a.Boundary() || next.Boundary() || a.Bytes()+next.Bytes() > a.Replica.config.RunBytes {
 		return false
 	}
-	// The method bind has clipped the slice's capacity, so this append cannot overwrite entries of the log.
+	// a.Entries may share memory with the log. This append still cannot overwrite the log, because the method "bind"
+	// has clipped the slice's capacity.
 	a.Entries = append(a.Entries, next.Entries...)
 	return true
 }
 
-// Abandon fails the proposals of entries that this process will not apply. The entries are committed, so they still
-// take effect.
+// Abandon is called for committed entries that this process will not apply. It answers their proposals with an
+// "outcome unknown" error rather than a refusal, because committed entries still take effect.
 func (a *Apply) Abandon() {
 	for _, b := range a.Bound {
 		for _, p := range b.Proposals {
@@ -35,8 +39,11 @@ func (a *Apply) Abandon() {
 	}
 }
 
-// AbandonRest fails the proposals whose entries follow the entry that removed this replica. Replica.Applied calls it.
-// A caller that drops an applied run without calling Applied must call AbandonRest itself.
+// AbandonRest fails the proposals in a.Beyond. Their entries follow the entry that removes this replica from the
+// shard, so the replica will never apply them.
+//
+// After applying a's entries, the caller must call either Replica.Applied or AbandonRest. Replica.Applied includes
+// this step.
 func (a *Apply) AbandonRest() {
 	for _, b := range a.Beyond {
 		for _, p := range b.Proposals {
@@ -46,6 +53,6 @@ func (a *Apply) AbandonRest() {
 	a.Beyond = nil
 }
 
-// Applicable returns the index up to which the replica has handed entries to its state machine, or applied a
-// snapshot.
+// Applicable returns the highest log index that the replica has passed to its state machine, as an entry or within a
+// snapshot. The state machine may not have applied it yet.
 func (r *Replica) Applicable() uint64 { return max(r.applicable, r.applied) }

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// CatchUps sends entries to the followers that have fallen behind the leader's log in memory.
+// CatchUps helps lagging followers catch up if they need entries that the leader no longer has in memory.
 type CatchUps struct {
 	replica *Replica
 	all     []*catchUp
@@ -40,19 +40,20 @@ type catchUp struct {
 	// request is Raft's latest MsgSnap, which names the follower and the term.
 	request raftpb.Message
 	step    catchUpStep
-	// waitTicks counts the ticks since the last append.
+	// waitTicks counts the ticks since the last append message was sent to the follower.
 	waitTicks int
 	// loaded holds the entries that were read from the spill, until the next Ready sends them.
 	loaded raftlog.Slice
 	// sentIndex is the index of the last entry in the last append. It is zero if that append was an empty probe.
 	sentIndex uint64
-	// uncountedBytes is the size of the last append that had entries, and uncountedIndex is the last index of that
-	// append. The bytes are added to pace.receivedBytes once the follower acknowledges them, even if the
-	// acknowledgement is late, as on a slow link.
+	// The leader measures the follower's speed by counting acknowledged bytes in pace.receivedBytes. uncountedBytes
+	// is the size of the entries that were last sent and are not counted yet. They are counted when the follower
+	// acknowledges uncountedIndex, the index of the last of them.
 	uncountedBytes int
 	uncountedIndex uint64
 
-	// goal is a recent last index of the leader's log. A follower that reaches this index has caught up.
+	// goal is the index that the follower must reach to count as caught up. The leader's log keeps growing, so goal
+	// moves to the end of that log once per election timeout.
 	goal uint64
 	// match is the follower's match index at the last tick. The field stalledTicks counts the ticks since that index
 	// last advanced.
@@ -65,13 +66,16 @@ type catchUp struct {
 type catchUpStep int
 
 const (
-	stepNone    catchUpStep = iota // Raft or a snapshot feeds the follower
-	stepSent                       // a probe or entries await their response
-	stepReading                    // the store reads the spill
-	stepLoaded                     // the next Ready sends the entries, or else a snapshot
+	stepNone catchUpStep = iota // idle: Raft itself is sending the entries, or a snapshot is being sent
+	stepSent                    // an append, possibly empty, was sent and awaits the follower's response
+	// In stepReading, the leader is waiting for the store to read the follower's next entries from the spill on disk.
+	stepReading
+	stepLoaded // the next Ready sends the entries read from the spill, or a snapshot if there were none
 )
 
-// begin answers Raft's request for a snapshot.
+// begin is called when Raft wants to send a follower a snapshot. It tries to send entries from the spill instead, and
+// starts with an empty append to learn how far the follower's log goes. It falls back to the snapshot if the spill
+// holds nothing, or if a snapshot is already on its way to the follower.
 func (u *CatchUps) begin(request raftpb.Message, out *Outbox) {
 	r := u.replica
 	c := u.of(request.To)
@@ -100,7 +104,9 @@ func (u *CatchUps) of(follower uint64) *catchUp {
 func (u *CatchUps) sendSnapshot(c *catchUp, out *Outbox) {
 	r := u.replica
 	c.step = stepNone
-	r.spill.abandoned = false // the follower will need the entries after the snapshot
+	// The leader may have stopped spilling entries to disk, because this follower needed a snapshot anyway. Resume
+	// spilling now: the follower will need the entries that come after the snapshot.
+	r.spill.abandoned = false
 	r.sending.begin(ident.PeerID(c.request.To), c.request.Snapshot.Metadata.Index)
 	out.Snapshots = append(out.Snapshots, Message{Shard: r.shard, Generation: r.generation, Message: c.request})
 }
@@ -121,8 +127,8 @@ func (u *CatchUps) sendEntries(c *catchUp, s raftlog.Slice, out *Outbox) {
 	out.Sends = append(out.Sends, Message{Shard: r.shard, Generation: r.generation, Message: m})
 }
 
-// noteResponse handles a follower's message, which Raft has already seen. If the message acknowledges the last
-// append, it starts reading further entries from the spill.
+// noteResponse handles a follower's message after Raft has processed it. If the message acknowledges the last append,
+// noteResponse starts reading further entries from the spill.
 func (u *CatchUps) noteResponse(m *raftpb.Message) {
 	c := u.of(m.From)
 	if c == nil || c.step != stepSent || m.Type != raftpb.MsgAppResp || m.Reject || m.Term != c.request.Term {
@@ -143,8 +149,8 @@ func (u *CatchUps) noteResponse(m *raftpb.Message) {
 	}
 }
 
-// progressOf returns Raft's progress of the follower. It reports false if the follower has left, or this replica
-// no longer leads in the term of c.
+// progressOf returns Raft's Progress for the follower that is catching up. It returns false if the follower has left
+// the shard, or if this replica has lost its leadership since c.request was made.
 func (u *CatchUps) progressOf(c *catchUp) (progress tracker.Progress, ok bool) {
 	r := u.replica
 	if s := r.node.BasicStatus(); s.RaftState != raft.StateLeader || s.Term != c.request.Term {
@@ -158,8 +164,8 @@ func (u *CatchUps) progressOf(c *catchUp) (progress tracker.Progress, ok bool) {
 	return progress, ok
 }
 
-// SendSpilled receives the result of Spill.Read, for sending to the follower. If there are no entries, the
-// follower gets a snapshot.
+// SendSpilled takes the entries that Spill.Read has loaded for a lagging follower. They are sent with the replica's
+// next batch of Raft messages. If "entries" is empty, the follower gets a snapshot instead.
 func (u *CatchUps) SendSpilled(to ident.PeerID, entries raftlog.Slice) {
 	if c := u.of(uint64(to)); c != nil && c.step == stepReading {
 		c.step = stepLoaded
@@ -214,7 +220,9 @@ func (c *catchUp) isDone(p *tracker.Progress) bool {
 	return p.State == tracker.StateReplicate && p.Match >= c.goal
 }
 
-// noteProgress counts the entries in memory that the follower has received since the last tick.
+// noteProgress runs at each tick, and measures how fast the follower is catching up. It adds the size of newly
+// acknowledged entries to c.pace.receivedBytes. It covers only the in-memory log, because entries from the spill are
+// counted separately.
 func (u *CatchUps) noteProgress(c *catchUp) {
 	p, _ := u.progressOf(c)
 	c.stalledTicks++
@@ -228,7 +236,8 @@ func (u *CatchUps) noteProgress(c *catchUp) {
 // FeedsFollower reports whether a follower is receiving a snapshot or is catching up.
 func (u *CatchUps) FeedsFollower() bool { return u.FeedsOtherThan(0) }
 
-// FeedsOtherThan is like FeedsFollower, but ignores the given peer.
+// FeedsOtherThan reports whether any follower other than the given peer is receiving a snapshot or making progress in
+// catching up.
 func (u *CatchUps) FeedsOtherThan(peer ident.PeerID) bool {
 	receives := func(s outgoingSnapshot) bool { return s.to != peer }
 	advances := func(c *catchUp) bool { return ident.PeerID(c.request.To) != peer && c.stalledTicks < paceWindowTicks }

@@ -12,16 +12,16 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Change is an atomic membership change. It takes effect only if its Plan is still valid when
-// it is applied (R23).
+// Change is an atomic membership change. Its Plan names the configuration and the fence for which it was planned. The
+// change takes effect only if those are still valid when it is applied (R23).
 type Change struct {
 	fsm.Plan
 	Changes []raftpb.ConfChangeSingle
 }
 
-// Change proposes a change if this replica leads and the change is still valid. The error is
-// for diagnosis only: the placement driver learns the result from the applied configuration
-// (P-7).
+// Change proposes a membership change, if this replica is the leader and the change is still valid. The error is only
+// for diagnosis. To learn whether the change took effect, the placement driver looks at the shard's applied Raft
+// configuration (P-7).
 func (r *Replica) Change(c Change) error {
 	change := raftpb.ConfChangeV2{Transition: r.transition(c.Changes), Changes: c.Changes, Context: c.Plan.Encode()}
 	switch {
@@ -38,7 +38,8 @@ func (r *Replica) Change(c Change) error {
 	if err != nil {
 		return err
 	}
-	// Try the change before proposing it. An impossible change would cause a fault on every replica once it commits.
+	// Do a dry run of the change before proposing it. Otherwise an impossible change could commit, and would then
+	// cause a fault on every replica.
 	if _, err = r.conf.After(&raftpb.Entry{Type: raftpb.EntryConfChangeV2, Data: data, Index: r.applied + 1}); err != nil {
 		return err
 	}
@@ -49,16 +50,21 @@ func (r *Replica) Change(c Change) error {
 	return nil
 }
 
-// demoted reports whether the changes make this replica a learner. A leader must not demote itself, because it would
-// be left with a longer log than every replica that can lead.
+// demoted reports whether the changes make this replica a learner. A leader must not demote itself, because that
+// could block the next election. As a learner it could not be elected, yet with the longest log it would refuse to
+// vote for any candidate.
 func (r *Replica) demoted(changes []raftpb.ConfChangeSingle) bool {
 	return slices.ContainsFunc(changes, func(c raftpb.ConfChangeSingle) bool {
 		return c.Type == raftpb.ConfChangeAddLearnerNode && c.NodeID == uint64(r.id)
 	})
 }
 
-// transition selects joint consensus whenever a voter leaves, even if no voter is added. The file removal.go explains
-// why.
+// transition chooses how Raft carries out a membership change. It selects joint consensus whenever a voter leaves,
+// even if no voter is added.
+//
+// A removed leader discards the entries that it appended after its removal, but still votes. So it could help to
+// elect a candidate that lacks a committed entry. Joint consensus prevents that, because the candidate also needs a
+// majority of the new voters (see removal.go).
 func (r *Replica) transition(changes []raftpb.ConfChangeSingle) raftpb.ConfChangeTransition {
 	for i := range changes {
 		if changes[i].Type != raftpb.ConfChangeAddNode && r.conf.Votes(ident.PeerID(changes[i].NodeID)) {

@@ -3,26 +3,30 @@ package shard
 import "sync/atomic"
 
 // leaderClock is the time that a leader stamps on its entries (R34). That is the wall clock at the election, plus the
-// monotonic time since the election. The clock never falls behind the shard's time.
+// monotonic time since the election. The clock never falls behind the latest timestamp that the replica has applied.
 //
-// Only the replica's owner sets the clock. Any goroutine may read it, and the readings never decrease.
+// Only the goroutine that owns the replica sets the clock. Any goroutine may read it, and the readings never
+// decrease.
 type leaderClock struct {
 	wall, elapsed func() uint64 // the wall clock and the monotonic clock, in ms
-	latest        func() uint64 // upper bound from the clocks of other stores
+	latest        func() uint64 // an upper bound on the leader's time, derived from other stores' clocks
 
-	// Accessed atomically.
-	offset uint64 // the leader's time minus elapsed(), modulo 2^64
-	floor  uint64 // the highest time returned or applied
+	// The following fields are accessed atomically.
+	// Adding "offset" to the monotonic clock, elapsed(), gives the leader's time. The addition may wrap around.
+	offset uint64
+	floor  uint64 // the highest time that the clock has returned or seen in an applied entry
 }
 
-// begin sets the clock at an election.
+// begin is called when the replica becomes leader. It sets the clock to the wall clock, but never below a time that
+// the clock has already returned or seen.
 func (c *leaderClock) begin() { c.set(max(c.wall(), atomic.LoadUint64(&c.floor))) }
 
-// now returns the leader's time. The clocks of other stores cap it, because a clock that runs ahead would expire
-// records early, and they would be lost.
+// now returns the leader's time, but keeps it from running far ahead of the other stores' clocks. Otherwise a leader
+// with a fast clock would expire records too early, and so lose data.
 func (c *leaderClock) now() uint64 { return c.raiseFloor(min(c.uncapped(), c.latest())) }
 
-// learn advances the clock to the shard's time if it is behind.
+// learn makes sure that the clock is not behind the shard's time, which is the latest timestamp in the applied
+// entries.
 func (c *leaderClock) learn(shard uint64) {
 	if shard > max(atomic.LoadUint64(&c.floor), c.uncapped()) {
 		c.set(shard)
@@ -34,7 +38,8 @@ func (c *leaderClock) set(ms uint64) { atomic.StoreUint64(&c.offset, ms-c.elapse
 
 func (c *leaderClock) uncapped() uint64 { return atomic.LoadUint64(&c.offset) + c.elapsed() }
 
-// raiseFloor raises c.floor to at least the given time, and returns the new value.
+// raiseFloor makes sure that the clock never again returns a time below ms. It returns the resulting lower bound,
+// c.floor.
 func (c *leaderClock) raiseFloor(ms uint64) uint64 {
 	for {
 		floor := atomic.LoadUint64(&c.floor)
@@ -44,6 +49,6 @@ func (c *leaderClock) raiseFloor(ms uint64) uint64 {
 	}
 }
 
-// Now is the time by which a leader decides expiry. It is valid only on the leader. Unlike the other
-// methods, it may be called by any goroutine.
+// Now returns the leader's current time, which determines whether keys have expired. It is valid only on the leader.
+// Unlike the other methods, it may be called by any goroutine.
 func (r *Replica) Now() uint64 { return r.writes.clock.now() }

@@ -9,27 +9,33 @@ import (
 // commitUpdates delays Raft appends that have no entries (R42). This halves the messages of a group, and a follower
 // wakes once per entry instead of twice.
 //
-// Most empty appends only carry a newer commit index. Writes do not wait for that, since the leader responds to
-// clients, and Raft tolerates late and lost messages. An empty append is held until the next append or heartbeat
-// supersedes it, but at most until the second tick after the committed entry was appended.
+// Most empty appends only tell a follower the new commit index. Delaying them does not slow writes, because the
+// leader answers clients without waiting for followers to learn of the commit. It is also safe, because Raft
+// tolerates late and lost messages. A delayed append is dropped if a later append or heartbeat supersedes it.
+// Otherwise it is sent no later than the second tick after the committed entry was added to the log.
 //
-// Raft also uses empty appends to probe for lost entries, which a heartbeat cannot do. So a heartbeat does not
-// supersede an append that refers to an entry beyond the heartbeat's commit index. Under load, each read round
-// produces a new probe with a fresh commit index. To keep probes from being delayed forever, an empty append inherits
-// the age of the append that it replaces.
+// Raft also sends empty appends as probes, to find out whether a follower has missed entries. Two rules make sure
+// that probes get through:
+//   - A heartbeat cannot probe. So it does not supersede an append that refers to an entry beyond the heartbeat's
+//     commit index.
+//   - An empty append inherits the age of the one that it replaces. Under load, each read round replaces the waiting
+//     probe, so otherwise no probe would ever get old enough to be sent.
 type commitUpdates struct {
-	held []heldAppend // one for each peer at most
-	due  bool         // some held append cannot wait for another tick
+	held []heldAppend // the delayed appends, at most one for each peer
+	due  bool         // due is set when the empty Raft appends in "held" have waited long enough, and must all be sent.
 }
 
 type heldAppend struct {
 	Message
-	ticked bool // ticked is set if this append, or an append that it replaced, was already held at the last tick.
+	// ticked is set if a tick has passed while this append was held back. The append must then be sent at the next
+	// tick. If a newer append replaces this one, it inherits the flag.
+	ticked bool
 }
 
-// commitIsUrgent reports whether followers must learn of commits at once. That is so during a split, which waits for
-// the followers. It is also so during a membership change, because a leader transfer must wait until its target has
-// applied the change.
+// commitIsUrgent reports whether the leader must tell its followers of each commit without delay. There are two such
+// cases:
+//   - A split is under way. It waits for the followers.
+//   - A membership change is under way. A follower must apply the change before leadership can be transferred to it.
 func (r *Replica) commitIsUrgent() bool { return r.splitting.proposed || r.changing() }
 
 // hold delays the message if it is an append without entries, and reports whether the message was delayed. It also
@@ -57,8 +63,11 @@ func supersedes(m, held *Message) bool {
 	return m.Type == raftpb.MsgApp || held.Index <= m.Commit
 }
 
-// tick marks the held appends as due if any of them was already held at the previous tick, or commits an entry that
-// was appended before that tick.
+// To save messages, a leader holds back Raft appends that have no entries. Most of them only announce a commit. tick
+// decides whether they must be sent now, and sets n.due if so. All are sent as soon as one of them meets either
+// condition:
+//   - The append was already waiting at the previous tick.
+//   - It announces the commit of an entry that was already in the log at the previous tick.
 func (n *commitUpdates) tick(ageTicks func(index uint64) int) {
 	n.due = slices.ContainsFunc(n.held, func(h heldAppend) bool { return h.ticked || ageTicks(h.Commit) > 0 })
 	for i := range n.held {
@@ -66,7 +75,8 @@ func (n *commitUpdates) tick(ageTicks func(index uint64) int) {
 	}
 }
 
-// release appends the delayed messages to the given slice if they are due, and returns the slice.
+// To save messages, a leader holds back Raft appends that have no entries. If they have waited long enough (n.due),
+// release adds them all to "sends". It returns the resulting slice.
 func (n *commitUpdates) release(sends []Message) []Message {
 	if !n.due {
 		return sends

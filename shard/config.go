@@ -16,24 +16,25 @@ const DefaultElectionTicks = 10
 
 // Config holds the timing and batching settings of a replica.
 type Config struct {
-	ElectionTicks  int // default DefaultElectionTicks
-	HeartbeatTicks int // default 2
-	// RoundsInFlight bounds the entries of this replica that are proposed and
-	// not committed; more writes wait and share the next entry. Default 2.
+	ElectionTicks  int // Raft's election timeout; defaults to DefaultElectionTicks
+	HeartbeatTicks int // the interval between Raft heartbeats; defaults to 2
+	// RoundsInFlight is the maximum number of uncommitted log entries from this replica. Each entry takes one round
+	// of replication. At the limit, further writes wait, and then share the next entry. Default 2.
 	RoundsInFlight int
 	// RunBytes bounds the total size of the entries that are applied together. A single entry may exceed it. Default
 	// 128 KiB.
 	RunBytes int
-	// Clock returns the wall clock in ms since 1970. A leader reads it when elected, and from then on advances the
-	// shard's time by the monotonic clock Elapsed, also in ms. Elapsed defaults to Clock.
+	// Clock is the wall clock, in ms since 1970. Elapsed is a monotonic clock in ms, and defaults to Clock. A leader
+	// reads Clock when it is elected. From then on, it uses Elapsed to advance the shard's time.
 	Clock, Elapsed func() uint64
-	// Latest is the highest shard time that the clocks of other stores allow. Default: no bound.
+	// Latest returns an upper bound on the time that a leader may put into log entries. The bound comes from the
+	// clocks of other stores, so that one fast clock cannot expire keys early. Default: no bound.
 	Latest func() uint64
 	// Newest is the highest feature level that the replica supports. Default: that
 	// of this build. Tests set a lower one to act as an earlier release (L1).
 	Newest level.Level
-	// Quickest remembers which followers respond first. All replicas of a worker share one QuickestStores. If the
-	// field is nil, each read round goes to all followers.
+	// Quickest remembers which followers respond first, so that a read round need not go to all followers. If it is
+	// nil, every read round goes to all of them. The replicas of a worker share one QuickestStores.
 	Quickest *QuickestStores
 	// StoreConditions returns what is known to be wrong with another store. It may be nil.
 	StoreConditions func(ident.StoreID) fitness.Conditions

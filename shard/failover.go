@@ -10,15 +10,15 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A follower suspects its leader when the leader's store refuses connections, and then
-// campaigns without waiting for raft's randomized timeout (R41).
+// A follower suspects that its leader has crashed when the leader's store refuses connections. It then campaigns
+// without waiting for Raft's randomized timeout (R41).
 //
-// A refusal proves nothing: a firewall sends the same. So a suspicion leads only to pre-votes,
-// which followers that still hear the leader ignore, and with leases it has no effect until
-// the promise not to vote has expired (R17).
+// A refused connection does not prove a crash, because a firewall can cause it too. So a suspicion leads only to
+// pre-votes, and followers that still hear the leader ignore those. With leases, a follower has promised its leader
+// not to vote for some time, and first waits until that time is over (R17).
 //
-// All followers see a crash at the same moment. To avoid a split vote they agree on an order:
-// the longest log first, then by rank.
+// All followers see a crash at the same moment. To avoid a split vote, they prefer the candidate with the longest
+// log. Replica.rank breaks ties.
 
 // suspicion records that the replica suspects its leader of having crashed. The zero value means no suspicion. The
 // suspicion ends with a message from the leader, with a new term, or after an election timeout without a result.
@@ -26,13 +26,13 @@ import (
 type suspicion struct {
 	leader ident.PeerID
 	term   uint64
-	// waitTicks is the time until the replica campaigns, and leftTicks is the time until the suspicion ends. Both
-	// count down only while the replica is allowed to vote.
+	// waitTicks is the time until the replica campaigns. leftTicks is the time until it stops suspecting its leader
+	// of having crashed. Both count down only while the replica is allowed to vote.
 	waitTicks, leftTicks int
 }
 
-// Suspect tells the replica that a store refuses connections. It returns true if the replica must act now, even if it
-// is quiesced.
+// Suspect tells the replica that a store refuses connections. If the leader is on that store, the replica prepares an
+// early election. Suspect returns true if the worker must process the replica now, even if the replica is quiesced.
 func (r *Replica) Suspect(store ident.StoreID) bool {
 	basic := r.node.BasicStatus()
 	leader := ident.PeerID(basic.Lead)
@@ -54,8 +54,9 @@ func (r *Replica) suspects() bool {
 	return r.suspicion.leftTicks > 0 && r.suspicion.term == r.Term()
 }
 
-// advanceSuspicion campaigns once the replica's waiting time is over. It then campaigns again on every tick, because
-// the other followers ignore pre-votes until they suspect the leader too.
+// advanceSuspicion counts one tick for a replica that suspects its leader of having crashed. Once suspicion.waitTicks
+// has run out, the replica campaigns on every tick. One try is not enough, because the other followers ignore
+// pre-votes until they suspect the leader too.
 func (r *Replica) advanceSuspicion() {
 	if !r.suspects() || r.votes.withheld() {
 		return
@@ -69,14 +70,15 @@ func (r *Replica) advanceSuspicion() {
 	}
 }
 
-// maySucceed reports whether the replica should compete for the leadership.
+// maySucceed reports whether the replica may campaign to become the next leader. It must be a voter, fit to lead, and
+// not stopping.
 func (r *Replica) maySucceed() bool {
 	return r.conf.Votes(r.id) && !r.fitness.declines() && !r.departure.begun
 }
 
-// preempts reports whether the replica ignores a pre-vote request. It does so if it is a better candidate than the
-// sender, and campaigns itself. Without this rule, two simultaneous candidates would grant each other's pre-votes,
-// and could split the vote.
+// preempts reports whether the replica should ignore a pre-vote request and campaign itself. It should if it suspects
+// that the leader has crashed, and is a better candidate than the sender. preempts then also starts the campaign.
+// Without this rule, two simultaneous candidates would grant each other's pre-votes, and could split the vote.
 func (r *Replica) preempts(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgPreVote || !r.suspects() || m.Term != r.suspicion.term+1 || !r.maySucceed() {
 		return false
@@ -89,7 +91,7 @@ func (r *Replica) preempts(m *raftpb.Message) bool {
 	if !r.preCandidate() {
 		r.Campaign()
 	}
-	return r.preCandidate() // raft may have refused to campaign (P-14)
+	return r.preCandidate() // Return true only if the campaign has really begun, since Raft may refuse to start one (P-14).
 }
 
 func (r *Replica) preCandidate() bool {
@@ -107,9 +109,9 @@ func (r *Replica) precedes(m *raftpb.Message) bool {
 	) > 0
 }
 
-// rank returns a voter's position, from 0, in the order in which voters try to replace the suspected leader. Other
-// replicas come last. A hash of shard and term rotates the order, so that a failed store's leaderships spread over
-// the other stores.
+// rank returns a replica's position, from 0, in the order in which voters campaign when they suspect that the leader
+// has crashed. Non-voters and the suspected leader come last. The order varies with shard and term, so that the
+// shards of a failed store do not all elect the same new store.
 func (r *Replica) rank(id ident.PeerID) int {
 	successors := slices.DeleteFunc(r.conf.Members(), func(p ident.PeerID) bool {
 		return p == r.suspicion.leader || !r.conf.Votes(p)
@@ -118,7 +120,9 @@ func (r *Replica) rank(id ident.PeerID) int {
 	if place < 0 {
 		return len(successors)
 	}
-	const goldenRatio = 0x9e3779b97f4a7c15 // Fibonacci hashing
+	// Hash the shard and term to get a pseudo-random rotation of the order. This constant is the multiplier of
+	// Fibonacci hashing.
+	const goldenRatio = 0x9e3779b97f4a7c15
 	rotation := int((uint64(r.shard) + r.suspicion.term) * goldenRatio >> 40)
 	return (place + rotation) % len(successors)
 }

@@ -2,14 +2,17 @@ package shard
 
 import "github.com/miruvor/miruvor/shard/command"
 
-// firstEntryPending reports whether this leader has yet to propose an entry with its ID in
-// this term.
+// A new leader proposes a first entry that records its replica ID in the log. firstEntryPending reports whether this
+// replica leads, and has yet to do so in this term.
 func (r *Replica) firstEntryPending() bool {
 	return r.leaderTerm != 0 && r.firstEntryTerm != r.leaderTerm
 }
 
-// proposeFirstEntry puts the leader's replica ID into the log. The ID goes with the first writes of the term, or into
-// an empty entry if no writes are queued. If Raft drops that proposal, later writes carry the ID.
+// proposeFirstEntry records the new leader's ID in the log, so that a recovery can tell which replica led last. It
+// proposes an entry without commands, whose header holds the ID.
+//
+// Every entry with writes has such a header too, so the next write records the ID in any case. proposeFirstEntry
+// therefore proposes nothing if writes are queued, and does not retry if Raft drops its entry.
 func (r *Replica) proposeFirstEntry() {
 	if !r.firstEntryPending() {
 		return
@@ -19,8 +22,8 @@ func (r *Replica) proposeFirstEntry() {
 		return
 	}
 	h := command.Header{Proposer: r.id, First: r.writes.next, Time: r.writes.clock.now()}
-	// Use up a proposal number even for an empty entry, because each entry is identified by its first proposal
-	// number.
+	// Use up a proposal number although this entry has no commands. Otherwise the next entry would have the same
+	// Header.First, which must identify an entry.
 	r.writes.next++
 	_ = r.node.Propose(command.AppendHeader(nil, h))
 }

@@ -9,38 +9,43 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Fitness decides whether a replica or its followers should lead, based on their conditions, such as a store that is
-// stopping (R72).
+// Fitness decides whether a replica and its followers are fit to lead (R72). It judges by their conditions, which are
+// known problems such as a store that is stopping.
 //
 // A replica that should not lead transfers its leadership, and neither campaigns nor accepts a transfer. If the group
 // stays leaderless it campaigns anyway, because a poor leader is better than none.
 //
-// A leader knows the conditions of other stores from their heartbeats. The conditions of single replicas travel as
-// hints in the Vote field of appends, heartbeats and their responses. Raft does not use that field in these messages.
-// Releases up to 0.5 neither send nor read the hints.
+// A leader learns the conditions of other stores from their heartbeats. The conditions of single replicas are sent as
+// flag bits, called hints, in the Vote field of appends, heartbeats and their responses. Raft does not use that field
+// in these messages. Releases up to 0.5 neither send nor read the hints.
 type Fitness struct {
 	replica         *Replica
 	own             fitness.Conditions
 	leaderlessTicks int
-	// followers has the conditions that followers have reported to this leader, if any.
+	// followers holds the problems, such as being frozen, that each follower has reported to this leader.
 	followers map[ident.PeerID]fitness.Conditions
-	// waitTicks is the number of ticks for which the last hintWait from the leader remains in force.
+	// waitTicks is how much longer this follower should wait before it replaces its data with a good copy. The leader
+	// asks for this delay while it brings another member up to date (hintWait).
 	waitTicks int
 }
 
-// The hints are part of the protocol between stores.
+// Hints are flag bits with which a leader and its followers tell each other about their state. They travel in the
+// Vote field of Raft messages, and their values are part of the protocol between stores.
 const (
 	hintDeclines = 1 << iota // the follower would ignore a leader transfer
 	hintFrozen               // the follower is frozen, and applies no entries
-	hintWait                 // the leader is catching up another member, so the follower should not freeze (R73)
-	hintLease                // the leader may have a lease (R81)
+	// hintWait asks the follower to put off replacing its data with a good copy. The leader is bringing another
+	// member up to date, and replicas are rebuilt one at a time (R73).
+	hintWait
+	hintLease // hintLease tells a follower that the leader may be serving reads under a lease (R81).
 )
 
 // Fitness returns the part of the replica that decides who should lead.
 func (r *Replica) Fitness() *Fitness { return &r.fitness }
 
-// Set replaces the replica's own conditions. With the condition Stopping, the replica refuses new writes, completes
-// its pending writes and transfers its leadership. It also transfers any leadership that it wins later.
+// Set tells the replica which problems currently make it less fit to lead. If they include fitness.Stopping, the
+// replica refuses new writes, completes its pending writes and transfers its leadership. It also transfers any
+// leadership that it wins later.
 func (f *Fitness) Set(own fitness.Conditions) {
 	f.own = own
 	f.replica.departure.begun = own.Has(fitness.Stopping)
@@ -49,8 +54,9 @@ func (f *Fitness) Set(own fitness.Conditions) {
 
 func (f *Fitness) declines() bool { return f.own.Blocks(fitness.KeepLeading) }
 
-// tick begins a leader transfer if the replica should not lead. It tries at each tick until a transfer has begun. A
-// single try may find no target, because Raft resets its record of active followers once per election timeout.
+// tick begins a leader transfer if the replica is unfit to lead. It tries at each tick until a transfer has begun.
+// One try is not enough: Raft marks all followers as inactive once per election timeout, so for a moment there may be
+// no target.
 func (f *Fitness) tick() {
 	r := f.replica
 	f.waitTicks = max(f.waitTicks-1, 0)
@@ -66,12 +72,13 @@ func (f *Fitness) tick() {
 	}
 }
 
-// mustNotCampaign reports whether the replica's pre-votes are suppressed.
+// mustNotCampaign reports whether the replica must not ask for pre-votes, because it is unfit to lead. Even an unfit
+// replica may campaign once the group has had no leader for too long.
 func (f *Fitness) mustNotCampaign() bool {
 	return f.declines() && f.leaderlessTicks < leaderlessTimeouts*f.replica.config.ElectionTicks
 }
 
-// of returns the conditions of a follower and its store.
+// of returns the known problems of a follower and of its store.
 func (f *Fitness) of(follower ident.PeerID) fitness.Conditions {
 	c := f.followers[follower]
 	if ofStore := f.replica.config.StoreConditions; ofStore != nil {
@@ -80,8 +87,9 @@ func (f *Fitness) of(follower ident.PeerID) fitness.Conditions {
 	return c
 }
 
-// NeedsFrozenVoter reports whether this leader has no majority without a frozen voter, which applies nothing until it
-// is rebuilt. In that case, waiting for a majority to sync would stop all writes until the rebuild ends (R73).
+// NeedsFrozenVoter reports whether syncing a write to a majority of disks would take the help of a frozen voter. A
+// frozen voter syncs nothing until its data is rebuilt. So if the result is true, the leader must not wait for a
+// majority to sync. All writes would otherwise stall until the rebuild ends (R73).
 func (f *Fitness) NeedsFrozenVoter() bool {
 	r := f.replica
 	if len(f.followers) == 0 {
@@ -104,8 +112,9 @@ func (f *Fitness) NeedsFrozenVoter() bool {
 	return syncing < majority && syncing+frozen >= majority
 }
 
-// RebuildShouldWait reports whether the leader has lately said that another member is catching up or receiving a
-// snapshot.
+// RebuildShouldWait reports whether this replica should put off its rebuild, which replaces its data with a good
+// copy. A group rebuilds only one replica at a time (R73). The leader therefore asks for this delay while another
+// member is catching up or receiving a snapshot.
 func (f *Fitness) RebuildShouldWait() bool { return f.waitTicks > 0 }
 
 func isFromLeader(m *raftpb.Message) bool {

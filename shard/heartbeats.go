@@ -9,14 +9,19 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// heartbeats omits the periodic heartbeat to a follower that has acknowledged an entry which was appended since the
-// last tick (R42). That append has reset the follower's election timer, and the response has shown that nothing is
-// lost. A follower thus goes at most one tick longer without a message.
+// heartbeats decides which periodic heartbeats a leader can skip (R42). A follower needs none if it has acknowledged
+// an entry that was appended since the last tick. That append has done the heartbeat's work: it reset the follower's
+// election timer, and showed that no entry was lost. The follower hears from the leader at most one tick later than
+// it otherwise would.
 //
-// It is not enough that an append was sent, because the append may be lost. Nor is it enough that any response has
-// arrived, because the response may have waited long for a disk. The heartbeats of a read round are never omitted.
+// The leader does not skip a heartbeat in these cases:
+//   - A new append was sent, but not acknowledged. It may have been lost.
+//   - Only an older append was acknowledged. A slow disk may have delayed that response, so the timer may have been
+//     reset long ago.
+//   - The heartbeat belongs to a read round.
 type heartbeats struct {
-	current []uint64 // the followers that need no heartbeat at this tick
+	// The followers in "current" have just acknowledged a new entry, so they need no heartbeat at this tick.
+	current []uint64
 	ticks   int
 }
 
@@ -24,15 +29,17 @@ func (h *heartbeats) omits(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgHeartbeat && len(m.Context) == 0 && slices.Contains(h.current, m.To)
 }
 
-// reviewFollowers decides what a leader sends at this tick. Call it before r.ends is ticked.
-//
-// Call it after Raft's tick, which may mark all followers as inactive. An inactive follower needs a heartbeat,
-// because only an active follower can take over the leadership.
+// reviewFollowers decides which followers need a heartbeat at this tick. The order of calls matters:
+//   - Call it before this tick is recorded in r.ends, which tracks the age of log entries. Otherwise the entries
+//     appended since the last tick would no longer count as new.
+//   - Call it after Raft's tick, which may mark all followers as inactive. An inactive follower cannot take over the
+//     leadership, so it must get a heartbeat to become active again.
 func (r *Replica) reviewFollowers() {
 	h := &r.heartbeats
 	h.current = h.current[:0]
 	if !r.Leads() {
-		// Send the delayed appends now. A removed leader sends no more heartbeats that could supersede them.
+		// Send any commit index updates that were held back for the next heartbeat. This replica no longer leads, so
+		// no heartbeat will follow.
 		r.commitUpdates.due = len(r.commitUpdates.held) > 0
 		return
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// follow handles a leader change. A deposed leader fails its pending requests; writes in the
-// log may still take effect.
+// follow handles a change of leader. If this replica has lost the leadership, it fails its pending requests. A failed
+// write that is already in the log may still take effect.
 func (r *Replica) follow(leader ident.PeerID) {
 	r.leader = leader
 	if leader != 0 {
@@ -32,8 +32,9 @@ func (r *Replica) lead(term uint64) {
 	r.lease.begin()
 }
 
-// checkTerm steps down if Raft's term is no longer the term in which the replica began to lead. It does so even if
-// the replica leads again, because the pending read rounds belong to the old term.
+// checkTerm makes a leader step down if Raft has moved on to a new term. Stepping down fails the pending requests. It
+// is necessary even if this replica has won the new term, because pending read rounds belong to the old one. In that
+// case the replica starts leading again at once.
 func (r *Replica) checkTerm() {
 	if r.leaderTerm == 0 || r.leaderTerm == r.node.BasicStatus().Term {
 		return
@@ -74,9 +75,11 @@ func (r *Replica) notLeader() *kvpb.ErrorDetail {
 	}
 }
 
-// hint tells a router which replica leads. It uses Raft's current status, because r.leader dates from the last Ready.
-// An old leader paired with the current term would mislead routers until that term ends. During a transfer the hint
-// names the transferee, with term 0 because the transferee may lose the election.
+// hint returns the current leader and term, to redirect a router. During a leadership transfer it returns the
+// transfer's target, with term 0 because the target may lose the election.
+//
+// Both values come from Raft's status, because r.leader may still name the previous term's leader. Routers would
+// trust such a wrong hint until the current term ends.
 func (r *Replica) hint(now *raft.BasicStatus) *kvpb.LeaderHint {
 	leader, term := ident.PeerID(now.Lead), now.Term
 	if leader == 0 || leader == r.id {

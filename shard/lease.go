@@ -7,25 +7,27 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A leader with a lease serves reads without a quorum round (R16, R17).
+// A leader with a lease serves reads without asking its followers (R16, R17).
 //
-// A follower that confirms a read round heard its leader after the round was sent, and grants
-// no vote for an election timeout. The lease therefore starts when the round is sent, not when
-// it is confirmed. It lasts an election timeout, minus one tick (the first may come at once),
-// minus the allowed clock drift.
+// A lease is safe because a follower grants no vote for one election timeout after it has heard from its leader.
+// Suppose that the leader sends a read round at time T, and a majority confirms it. That majority heard from the
+// leader at T or later. So no other leader can be elected before T plus an election timeout.
 //
-// etcd-raft's own lease is unsafe: its leader checks the quorum once per election timeout, so
-// it can outlast its quorum by up to two (P-12).
+// The lease ends a little before that time, to allow for two errors. Clocks may drift. And a follower counts whole
+// ticks, so its timeout can be up to one tick too short.
+//
+// etcd-raft's own lease is not used, because it is unsafe. Its leader checks the quorum only once per election
+// timeout, so it can go on leading for up to two timeouts after it has lost the quorum (P-12).
 
 // Instant is a reading of one store's clock, in ns. Readings of different stores cannot be compared.
 type Instant int64
 
-// LeaseConfig says how a leader's time is measured.
+// LeaseConfig configures read leases, including the clock that times them.
 type LeaseConfig struct {
-	// Now reads a monotonic clock that also advances during suspend. Nil disables leases.
+	// Now reads a monotonic clock that keeps running while the machine is suspended. Nil disables leases.
 	Now func() Instant
-	// Tick is the least time between two ticks of any replica of the group, by
-	// its own store's clock.
+	// Tick is the tick interval. No replica of the group may tick faster than this, as measured by its own store's
+	// clock.
 	Tick time.Duration
 	// Switch turns leases on and off while the replica runs. If the field is nil, leases are on.
 	Switch *LeaseSwitch
@@ -35,24 +37,29 @@ func (c *LeaseConfig) length(electionTicks int) Instant {
 	return Instant(electionTicks-1) * Instant(c.Tick) / driftParts * (driftParts - 1)
 }
 
-// LeaseSwitch is shared by the replicas of a store, and safe for concurrent use. Its zero value is off.
+// LeaseSwitch turns read leases on and off for all replicas of a store. It is safe for concurrent use. Its zero value
+// is off.
 type LeaseSwitch struct {
 	honoured, used atomic.Bool
 }
 
-// Set says whether voters assume that their leader has a lease (honoured), and whether leaders serve reads under
-// leases (used). After a call with used == false, no lease on this store holds (R80).
+// Set configures read leases for the replicas on this store (R80):
+//   - With "honoured", followers always assume that their leader has a lease. They refuse to vote until it would have
+//     expired.
+//   - With "used", leaders serve reads under leases. Setting it to false invalidates their leases at once.
 func (s *LeaseSwitch) Set(honoured, used bool) {
 	s.honoured.Store(honoured)
 	s.used.Store(used)
 }
 
-// Get returns the values of the last Set.
+// Get returns whether voters assume that their leader has a read lease, and whether leaders serve reads under leases.
 func (s *LeaseSwitch) Get() (honoured, used bool) { return s.honoured.Load(), s.used.Load() }
 
-// Lease is a leader's right to serve reads locally. Each term has its own.
+// Lease is a leader's temporary right to serve reads without asking its followers. A leader creates a new Lease for
+// each Raft term.
 type Lease struct {
-	// until is the Instant at which the lease expires. The worker writes it, and readers load it.
+	// until is the Instant at which the lease expires. It is atomic, because the worker sets it while other
+	// goroutines serve reads.
 	until atomic.Int64
 	mode  *LeaseSwitch
 }
@@ -61,9 +68,11 @@ type Lease struct {
 // The receiver may be nil.
 func (l *Lease) InUse() bool { return l != nil && (l.mode == nil || l.mode.used.Load()) }
 
-// Holds reports whether the lease is valid at the given instant, so that no other leader can have been elected before
-// then. A reader must first read the key's value, then read the clock, and then call Holds. The order matters because
-// the process may pause between the steps.
+// Holds reports whether the lease is valid at the given instant. If so, no other leader can have been elected by
+// then.
+//
+// The caller must read the key's value first, and only then read the clock and call Holds. In the opposite order, the
+// process could pause after the check, and read the value when the lease has expired.
 func (l *Lease) Holds(now Instant) bool { return l.InUse() && now < Instant(l.until.Load()) }
 
 // leasing is a replica's lease state.
@@ -75,8 +84,9 @@ type leasing struct {
 	current *Lease
 	// renew asks for a read round that extends the lease, even if no read is waiting.
 	renew bool
-	// announceTicks is the number of ticks for which the leader still announces its lease to followers. Each read
-	// round that can extend the lease resets the count to the field lengthTicks, which is longer than a lease.
+	// A leader announces its read lease in its messages, so that followers do not vote while the lease is valid.
+	// announceTicks is the number of ticks for which the announcements must continue. Each attempt to extend the
+	// lease resets it to lengthTicks, which covers a whole lease.
 	announceTicks, lengthTicks int
 }
 
@@ -84,8 +94,9 @@ func newLeasing(c LeaseConfig, electionTicks int) leasing {
 	return leasing{now: c.Now, length: c.length(electionTicks), mode: c.Switch, lengthTicks: electionTicks + 1}
 }
 
-// honoured reports whether the replica must assume that its leader has a lease, even if the leader has announced
-// none.
+// A follower must not vote while its leader has a read lease. If honoured returns true, this replica always assumes
+// that there is such a lease. If it returns false, the replica assumes a lease only when the leader has announced
+// one.
 func (l *leasing) honoured() bool { return l.now != nil && (l.mode == nil || l.mode.honoured.Load()) }
 
 // begin creates the lease of a new term. The lease becomes valid with the first confirmed read round.
@@ -96,8 +107,8 @@ func (l *leasing) begin() {
 	}
 }
 
-// end revokes the lease for the rest of the term. Call it before sending a vote or a
-// MsgTimeoutNow.
+// end revokes the read lease for the rest of the term. Call it before sending a vote or a MsgTimeoutNow, because
+// either message can let another replica become leader.
 func (l *leasing) end() {
 	if l.current != nil {
 		l.current.until.Store(0)
@@ -105,8 +116,8 @@ func (l *leasing) end() {
 	l.current, l.renew = nil, false
 }
 
-// sending is called just before a read round is sent. It returns the current time, from which the round extends
-// the lease, or 0 if no lease is in use.
+// The method "sending" must be called just before a read round is sent. It returns the current time, which becomes
+// the start of the renewed lease if the round is confirmed. It returns 0 if no lease is in use.
 func (l *leasing) sending() Instant {
 	l.renew = false
 	if !l.current.InUse() {
@@ -118,17 +129,21 @@ func (l *leasing) sending() Instant {
 
 func (l *leasing) tick() { l.announceTicks = max(l.announceTicks-1, 0) }
 
-// announce flags a message to tell the follower that the leader may have a lease. The follower then honours the lease
-// even if leases are switched off on its store, as can happen after a restore of etcd (R81). Appends carry the flag
-// as well as heartbeats, because a voter that is added during a lease may see no read round.
+// announce sets a flag in a heartbeat or append, to tell the follower that the leader may have a read lease. The
+// follower then refuses to vote during the lease, even if leases are switched off on its own store. Stores can
+// disagree on that setting after etcd was restored (R81).
+//
+// Flagging only heartbeats would not be enough. A voter that is added during a lease may receive appends before any
+// heartbeat.
 func (l *leasing) announce(m *raftpb.Message) {
 	if l.announceTicks > 0 && isFromLeader(m) {
 		m.Vote |= hintLease
 	}
 }
 
-// extend renews the lease from the time at which a read round was sent. A quorum must have confirmed that round in
-// this term. The round's commit index, which covers an entry of this term, must be applied.
+// extend renews the lease, counting from the time at which a read round was sent. A quorum must have confirmed that
+// round in this term. The replica must also have applied the log up to the round's commit index, and thus at least
+// one entry of this term.
 func (l *leasing) extend(sent Instant) {
 	if l.current != nil && sent != 0 {
 		l.current.until.Store(max(l.current.until.Load(), int64(sent+l.length)))
@@ -136,11 +151,13 @@ func (l *leasing) extend(sent Instant) {
 	}
 }
 
-// readUnderLease releases the queued reads if the lease holds. The applied state then has every acknowledged write,
-// because each was acknowledged either by this leader or before its term. The reader checks the lease again after it
-// has read the value.
+// readUnderLease lets the queued reads proceed without a read round, if the read lease is valid. The goroutine that
+// serves a read checks the lease again after it has read the value.
 //
-// Only reads trigger a renewal; an idle lease expires.
+// The reads will see every acknowledged write. This leader applies its own writes before acknowledging them, and it
+// had applied all writes of earlier terms before the lease began.
+//
+// Only reads trigger a renewal, so an unused lease expires.
 func (r *Replica) readUnderLease(out *Outbox) {
 	l, q := &r.lease, &r.reads
 	if len(q.queued) == 0 || !l.current.InUse() {

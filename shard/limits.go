@@ -1,77 +1,87 @@
 package shard
 
-// For age.go.
+// This limit is for tracking how old log entries are (age.go).
 const (
-	// MaxAgeTicks is the largest value that AgeTicks returns.
+	// MaxAgeTicks is how many ticks back a replica remembers when its log entries were appended. For any older entry,
+	// Replica.AgeTicks returns MaxAgeTicks instead of the true age.
 	MaxAgeTicks = 2
 )
 
-// For catchup_pace.go. The times are for the store's tick of 50 ms.
+// If a lagging follower fails to catch up, its leader slows down writes (catchup_pace.go). These constants say when
+// and how much. The times assume the store's tick of 50 ms.
 const (
-	// paceWindowTicks (10 s) is the window over which a follower's catch-up is measured. It covers several reads of
-	// the spill, even if hundreds of shards share the spill's read rate.
+	// paceWindowTicks (10 s) is how often a leader checks whether a follower's lag has shrunk. The follower advances
+	// only when the leader reads spilled entries from disk, and such reads are rate-limited. The window is long
+	// enough for several reads, even if hundreds of shards compete for them.
 	paceWindowTicks = 200
-	// paceAfterWindows is the number of consecutive windows in which a lagging follower must fail to gain on the log
-	// before writers are slowed. The delay lets a burst of writes, or the cold start of a follower, pass.
+	// paceAfterWindows is how many checks in a row must show that a follower is not catching up. Only then does the
+	// leader slow down writes. There is one check every paceWindowTicks. A single check could be misled by a short
+	// burst of writes, or by a follower that has just started.
 	paceAfterWindows = 3
 	// minPaceBytesPerTick (320 KiB/s) is the lowest rate to which writes are slowed, so that a shard with a slow
 	// follower stays usable.
 	minPaceBytesPerTick = 16 << 10
 )
 
-// For failover.go.
+// This limit is for electing a new leader quickly after a crash (failover.go).
 const (
-	// staggerTicks is the delay between the campaigns of two successive candidates after a leader's crash. One tick
-	// would be too short, because the stores do not tick in phase.
+	// After a leader's crash, the followers campaign one after another, so that they do not split the vote.
+	// staggerTicks is the delay from one to the next. Stores tick at different moments, so with a delay of one tick
+	// two campaigns could still coincide.
 	staggerTicks = 2
 )
 
-// For heartbeats.go.
+// This limit is for skipping unnecessary heartbeats (heartbeats.go).
 const (
-	// One in every keptHeartbeatEvery heartbeats is sent even if it could be omitted. Followers of earlier releases
-	// learn only from heartbeats which index all members have reached.
+	// A busy leader skips heartbeats, because its appends do the same work. keptHeartbeatEvery makes it send every
+	// fifth heartbeat anyway, for followers that run an older release. Only heartbeats tell those followers which
+	// entries all members have, and so how far they may compact their logs.
 	keptHeartbeatEvery = 5
 )
 
-// For fitness.go.
+// This limit is for replicas whose store is too unhealthy to lead (fitness.go).
 const (
-	// leaderlessTimeouts is how many election timeouts a replica that is unfit to lead waits before it campaigns. It
-	// must exceed 2, the longest randomized timeout, so that the other replicas campaign first.
+	// leaderlessTimeouts is how many election timeouts a replica waits before it campaigns, if its store is too
+	// unhealthy to lead well. Raft's randomized wait is at most 2 election timeouts. This value must be higher, so
+	// that the other replicas campaign first.
 	leaderlessTimeouts = 3
 )
 
-// For lease.go.
+// This limit is for read leases (lease.go).
 const (
-	// Clocks may differ in their rates by one part in driftParts.
+	// driftParts sets the clock drift that leases tolerate: the stores' clocks may differ in speed by 1/driftParts.
 	driftParts = 10
 )
 
-// For replica.go.
+// These limits configure the Raft library (replica.go).
 const (
-	// Bounds of one replica. A catch-up message occupies the follower's store for only
-	// milliseconds. At most maxReadyBytes of entries are queued for the applier, so that one shard
-	// cannot starve the others.
+	// These constants configure Raft's flow control for one replica. maxMessageBytes is small enough that a follower
+	// handles any message in milliseconds, even while it catches up. maxReadyBytes limits the entries that wait to be
+	// applied, so that one shard cannot starve the others.
 	maxMessageBytes  = 256 << 10
 	maxInflight      = 256
 	maxInflightBytes = 4 << 20
 	maxReadyBytes    = 4 << 20
 )
 
-// For snapshot.go.
+// This limit is for sending snapshots to followers (snapshot.go).
 const (
-	// reserveGraceTicks is how long a leader keeps the log entries after a snapshot, once the follower has received
-	// that snapshot. It should be long enough for the follower's response. Too low a value only costs another
-	// snapshot.
+	// A follower that has received a snapshot needs the log entries that follow it. The leader keeps those entries
+	// for reserveGraceTicks after the transfer. That should give the follower time to acknowledge the snapshot. Too
+	// low a value only costs another snapshot.
 	reserveGraceTicks = 40
 )
 
-// For transfer.go.
+// These limits are for leadership transfers (transfer.go).
 const (
-	// transferPauseTimeouts is the pause between a failed leadership transfer and the next, in election timeouts.
-	// Raft may still refuse writes during the first timeout of the pause. The reason is that Raft began the transfer
-	// only after the pending writes had finished, so it also gives up later.
+	// transferPauseTimeouts is the pause between a failed leadership transfer and the next attempt, in election
+	// timeouts. Writes are refused during a transfer, so the pause gives them a chance.
+	//
+	// The first election timeout of the pause may be of no use to writes. etcd-raft starts its part of a transfer
+	// only after pending writes have finished, and so also gives up later.
 	transferPauseTimeouts = 4
-	// maxLag is how many entries the target of a leader transfer may lack. It is kept below maxInflight, because
-	// writes are refused until the target has caught up. Safety does not depend on the value.
+	// maxLag is how many entries the target of a leadership transfer may be behind. Writes are refused until the
+	// target has caught up, so catching up must be quick. maxLag is below Raft's flow control window, maxInflight, so
+	// the leader can send all missing entries at once. Safety does not depend on the value.
 	maxLag = 128
 )

@@ -9,9 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// CheckAcknowledged returns an error if m proves that the log has lost entries which the replica has acknowledged
-// (R39d). A heartbeat can prove that, because it commits only what its recipient has acknowledged in the heartbeat's
-// term. After an error, m must not be passed to Step: Raft would panic (P-2), or commit entries that the leader has
+// CheckAcknowledged returns an error if m shows that this replica has lost log entries after acknowledging them
+// (R39d). The commit index in a heartbeat never exceeds what the follower has acknowledged, so the log must contain
+// that entry.
+//
+// After an error, m must not be passed to Step. Raft would panic (P-2), or commit entries that the leader has
 // overwritten.
 func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error {
 	if m.Type != raftpb.MsgHeartbeat || m.Commit == 0 {
@@ -27,18 +29,20 @@ func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error 
 	case m.Term == term && m.Commit > last:
 		return fmt.Errorf("the Raft log of shard %v ends at entry %d, but this store has acknowledged entry %d", r.shard, last, m.Commit)
 	}
-	// m.LogTerm is zero if the leader has compacted the entry, or runs release 0.5 or older.
+	// Check that the entry at m.Commit has the same term here as on the leader, which sends that term in m.LogTerm.
+	// Zero means unknown: the leader has compacted the entry, or runs release 0.5 or older.
 	if own, err := r.log.Term(m.Commit); err == nil && m.Term == term && m.LogTerm != 0 && own != m.LogTerm {
 		return fmt.Errorf("entry %d of the Raft log of shard %v is of term %d, but this store has acknowledged one of term %d", m.Commit, r.shard, own, m.LogTerm)
 	}
 	return nil
 }
 
-// CheckCommitted reports whether m comes from a leader whose log contradicts what the replica has committed. Such a
-// message must not be passed to Step, because Raft would answer that the logs match.
+// CheckCommitted reports whether m comes from a leader whose log contradicts what this replica has committed. Such a
+// message must not be passed to Step. Raft does not recheck committed entries, and would answer that the logs match.
 //
-// The error is set if the leader has committed its conflicting entry too. That means that the leader was elected by a
-// replica which had lost acknowledged entries, and this replica may have their only copy (R39d).
+// The error "forked" is set if both sides have committed their conflicting entries. That can happen only if a voter
+// lost entries that it had acknowledged, and then helped to elect this leader. This replica may now have the only
+// copy of the lost entries (R39d).
 func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradicts bool, forked error) {
 	hard := r.log.HardState()
 	theirs := raftlog.Position{Index: m.Index, Term: m.LogTerm}
@@ -51,8 +55,8 @@ func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradi
 		e := &m.Entries[min(hard.Commit-m.Index, uint64(len(m.Entries)))-1]
 		theirs = raftlog.Position{Index: e.Index, Term: e.Term}
 	}
-	// Terms never fall along a log. So the logs conflict if the leader has a higher term at or before this replica's
-	// commit index than this replica has at that index.
+	// Compare the leader's entry, "theirs", with this replica's last committed entry. Terms never decrease along a
+	// log. So the logs conflict if "theirs" has a higher term without having a higher index.
 	own, err := r.log.Term(hard.Commit)
 	if err != nil || theirs.Index > hard.Commit || theirs.Term <= own || m.Term < hard.Term || !r.heeds(generation, m) {
 		return false, nil
@@ -63,8 +67,8 @@ func (r *Replica) CheckCommitted(generation uint32, m *raftpb.Message) (contradi
 	return true, fmt.Errorf("it has committed entry %d, which its leader lacks because another store's disk has lost synced writes", hard.Commit)
 }
 
-// heeds reports whether Step would pass the message to Raft unchanged. It is false if Step drops the message, or
-// caps its commit index because the replica was removed.
+// heeds reports whether a message is addressed to this replica, and may affect it. It is false if this replica is
+// shut down, or if it or the sender was removed from the group.
 func (r *Replica) heeds(generation uint32, m *raftpb.Message) bool {
 	return generation == r.generation && m.To == uint64(r.id) && !r.retired && !r.removed && !r.conf.Left(ident.PeerID(m.From))
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// A replica's membership changes in two places. The machine computes the next
-// configuration when it applies the change and writes it in the same batch;
-// the replica then makes etcd-raft do the same, and asserts that both agree
-// (R37).
+// A membership change is applied in two places. First fsm.Machine computes the new configuration, and writes it to
+// the engine along with the applied entry. Then the Replica passes the change to etcd-raft, and asserts that
+// etcd-raft computes the same configuration (R37).
 
-// reconfigure passes applied membership changes to etcd-raft. It omits rejected changes, as Raft requires. It also
-// omits changes that were applied during a snapshot install, because Raft already has the snapshot's configuration.
+// reconfigure tells etcd-raft about the membership changes that the state machine has applied. If the state machine
+// has rejected a change, Raft must not be told. Nor is Raft told while a snapshot is being installed, because it
+// already uses the snapshot's newer membership.
 func (r *Replica) reconfigure(changes []fsm.Reconfiguration) {
 	for i := range changes {
 		c := &changes[i]
@@ -27,18 +27,19 @@ func (r *Replica) reconfigure(changes []fsm.Reconfiguration) {
 	}
 }
 
-// Joined reports whether the replica is a member of a non-joint configuration. Until then its
-// store keeps sending join requests.
+// Joined reports whether the replica is a member of its group, and the configuration is not joint. Until that is so,
+// its store keeps asking to join.
 func (r *Replica) Joined() bool { return r.conf.Has(r.id) }
 
 // Configuration returns the membership that the replica has applied.
 func (r *Replica) Configuration() fsm.Configuration { return r.conf }
 
-// Join proposes to replace a store's former replica ID with the given new ID. The store never uses the former ID
-// again. On a follower Join does nothing: the joining store asks all members and retries.
+// Join admits a replica that has come back under a new replica ID, for example after losing its log. The leader
+// proposes one joint change, which adds the new ID and removes the same store's old ID. On a follower Join does
+// nothing; the joining store keeps asking all members.
 //
-// One joint change adds the new ID and removes the dead ID. The surviving majority commits that change before the new
-// replica has any entry. This is safe because a lagging voter is never worse than a dead voter (R7).
+// The new replica can thus become a voter while its log is still empty. This does not weaken the group, because the
+// voter with the old ID would never have answered again (R7).
 func (r *Replica) Join(newcomer ident.PeerID) {
 	if r.leaderTerm == 0 || r.conf.Joint() || r.changeHold > 0 || r.conf.Left(newcomer) {
 		return
@@ -48,9 +49,9 @@ func (r *Replica) Join(newcomer ident.PeerID) {
 	}
 }
 
-// replacement returns the change that adds the given replica ID and removes the member on the same store. The change
-// is empty if that store has no member. It is also empty unless the given ID is higher than that member's ID, because
-// a removed ID must never return (R7a).
+// replacement returns the membership change that adds a new replica ID, and removes the old member on the same store.
+// The change is empty if that store has no member. It is also empty unless the new ID is higher than the old one,
+// because a removed ID must never return (R7a).
 func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChangeSingle {
 	var changes []raftpb.ConfChangeSingle
 	kind := raftpb.ConfChangeAddLearnerNode
@@ -72,20 +73,22 @@ func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChang
 	return append([]raftpb.ConfChangeSingle{{Type: kind, NodeID: uint64(newcomer)}}, changes...)
 }
 
-// propose proposes a membership change, and blocks further changes for a while. etcd-raft silently turns a change
-// that comes too early into an empty entry (P-7), so only the applied configuration shows whether a change has
-// succeeded.
+// propose proposes a membership change, and then blocks further changes for an election timeout.
+//
+// The proposal can fail silently: etcd-raft replaces it with an empty entry if the previous change is not applied yet
+// (P-7). To learn the result, callers must watch the applied configuration.
 func (r *Replica) propose(change raftpb.ConfChangeV2) {
 	if r.Ended() {
-		return // the shard has ended in a split, so the change would have no effect (S12)
+		return // a split has replaced the shard by its children, so the change would have no effect (S12)
 	}
 	r.changeHold = r.changeHoldTicks
 	// The error is ignored, because the change is requested again if Raft drops the proposal.
 	_ = r.node.ProposeConfChange(change)
 }
 
-// maybeLeaveJoint proposes to leave a joint configuration in which the group is stuck. etcd-raft makes that proposal
-// itself only when an entry is applied, and drops the proposal during a leadership transfer (P-8).
+// maybeLeaveJoint proposes to leave a joint configuration, so that an idle group does not stay in it forever.
+// etcd-raft normally proposes that itself. But it drops the proposal during a leadership transfer, and tries again
+// only when another entry is applied (P-8).
 func (r *Replica) maybeLeaveJoint() {
 	r.fenceHold = max(0, r.fenceHold-1)
 	if r.changeHold > 0 {

@@ -17,21 +17,21 @@ import (
 type Outbox struct {
 	Frames []raftlog.Frame
 	Sends  []Message
-	// Replies acknowledge the log records in the field Frames.
+	// Replies holds the Raft responses that may be delivered only once the log records in Frames are persisted.
 	Replies []Reply
-	// Votes must be synced to disk before VoteRecorded is called. Until then the replica holds
-	// back dependent messages.
+	// Votes lists the votes that the store must sync to disk. After the sync the store calls Replica.VoteRecorded.
+	// Until then the replica holds back the vote and all its later Raft responses.
 	Votes   []Vote
 	Applies []Apply
 	// Reads are ready to be served: the leadership is confirmed for them, and the applied state is new enough.
 	Reads []*Read
-	// Snapshots are MsgSnap for followers that need compacted entries. The data is sent outside
-	// Raft; SnapshotSent reports the result.
+	// Snapshots holds a MsgSnap for each follower that needs a snapshot. The store sends the data outside Raft, and
+	// reports the result with Replica.SnapshotSent.
 	Snapshots []Message
-	// Installs lists received snapshots to install. Each must wait for the entries that its replica has put into the
-	// field Applies before. The store calls Replica.Installed when an install is complete.
+	// Installs holds the received snapshots that the store must install. Before an install, the store must finish
+	// applying all entries that it has already got from that replica. Afterwards it calls Replica.Installed.
 	Installs []Install
-	// Discarded are staged snapshots that Raft ignored.
+	// Discarded are snapshots that were received, but that Raft has decided not to install.
 	Discarded []*Staged
 }
 
@@ -43,8 +43,9 @@ type Message struct {
 	raftpb.Message
 }
 
-// Reply holds the messages that wait until the log is persisted. A log in memory counts as persisted at once, and a
-// log on disk after the sync (R31). Replies must be passed to Persisted in order.
+// Reply holds Raft responses that must wait until the log is persisted. The store then passes the Reply to
+// Replica.Persisted, and must keep the Replies in order. A log in memory counts as persisted at once, and a log on
+// disk once it is synced (R31).
 type Reply struct {
 	Replica  *Replica
 	node     *raft.RawNode // the Raft node that produced the messages

@@ -4,10 +4,11 @@ package shard
 // leadership. Reads go on.
 func (r *Replica) PauseWrites() { r.writes.paused = r.leaderTerm != 0 }
 
-// ResumeWrites ends a pause, if there is one.
+// ResumeWrites undoes PauseWrites. It does nothing if writes are not paused.
 func (r *Replica) ResumeWrites() { r.writes.paused = false }
 
-// AppliedAll returns the applied index, and whether the log ends there.
+// AppliedAll returns the applied index. It also reports whether every entry that is proposed or in the log has been
+// applied.
 func (r *Replica) AppliedAll() (index uint64, all bool) {
 	last, err := r.log.LastIndex()
 	return r.applied, err == nil && last == r.applied && len(r.writes.pending) == 0

@@ -8,10 +8,12 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// An idle group quiesces: its replicas get no ticks, so the leader sends no heartbeats and
-// followers do not time out (R32). Their stores monitor each other instead, see kvnode/store.
-// Missed ticks are not replayed, so votes and leases that rely on the election timeout stay
-// safe, and a failover by timeout takes up to one election timeout longer.
+// An idle group quiesces: its replicas get no ticks, so the leader sends no heartbeats and followers do not time out
+// (R32). Their stores monitor each other instead, see kvnode/store.
+//
+// A replica that wakes does not make up for the missed ticks. Its election timer can therefore only fire late, never
+// early, which keeps votes and leases safe. The price is that a failover by timeout takes up to one election timeout
+// longer.
 
 // QuiescedState is the state in which a group may quiesce: the logs of all live members end at the same index, and
 // are fully applied.
@@ -27,22 +29,24 @@ func (r *Replica) Wake() { r.idle = 0 }
 // IdleTicks counts the ticks since there was anything to do.
 func (r *Replica) IdleTicks() int { return r.idle }
 
-// wakeOn resets the idle timer for every message except a follower's response to a heartbeat or an append. A vote
-// request must wake the leader, so that the candidate gets a heartbeat. A late response needs no action.
+// wakeOn resets the idle timer when a message arrives. For example, a vote request must wake a quiesced leader, so
+// that the candidate gets a heartbeat. Responses to heartbeats and appends are the exception, because they ask
+// nothing of an idle leader.
 func (r *Replica) wakeOn(t raftpb.MessageType) {
 	if t != raftpb.MsgHeartbeatResp && t != raftpb.MsgAppResp {
 		r.Wake()
 	}
 }
 
-// TryQuiesce reports whether this leader's group may quiesce, and which peers to notify.
-// Nothing may be pending or waiting for ticks, and every member on a live store must have the
-// whole log.
+// TryQuiesce reports whether this leader's idle group may quiesce (stop ticking), and which peers to notify. No
+// request may be pending, and no timer running. A majority of the voters must be on live stores, and every member on
+// a live store must have the whole log.
 func (r *Replica) TryQuiesce(afterTicks int, alive func(ident.StoreID) bool) (state QuiescedState, notify []ident.PeerID, ok bool) {
 	if r.leaderTerm == 0 || r.idle < afterTicks || r.departure.transferring() || r.conf.Joint() || r.changeHold > 0 || r.fenceHold > 0 || r.leased() {
 		return QuiescedState{}, nil, false
 	}
-	// Both of these waits end only after further ticks, and a quiesced replica gets no ticks.
+	// Stay awake during the pause after a failed leadership transfer, and while writes wait for a lagging follower.
+	// Both end only after further ticks, and a quiesced replica gets no ticks.
 	if r.departure.pauseTicks > 0 || r.catchUps.WritesMustWait() {
 		return QuiescedState{}, nil, false
 	}
@@ -81,16 +85,19 @@ func (r *Replica) MayQuiesce(generation uint32, from, to ident.PeerID, state *Qu
 	return true
 }
 
-// LeaderWakeUp returns a message that wakes this follower's leader. It reports false if there is no leader to wake.
-// The message is a rejected pre-vote, which has no other effect on a leader of any release.
+// LeaderWakeUp returns a message with which this follower can wake its quiesced leader. It reports false if there is
+// no leader to wake.
+//
+// The message must have no effect besides waking the leader. A pre-vote rejection is used, because it is harmless to
+// leaders of every release.
 func (r *Replica) LeaderWakeUp() (raftpb.Message, bool) {
 	basic := r.node.BasicStatus()
 	m := raftpb.Message{Type: raftpb.MsgPreVoteResp, From: uint64(r.id), To: basic.Lead, Term: basic.Term, Reject: true}
 	return m, m.To != raft.None && m.To != m.From && !r.retired
 }
 
-// releaseBuffers frees an idle replica's empty queues, which add up over ten thousand
-// replicas.
+// releaseBuffers frees the memory of an idle replica's empty queues. They are small, but a store may have ten
+// thousand replicas.
 func (r *Replica) releaseBuffers() {
 	r.replies, r.commitUpdates.held = nil, nil
 	r.writes.queued = nil
@@ -112,7 +119,7 @@ func (q *reads) open() bool {
 	return len(q.queued) > 0 || len(q.waiting) > 0 || q.inFlight.number != 0
 }
 
-// leased reports whether a lease may still hold.
+// leased reports whether this leader's read lease may still be valid.
 func (r *Replica) leased() bool {
 	return r.lease.current.InUse() && r.lease.current.Holds(r.lease.now())
 }

@@ -10,18 +10,20 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Read requests a linearizable read. Like an fsm.Proposal, it has one owner at a time.
+// Read is a request for a linearizable read. It is passed between goroutines, but only one of them may use it at a
+// time.
 type Read struct {
 	// Done is called if the read fails. Otherwise the read appears in Outbox.Reads, once the replica has applied all
 	// writes that were acknowledged before the read was submitted.
 	Done  func(*Read)
 	Owner any
 
-	// Term is the leader's term at the time when the read appeared in Outbox.Reads (R12b).
+	// Term is the Raft term in which the leader allowed this read to be served (R12b).
 	Term uint64
 	View engine.View
-	// Lease, if not nil, must still hold after the value has been read. Otherwise the read is submitted again with
-	// the field Lapsed set, and then waits for a quorum in a read round.
+	// Lease, if not nil, is the read lease under which this read is served. The store must check the lease again
+	// after reading the value. If the lease has expired by then, the store sets Lapsed and resubmits the read. The
+	// second try uses a read round instead of the lease.
 	Lease   *Lease
 	Lapsed  bool
 	Failure *kvpb.ErrorDetail
@@ -74,9 +76,9 @@ func (q *reads) tick() {
 
 // startRound starts a read round for all queued reads.
 //
-// etcd-raft 3.6 tells rounds apart by their context alone. So every round, even a retry, gets a context that no
-// replica ever uses again. The context consists of the replica ID and a counter whose upper bits are the boot number
-// (R12).
+// Each round has an ID, which Raft calls the context of the ReadIndex request. etcd-raft 3.6 matches responses to
+// rounds by this ID alone, so no ID may be reused, even for a retry. The ID consists of the replica ID and a counter
+// whose upper bits are the boot number (R12).
 func (r *Replica) startRound() {
 	if !r.wantRound() {
 		return
@@ -89,9 +91,9 @@ func (r *Replica) startRound() {
 	r.node.ReadIndex(r.readContext(q.inFlight.number))
 }
 
-// wantRound reports whether a round may start. The leader must have committed an entry of its
-// term, or its commit index may miss acknowledged writes. etcd-raft checks that too, except in
-// a group of one (P-17).
+// wantRound reports whether a read round should start. A new leader must first commit an entry of its own term. Until
+// then, its commit index may be behind writes that its predecessor has acknowledged. etcd-raft checks that too,
+// except in a group with a single voter (P-17).
 func (r *Replica) wantRound() bool {
 	return r.reads.wantRound(r.leaderTerm, r.lease.renew) && r.hasCommittedInTerm()
 }
@@ -111,15 +113,17 @@ func (r *Replica) readContext(number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(context, number)
 }
 
-// isInFlight reports whether a ReadIndex context belongs to the read round in flight.
+// isInFlight reports whether "context", the ID that Raft's messages carry for a read round, identifies the round now
+// in flight.
 func (q *reads) isInFlight(context []byte) bool {
 	return len(context) == 16 && binary.LittleEndian.Uint64(context[8:]) == q.inFlight.number
 }
 
-// confirm records that a quorum confirmed the leadership after the round began.
+// confirm is called when a quorum has answered a read round. The round's reads then only wait until rs.Index is
+// applied.
 func (q *reads) confirm(rs *raft.ReadState) {
 	if !q.isInFlight(rs.RequestCtx) {
-		return // the round timed out
+		return // ignore a late confirmation of a read round that has timed out
 	}
 	q.inFlight.index = rs.Index
 	q.waiting = append(q.waiting, q.inFlight)
@@ -131,7 +135,8 @@ func (q *reads) releasable(applied uint64) bool {
 	return slices.ContainsFunc(q.waiting, func(w round) bool { return w.index <= applied })
 }
 
-// releaseReads hands out the reads whose index the state machine has reached.
+// releaseReads moves confirmed reads to out.Reads, to be served. A read is moved once the replica has applied the log
+// up to the commit index of its read round.
 func (r *Replica) releaseReads(out *Outbox) {
 	q, applied := &r.reads, r.applied
 	kept := q.waiting[:0]

@@ -7,24 +7,28 @@ import (
 )
 
 // ReadPoint holds a leader's term and commit index at one moment. Once a majority has confirmed the term, the leader
-// may serve the reads that arrived before that moment (R12a).
+// may serve the reads that arrived before that moment (R12a). This replaces a ReadIndex round. The store collects the
+// confirmations outside Raft, for many shards at once.
 //
-// A read point replaces a ReadIndex round. The store confirms it outside Raft, together with the read points of other
-// shards. A later leader needs the votes of a majority, and a replica's term never falls. So if a majority is still
-// in the read point's term, no later leader existed when the read point was taken.
+// It is safe because electing another leader moves a majority to a higher term, and a replica's term never falls. So
+// if a majority is still in the read point's term, no later leader existed when the read point was taken.
 //
 // Confirming a read point changes no replica: no group wakes, no timer is reset, and no lease starts.
 type ReadPoint struct {
 	Term uint64
-	// Index is the commit index at which the read point was taken. The reads wait until that index is applied.
+	// Index is the leader's commit index when the ReadPoint was created. A read that uses this ReadPoint waits until
+	// that index is applied.
 	Index uint64
-	// Voters lists the voters, including the leader. A majority of them must still be in the read point's term. Do
-	// not change the list.
+	// Voters lists the voters, including the leader. A majority of them must confirm the leader's term before a read
+	// may use this ReadPoint. Do not change the list.
 	Voters []uint64
 }
 
-// ReadPoint returns the replica's present term and commit index. There is no read point before the replica has
-// committed an entry of its term (P-17), or while the members change.
+// ReadPoint returns the leader's current term and commit index. Before serving reads at that index, the caller must
+// have a majority confirm the term.
+//
+// It reports false on a follower, during a membership change, and until the leader has committed an entry of its term
+// (P-17).
 func (r *Replica) ReadPoint() (ReadPoint, bool) {
 	if r.leaderTerm == 0 || r.changing() || r.conf.Joint() || !r.conf.Votes(r.id) {
 		return ReadPoint{}, false
@@ -36,14 +40,16 @@ func (r *Replica) ReadPoint() (ReadPoint, bool) {
 	return ReadPoint{Term: basic.Term, Index: basic.Commit, Voters: r.conf.Voters}, true
 }
 
-// Supports reports whether the replica can confirm a leader's ReadPoint. It can if it has the given generation,
-// replica ID and term, and Retire has not been called.
+// Supports reports whether this voter is still in the given term. A leader needs this confirmation from a majority
+// before it serves reads. The result is false if the generation or replica ID does not match, or if the replica no
+// longer takes part in Raft.
 func (r *Replica) Supports(generation uint32, voter ident.PeerID, term uint64) bool {
 	return !r.retired && generation == r.generation && voter == r.id && term == r.Term()
 }
 
-// Upholds reports whether the replica still leads in the term of its read point.
+// Upholds reports whether the replica is still the leader of the term p.Term.
 func (r *Replica) Upholds(p *ReadPoint) bool { return r.leaderTerm == p.Term }
 
-// HasApplied reports whether the replica has applied the read point's index, so that any read of the engine sees it.
+// HasApplied reports whether the replica has applied its log up to p.Index. If so, a read of the engine sees all
+// writes up to that index.
 func (r *Replica) HasApplied(p *ReadPoint) bool { return r.applied >= p.Index }

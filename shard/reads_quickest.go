@@ -8,22 +8,25 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// In a group of three voters, one follower is enough to confirm a read round (R12c). The first round of a tick goes
-// to both followers. Later rounds of that tick go only to the follower that responded first, which halves the
-// messages for reads.
+// A leader confirms a read round by sending heartbeats. In a group of three voters, one follower's response is enough
+// (R12c). So only the first read round of a tick goes to both followers. Later rounds in that tick go to the follower
+// that responded first, which halves the messages for reads.
 //
-// The heartbeat for the second follower is held, and sent at the next tick if the round is still open. Raft tolerates
-// late and lost messages, so none of this affects safety.
+// If a round is still unconfirmed at the next tick, the other follower gets its heartbeat too. Raft tolerates late
+// and lost messages, so none of this affects safety.
 //
-// This saves 18 % of the cluster's CPU time for the GETs of one client (median of 7 pairs, which ranged from 1 % to
-// 30 %). With 64 clients the gain is within the noise.
+// This saves 18 % of the cluster's CPU time for the GETs of one client. That is the median of 7 comparisons with and
+// without it, which ranged from 1 % to 30 %. With 64 clients the gain is within the noise.
 
-// QuickestStores remembers, for each pair of stores, which store has answered a read round first in this tick. The
-// replicas of a worker share one QuickestStores. They thus choose the same store, and their read rounds can leave in
-// one message. The zero value is ready for use.
+// QuickestStores lets leaders send a read round to only one follower, which is enough in a group of three. For each
+// pair of followers' stores, it remembers which store answered first in this tick. Further rounds go only to that
+// store.
+//
+// All replicas of a worker share one QuickestStores. They thus choose the same store, and their heartbeats can travel
+// in one message. The zero value is ready for use.
 type QuickestStores struct{ ofPair map[storePair]ident.StoreID }
 
-// storePair has the lower ID first.
+// storePair holds the stores of a group's two followers, the lower ID first.
 type storePair [2]ident.StoreID
 
 func pairOf(followers [2]ident.PeerID) storePair {
@@ -31,7 +34,7 @@ func pairOf(followers [2]ident.PeerID) storePair {
 	return storePair{min(a, b), max(a, b)}
 }
 
-// Tick forgets all responses.
+// Tick forgets which stores were quickest. The first read rounds of the new tick will measure that again.
 func (q *QuickestStores) Tick() { clear(q.ofPair) }
 
 func (q *QuickestStores) note(followers [2]ident.PeerID, first ident.PeerID) {
@@ -41,22 +44,25 @@ func (q *QuickestStores) note(followers [2]ident.PeerID, first ident.PeerID) {
 	q.ofPair[pairOf(followers)] = first.Store()
 }
 
-// roundReceivers decides which followers get the read round in flight.
+// roundReceivers decides which followers are asked to confirm the current read round.
 type roundReceivers struct {
-	followers [2]ident.PeerID // zero unless the group has three voters
-	// silent marks the followers that have not responded since a round was last sent to them. A replica may be
-	// silent while its store is the quickest for other shards.
+	followers [2]ident.PeerID // the other two voters; zero unless the group has exactly three voters
+	// silent[i] is true if follower i has not answered the last read round sent to it. The leader then does not rely
+	// on that follower alone, even if its store answers quickly for other shards.
 	silent [2]bool
 	// racing is set while a read round that went to both followers awaits its first response.
 	racing bool
-	// spared is the follower that this read round skips. It is reset to zero once that follower's heartbeat is stored
-	// in the field held.
+	// In a group of three, a read round needs only the quicker follower. "spared" is the other follower, whose
+	// heartbeat must be held back when Raft produces it. After that, the field is zero again.
 	spared ident.PeerID
-	held   raftpb.Message // the skipped follower's heartbeat; valid if its Type is MsgHeartbeat
-	due    bool
+	// A read round may go to the quicker follower only. "held" then saves the heartbeat for the other follower, in
+	// case it is needed after all. If nothing is saved, held.Type is not MsgHeartbeat.
+	held raftpb.Message
+	due  bool
 }
 
-// begin chooses the receivers of a new round: only the quickest follower if that is known, and otherwise both.
+// begin chooses the receivers of a new read round. In a group of three, one follower's confirmation is enough. So the
+// round goes only to the quicker follower, or to both if it is not known which is quicker.
 func (s *roundReceivers) begin(followers [2]ident.PeerID, quickest *QuickestStores) {
 	if followers != s.followers {
 		*s = roundReceivers{followers: followers}
@@ -75,11 +81,13 @@ func (s *roundReceivers) begin(followers [2]ident.PeerID, quickest *QuickestStor
 	s.racing = true
 }
 
-// end resets the state of the last read round. It keeps the list of followers, and which of them are silent.
+// The method "end" forgets the current read round. It keeps only what the next round needs: who the followers are,
+// and which of them have failed to answer.
 func (s *roundReceivers) end() { *s = roundReceivers{followers: s.followers, silent: s.silent} }
 
-// holds reports whether a message is the heartbeat for the follower that this read round skips. If so, it keeps the
-// message until the next tick.
+// The method "holds" filters outgoing messages, so that a read round goes only to the quicker of two followers. If m
+// is the round's heartbeat to the slower follower, it saves m and returns true. The saved heartbeat is sent at the
+// next tick, unless the quicker follower has answered by then.
 func (s *roundReceivers) holds(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgHeartbeat || len(m.Context) == 0 {
 		return false
@@ -99,7 +107,8 @@ func (s *roundReceivers) tick(roundIsOpen bool) {
 	s.due = roundIsOpen && s.held.Type == raftpb.MsgHeartbeat
 }
 
-// twoFollowers returns the other voters of a group of three, or else zeros.
+// twoFollowers returns the other two voters of a group of three, so that a read round can ask only the quicker one.
+// It returns zeros for any other group, or if that optimization is off (Config.Quickest is nil).
 func (r *Replica) twoFollowers() (followers [2]ident.PeerID) {
 	own := slices.Index(r.conf.Voters, uint64(r.id))
 	if len(r.conf.Voters) != 3 || own < 0 || r.conf.Joint() || r.config.Quickest == nil {
@@ -125,7 +134,8 @@ func (r *Replica) noteResponder(m *raftpb.Message) {
 	}
 }
 
-// askSecondFollower sends the heartbeat to the follower that a read round has skipped, once that heartbeat is due.
+// askSecondFollower sends a read round's heartbeat to the follower that was left out at first. This happens only if
+// the first follower has not answered by the next tick.
 func (r *Replica) askSecondFollower(out *Outbox) {
 	if s := &r.receivers; s.due {
 		held := s.held

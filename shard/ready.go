@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// HasWork reports whether Ready would add anything.
+// HasWork reports whether a call of Ready would have anything to do.
 func (r *Replica) HasWork() bool {
 	if r.retired || r.receiving.switching() {
 		return false
@@ -23,19 +23,19 @@ func (r *Replica) HasWork() bool {
 // Ready first passes the queued input to Raft, so that one raft.Ready covers all input, and then distributes Raft's
 // output. Safety needs this order of calls:
 //
-//   - r.decide and the handling of Raft's output are in one call of Ready. After r.decide, Raft may have the
-//     snapshot's configuration, and r.Applied must already know not to pass Raft an older change.
-//   - releaseReads follows checkTerm. Stepping down drops the read rounds of an earlier term, which must not extend
+//   - r.decide offers a received snapshot to Raft, and Raft's answer is handled in the same call of Ready. Otherwise
+//     r.Applied could pass Raft a membership change that is older than the snapshot.
+//   - Reads are released only after checkTerm has dropped the read rounds of an earlier term. Those must not extend
 //     the lease of a later term.
 //
 // The following order only saves work or avoids failures:
 //
-//   - stepReplies precedes startRound, which waits until an entry of the term is committed.
-//   - proposeFirstEntry precedes proposeEntry, so that queued writes replace the empty entry.
-//   - readUnderLease precedes startRound, which would put all queued reads into a round.
-//   - The method bind precedes the method follow, so that a deposed leader still reports the outcomes of committed
-//     writes.
-//   - Commit updates are released after Raft's messages, which may supersede them.
+//   - stepReplies, which may commit the term's first entry, precedes startRound, which waits for that commit.
+//   - proposeFirstEntry precedes proposeEntry, so that it sees any queued writes and then proposes no empty entry.
+//   - readUnderLease precedes startRound, which would make all queued reads wait for a read round.
+//   - Proposals are matched to committed entries (bind) before a leader change is handled (follow). A deposed leader
+//     thus still reports the outcomes of committed writes.
+//   - Delayed updates of the commit index are sent after Raft's messages, which may make them unnecessary.
 func (r *Replica) Ready(out *Outbox) {
 	if r.receiving.switching() {
 		return
@@ -90,12 +90,14 @@ func (r *Replica) handleRaftOutput(out *Outbox) {
 	r.checkTerm()
 }
 
-// append adds entries and hard state to the log. Raft's responses wait until the frame and any vote are persisted.
+// append adds entries and hard state to the log, and gives the store a record of the change (a frame) to persist.
+// Raft's responses wait until that frame and any vote are persisted.
 //
-// No frame is written if only the commit index has changed, which saves the leader a write for each entry. A restart
-// may forget that commit index, and resumes from the applied index at least. But every frame has the whole hard
-// state: a replica that persists a membership change must not forget that the previous membership change is
-// committed.
+// No frame is written if only the commit index has changed, which saves the leader a write for each entry. After a
+// restart the commit index may thus be older, but never below the applied index.
+//
+// Every frame does carry the current commit index, for the sake of membership changes. If a restarted replica finds
+// two such changes in its log, it must know that the first is committed.
 func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	hard := raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	r.noteChanges(m.Entries)
@@ -112,8 +114,8 @@ func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	r.respond(hard, m.Responses, out)
 }
 
-// respond queues the responses that must wait for the frames in the Outbox. If the hard state holds a new vote,
-// respond also asks the store to sync that vote to disk.
+// respond queues the Raft responses that must wait until the log writes in the Outbox are persisted. If the hard
+// state holds a new vote, respond also asks the store to sync that vote to disk.
 func (r *Replica) respond(hard raftpb.HardState, responses []raftpb.Message, out *Outbox) {
 	if vote, ok := r.votes.cast(hard); ok {
 		out.Votes = append(out.Votes, Vote{Replica: r, HardState: vote})
@@ -123,7 +125,8 @@ func (r *Replica) respond(hard raftpb.HardState, responses []raftpb.Message, out
 	}
 }
 
-// Persisted delivers a reply of an earlier Outbox whose Frames are now persisted.
+// Persisted tells the replica that the log records of an earlier Outbox are now persisted. It delivers the Raft
+// responses that have waited for them.
 func (r *Replica) Persisted(reply Reply, out *Outbox) {
 	if r.retired {
 		return
@@ -131,8 +134,9 @@ func (r *Replica) Persisted(reply Reply, out *Outbox) {
 	for _, m := range reply.messages {
 		switch {
 		case reply.node != r.node && m.To == uint64(r.id):
-			// Drop the message. It acknowledges entries that the RawNode lost when the node was restarted. If the
-			// entries were received again, those copies are not persisted yet.
+			// Drop this "entries are persisted" message, because it was meant for an earlier RawNode of this replica.
+			// The current RawNode started without those entries. It may have received them again since, and must not
+			// take the new copies as persisted.
 		case r.votes.waiting():
 			r.votes.behind = append(r.votes.behind, m)
 		default:
@@ -141,7 +145,8 @@ func (r *Replica) Persisted(reply Reply, out *Outbox) {
 	}
 }
 
-// deliver routes a response whose entries and vote are persisted.
+// deliver sends a Raft response, now that the entries and the vote on which it depends are persisted. A response to
+// the replica itself is queued for the next Ready.
 func (r *Replica) deliver(m raftpb.Message, out *Outbox) {
 	if m.To == uint64(r.id) {
 		r.replies = append(r.replies, m)
@@ -163,11 +168,11 @@ func (r *Replica) send(m raftpb.Message, out *Outbox) {
 		return
 	}
 	if m.Type == raftpb.MsgTimeoutNow {
-		r.lease.end() // the receiver of this message may be elected at once (R16)
+		r.lease.end() // Give up the read lease, because the receiver of this message may be elected at once (R16).
 	}
 	if m.Type == raftpb.MsgHeartbeat {
-		// Add the term of the committed entry, which the follower tests in CheckAcknowledged. Raft does not use
-		// LogTerm in a heartbeat.
+		// Send the term of the entry at m.Commit in LogTerm, which Raft does not use in a heartbeat. The follower
+		// compares that term with its own log to detect lost entries (see CheckAcknowledged).
 		message.Message.LogTerm, _ = r.log.Term(m.Commit)
 	}
 	r.lease.announce(&message.Message)
@@ -190,7 +195,8 @@ func (r *Replica) stepReplies() {
 	r.replies = r.replies[:0]
 }
 
-// VoteRecorded reports that the vote of an earlier Outbox is synced to disk.
+// VoteRecorded tells the replica that a vote from Outbox.Votes is now synced to disk. The messages that waited for
+// that are then delivered.
 func (r *Replica) VoteRecorded(v raftpb.HardState, out *Outbox) {
 	if r.retired {
 		return

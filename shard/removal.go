@@ -9,23 +9,32 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// A replica that has applied its own removal applies no later entry and serves no request (R23), but it keeps voting
-// and acknowledging. In etcd-raft a configuration takes effect when applied, so replicas that have not learned of the
-// commit still need a majority of the old voters to elect a leader and to commit. The replica is discarded once all
-// voters have applied the change.
+// A replica that has applied its own removal applies no later entry and serves no request (R23). But it keeps voting
+// and acknowledging, because others may still need it: in etcd-raft, a replica uses the old configuration until it
+// has applied the change itself. The removed replica is discarded once all voters have applied the change.
 //
-// A removed leader may have the longest log and would then refuse every vote, so it truncates what it appended after
-// the change. That is safe because a voter leaves through a joint configuration. Entries after the end of the joint
-// configuration need a majority of the new voters, which exclude this replica. Any candidate with that end in its log
-// has applied the beginning of the joint configuration, and so needs the same majority.
+// A removed leader may have the longest log, and would then refuse every candidate its vote. So it truncates the
+// entries that it appended after its removal. That cannot lose a committed entry:
 //
-// A removed replica that campaigned and lost in its current term truncates its log too, although it has acknowledged
-// those entries. That is equally safe, but the leader's match index is too high until the leader applies the change.
+//   - The removal takes effect with the entry that ends a joint configuration. Any later entry that is committed is
+//     on a majority of the new voters.
+//   - To get this replica's vote, a candidate must have the entry of the removal. Such a candidate has applied the
+//     joint configuration, and so also needs the votes of a majority of the new voters.
+//   - These two majorities overlap, so the winner has every committed entry.
+//
+// The code recognizes a leader by its vote for itself in the current term. A candidate that lost the election looks
+// the same. If such a replica is removed, it also truncates its log, and may drop entries that it has acknowledged.
+// The argument above covers this case too. The real leader merely overestimates that replica's log until it applies
+// the removal itself.
 
-// handleRemoval stops serving clients after the replica has applied its removal.
+// handleRemoval stops serving clients, after the replica has applied the membership change that removes it from its
+// group.
 func (r *Replica) handleRemoval(run *Apply) {
 	run.AbandonRest()
-	// Raft is not notified, so it does not consider the run applied.
+	// The rest of this method must run only once, and not on a replica that is shut down.
+	//
+	// Unlike Replica.Applied, this method never tells Raft that run.Entries were applied, because the entries after
+	// the removal were skipped.
 	if r.removed || r.retired {
 		return
 	}
@@ -43,8 +52,8 @@ func (r *Replica) handleRemoval(run *Apply) {
 	invariant.NoError(r.startRaft(), "restart raft after removal")
 }
 
-// clampCommit caps a heartbeat's commit index at the end of a removed replica's truncated log. Raft would panic on a
-// commit index beyond the end of the log.
+// clampCommit lowers a heartbeat's commit index to the end of the log, if this replica was removed from its group. A
+// removed replica may have truncated its log, and Raft panics on a commit index beyond the end of the log.
 func (r *Replica) clampCommit(m *raftpb.Message) {
 	if !r.removed || m.Type != raftpb.MsgHeartbeat {
 		return

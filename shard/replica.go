@@ -11,34 +11,33 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Replica is the Raft half of a shard's member on this store; fsm.Machine is the other half.
-// It belongs to one worker, and only that worker may call its methods.
+// Replica is the Raft half of a shard's member on this store; fsm.Machine is the other half. It belongs to one
+// worker, and only that worker may call its methods.
 //
-// A store hosts thousands of replicas, and must share writes, syncs and packets among them. So a
-// replica does no I/O and never blocks. It wraps etcd-raft's RawNode, and adds what that leaves
-// to its caller: batching, the matching of proposals to entries, reads and leases, durable
-// votes, safe membership changes and quiescing. The worker drives it in turns:
+// A store hosts thousands of replicas, and must share writes, syncs and packets among them. So a replica does no I/O
+// and never blocks. It wraps etcd-raft's RawNode, and adds what that leaves to its caller: batching, the matching of
+// proposals to entries, reads and leases, durable votes, safe membership changes and quiescing. The worker drives it
+// in turns:
 //
 //  1. Input: Step, Tick, Propose and Read change the replica in memory.
 //  2. Ready adds the resulting work to an Outbox, which all replicas of the worker share.
-//  3. The worker writes the Outbox's Frames, and only then sends its messages. It passes votes to
-//     the recorder, runs to the applier and confirmed reads to the readers.
-//  4. Completions return, possibly turns later: Persisted, VoteRecorded, Applied, Installed.
-//     Each kind must return in the order in which it was issued.
+//  3. The worker writes the Outbox's log records (Frames), and only then sends its messages. It hands on the rest:
+//     votes to be synced to disk, committed entries to be applied, and confirmed reads to be served.
+//  4. As that work completes, possibly turns later, the worker calls Persisted, VoteRecorded, Applied and Installed.
+//     Work of each kind must be reported in the order in which it was issued.
 //
 // Invariants:
 //
-//   - Raft's responses wait in a Reply until their entries are persisted, and behind a vote until
-//     it is recorded (R4, R29). That includes the leader's acknowledgement to itself, so no entry
-//     commits on a copy that a restart would lose.
-//   - The log is compacted only up to what is both applied and durable (R28), so a power failure
-//     leaves no gap between state and log.
-//   - A proposal completes once. It is refused only if it is certainly not in the log. If
-//     leadership ends while it is there, its outcome is unknown.
-//   - Queued and pending requests belong to leaderTerm. Stepping down fails them all, and ends
-//     the lease.
-//   - conf is the configuration that the machine has applied. Raft has the same, except while it
-//     installs a snapshot (R37).
+//   - Raft's responses wait until their entries are persisted, and until any earlier vote is synced to disk (R4,
+//     R29). That includes the leader's acknowledgement to itself, so no entry commits on a copy that a restart would
+//     lose.
+//   - The log is compacted only up to what is both applied and durable (R28), so a power failure leaves no gap
+//     between state and log.
+//   - A proposal completes once. It is refused only if it is certainly not in the log. If leadership ends while it is
+//     in the log, its outcome is unknown.
+//   - Queued and pending requests belong to leaderTerm. Stepping down fails them all, and ends the lease.
+//   - conf is the configuration that fsm.Machine has applied. Raft has the same, except while it installs a snapshot
+//     (R37).
 type Replica struct {
 	shard      ident.ShardID
 	generation uint32
@@ -51,19 +50,23 @@ type Replica struct {
 	leader     ident.PeerID
 	// committedInTerm is the newest term in which this replica has committed an entry as leader.
 	committedInTerm uint64
-	// firstEntryTerm is the newest term for which proposeFirstEntry has run.
+	// A recovery must be able to tell which replica led last. So in each term, the leader proposes at least one entry
+	// that contains its replica ID. firstEntryTerm is the latest term for which proposeFirstEntry has taken care of
+	// this.
 	firstEntryTerm uint64
 
 	// conf is the applied configuration.
 	conf fsm.Configuration
-	// changeHold is the number of ticks until another membership change may be proposed. fenceHold is the same for
-	// fences.
+	// After proposing a membership change, the leader waits changeHoldTicks before it proposes another. changeHold
+	// counts down the ticks of that wait. fenceHold is a similar countdown between proposals of a fence.
 	changeHold, changeHoldTicks, fenceHold int
-	// confInLog is the index of the newest configuration change appended.
+	// confInLog is the index of the newest membership change that was appended to the log.
 	confInLog uint64
-	// removed says that the replica has left its group. The field logTruncated says that the removal has truncated
-	// the log, and that the next Ready must persist the truncation. The field retired says that the replica ignores
-	// all input (see Retire).
+	// These flags track the end of a replica:
+	//   - "removed": the replica has left its group.
+	//   - "logTruncated": on leaving, the replica truncated its log in memory. The next Ready persists the log and
+	//     clears this flag.
+	//   - "retired": the replica ignores all input (see Retire).
 	removed, logTruncated, retired bool
 	config                         Config
 
@@ -71,7 +74,8 @@ type Replica struct {
 	reads  reads
 	lease  leasing
 	votes  votes
-	// replies are the replica's messages to itself. Their entries are persisted, so they can be stepped.
+	// replies holds the messages with which this replica tells its own Raft node that entries are persisted. The next
+	// Ready delivers them.
 	replies       []raftpb.Message
 	commitUpdates commitUpdates
 	heartbeats    heartbeats
@@ -94,18 +98,19 @@ type Replica struct {
 	// applicable is the index of the last entry that is committed and persisted, and so was passed on to be
 	// applied.
 	applicable uint64
-	// applied is the applied index, which trails the commit index. Invariant: the machine has committed the effects
-	// up to this index to the engine, so every view includes them.
+	// applied is the applied index, which trails the commit index. Invariant: the state machine has written all
+	// entries up to this index to the engine, so every new read of the engine sees them.
 	applied uint64
-	// durable is the highest applied index that would survive a power failure. It trails the field applied.
+	// durable is the highest applied index that would survive a power failure. It trails Replica.applied.
 	durable uint64
 }
 
-// NewReplica starts a replica over a log and an applied position. The parameter first is where the numbering of its
-// proposals and read rounds starts. It must exceed every number used under this replica ID before.
+// NewReplica starts a replica from a log and an applied position. The replica numbers its proposals and read rounds
+// starting at "first", which must exceed every number used under this replica ID before.
 //
-// A replica that keeps its ID over a restart grants no vote for an election timeout and a tick, because it may have
-// confirmed a lease before the restart (P-13).
+// Set "resumed" if the replica has kept its ID over a restart. It may have confirmed a leader's read lease just
+// before the restart. So it grants no vote until such a lease has expired: for an election timeout plus one tick
+// (P-13).
 func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fsm.Configuration, first uint64, resumed bool, c Config) (*Replica, error) {
 	c = c.withDefaults()
 	r := &Replica{
@@ -144,7 +149,7 @@ func (r *Replica) startRaft() error {
 		Storage:       r.log,
 		Applied:       r.applied,
 
-		// Required on every replica, and so not configurable (R38).
+		// Every replica must use the following options, so they are not configurable (R38).
 		AsyncStorageWrites:        true,
 		CheckQuorum:               true,
 		PreVote:                   true,
@@ -197,7 +202,7 @@ func (r *Replica) Tick() {
 // Campaign starts an election now, with a pre-vote.
 func (r *Replica) Campaign() { _ = r.node.Campaign() }
 
-// Unreachable reports that messages to a peer are being lost.
+// Unreachable tells Raft that messages to a peer are being lost.
 func (r *Replica) Unreachable(peer ident.PeerID) { r.node.ReportUnreachable(uint64(peer)) }
 
 // Step handles a message from a peer. It reports whether the message was addressed to this
@@ -206,14 +211,16 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	if generation != r.generation || m.To != uint64(r.id) || !fromPeer(m.Type) {
 		return false
 	}
-	// This is deferred so that it also runs for the response of an empty follower, which is not passed to Raft.
+	// If m comes from a follower that is catching up from the spill, continue reading spilled entries for it. The
+	// call is deferred, because Raft must see m first. It is needed even if m is dropped below, as can happen when
+	// the follower's log is empty.
 	defer r.catchUps.noteResponse(&m)
 	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.isTermOnlyResponse(&m) ||
 		m.Type == raftpb.MsgTimeoutNow && r.fitness.declines() || r.preempts(&m) {
 		return true
 	}
 	r.clampCommit(&m)
-	// RawNode refuses only stale messages. Raft resends what still matters.
+	// The error is ignored. RawNode refuses only stale messages, and Raft resends anything that is still needed.
 	_ = r.node.Step(m)
 	r.heard(&m)
 	r.noteResponder(&m)
@@ -226,8 +233,10 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 }
 
 // fromPeer reports whether a peer may send a message of the given type. The reasons for the main exclusions:
-//   - A forwarded proposal would bypass the IDs that the leader assigns (P-15).
-//   - A read forwarded by a replica that has just stepped down would reuse its context (R12).
+//   - A forwarded proposal would bypass the IDs that the leader assigns, and could be applied twice if the network
+//     duplicates it (P-15).
+//   - A former leader could forward a ReadIndex request. The new leader would then start a read round with an ID that
+//     was already used (R12).
 //   - A snapshot must arrive with its data, through Restore.
 func fromPeer(t raftpb.MessageType) bool {
 	switch t {
@@ -238,9 +247,12 @@ func fromPeer(t raftpb.MessageType) bool {
 	return !raft.IsLocalMsg(t)
 }
 
-// isTermOnlyResponse recognizes a follower's response to a message from an earlier term. Such a response carries only
-// the new term. If this replica leads again by then, Raft would take the response for a match at index 0, which is
-// below the start of the log. The follower's progress would then be stuck for the rest of the term.
+// isTermOnlyResponse detects a delayed message that must be dropped. A follower answers an outdated leader with an
+// empty MsgAppResp, only to tell it the new term.
+//
+// By the time that message arrives, this replica may itself lead the new term. Raft would then take the message for
+// an acknowledgement of index 0, which is below the start of the log. Replication to that follower would be stuck for
+// the rest of the term.
 func (r *Replica) isTermOnlyResponse(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgAppResp && m.Index == 0 && !m.Reject &&
 		r.log.Base().Index > 0 && m.Term == r.node.BasicStatus().Term
@@ -267,7 +279,8 @@ func (r *Replica) Read(q *Read) {
 	r.reads.queued = append(r.reads.queued, q)
 }
 
-// Applied tells the replica that the effects of a run of entries have been committed to the engine.
+// Applied tells the replica that a group of consecutive entries has been applied, and the result written to the
+// engine.
 func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 	r.applied = at.Index
 	r.writes.clock.learn(run.Time)
@@ -284,10 +297,13 @@ func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 		r.handleRemoval(run)
 		return
 	}
-	// Notify Raft now, not in the next Ready. A candidate scans all entries that Raft considers unapplied, and the
-	// log may be compacted past those entries before the next Ready.
+	// Tell Raft at once that the entries are applied, instead of at the next Ready. Otherwise the log could drop
+	// entries that Raft still considers unapplied. Raft reads all such entries when it campaigns, and must not find
+	// them gone.
 	for _, m := range run.reply {
-		m.Entries = run.Entries // the run may be only part of what raft handed out
+		// Tell Raft only about the entries that were just applied. The original message may list more, because Raft's
+		// batch of committed entries can be applied in several steps.
+		m.Entries = run.Entries
 		_ = r.node.Step(m)
 	}
 }

@@ -11,9 +11,12 @@ func (r *Replica) CanRestart() bool {
 	return !r.votes.waiting() && r.receiving.staged == nil && !r.receiving.switching()
 }
 
-// Restart returns a new Replica with r's ID, log and vote, as a restart of the process would (R30). The state must be
-// durable at the given position, which must not be below r's applied position. The caller must call r.Retire. It must
-// also persist the frame from the new replica's method Image before it sends any message of that replica.
+// Restart returns a new Replica with r's ID, log and vote, as a restart of the process would (R30). The shard's data
+// must be durable up to the given position, which must not be below r's applied position.
+//
+// The caller has two duties:
+//   - Shut the old replica down with r.Retire.
+//   - Persist the new replica's whole log, from its method Image, before sending any of its messages.
 func (r *Replica) Restart(applied raftlog.Position, conf fsm.Configuration) (*Replica, error) {
 	image := r.log.Image()
 	log, err := raftlog.Restore(raftlog.Persisted{

@@ -3,21 +3,26 @@ package shard
 // Durable tells the replica that its applied state up to the given index now survives a power failure.
 func (r *Replica) Durable(index uint64) { r.durable = max(r.durable, index) }
 
-// Compact drops the oldest entries until the log fits into the given number of bytes. It retains entries that are not
-// durably applied (R28) or that a snapshot in transit has reserved (R26).
+// Compact drops the oldest entries until the log fits into "keep" bytes. It retains entries that are not durably
+// applied (R28). It also retains those that are reserved for a follower to catch up after a snapshot (R26).
 func (r *Replica) Compact(keep int) { r.spill.compactTo(keep, r.expendable()) }
 
-// CompactUnreserved is like Compact, but also drops the entries that a snapshot in transit has reserved.
+// CompactUnreserved drops the oldest entries until the log fits into "keep" bytes, but retains those that are not
+// durably applied. Unlike Compact, it may drop the entries that are reserved for a follower to catch up after a
+// snapshot.
 func (r *Replica) CompactUnreserved(keep int) { r.spill.compactTo(keep, r.durable) }
 
-// Shed is like Compact, but drops no entry after the given index. It reports true if the log is still over the byte
-// limit, and more entries could be dropped after a sync of the applied state.
+// Shed drops old log entries from memory until the log fits into "keep" bytes. It keeps all entries after the given
+// index, and all whose writes are not yet synced to disk. It returns true if the log is still too large, and a sync
+// would allow more entries to be dropped.
 func (r *Replica) Shed(keep int, index uint64) (perishable bool) {
 	r.spill.compactTo(keep, min(index, r.expendable()))
 	return r.log.Bytes() > keep && r.expendable() == r.durable && r.durable < min(index, r.applied)
 }
 
-// expendable is the index up to which only a lagging follower could need entries.
+// expendable returns the index up to which log entries may be dropped from memory. An entry must stay until it is
+// applied and the result is synced. It must also stay if it is reserved for a follower that will continue from a
+// snapshot. Other lagging followers are not considered.
 func (r *Replica) expendable() uint64 {
 	if !r.ReservesLog() {
 		return r.durable

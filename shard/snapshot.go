@@ -13,22 +13,28 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A follower that needs entries which are neither in memory nor spilled gets a snapshot. Raft decides
-// when to send and install one; the stores transfer the data outside Raft:
+// A follower gets a snapshot if it needs entries that are neither in memory nor spilled. Raft decides when to send
+// and install a snapshot, but the stores transfer the data outside Raft.
 //
-//	leader    Ready        Outbox.Snapshots, and the log is reserved (R26)
-//	          SnapshotSent tells raft how it went (P-9)
-//	follower  Restore      the snapshot is fully staged, and raft may decide
-//	          Ready        Outbox.Installs, and the replica pauses
-//	          Installed    the snapshot is installed: the log restarts after
-//	                       it, and only then does the leader get a response (R27, R29)
+// On the leader:
+//
+//   - Ready requests the snapshot in Outbox.Snapshots. The log entries after the snapshot are kept (R26).
+//   - The store calls SnapshotSent to tell Raft whether the snapshot has arrived (P-9).
+//
+// On the follower:
+//
+//   - The store calls Restore once it has received all the data.
+//   - If Raft accepts the snapshot, Ready returns it in Outbox.Installs, and the replica pauses.
+//   - The store installs the snapshot, and calls Installed. The log restarts after the snapshot, and only then does
+//     the leader get a response (R27, R29).
 
 // Staged is a fully received snapshot that is not installed yet.
 type Staged struct {
 	Generation uint32
-	// Message is Raft's MsgSnap. Its metadata describes the data that was really received (R25).
+	// Message is Raft's MsgSnap. Its metadata describes the received data, which may be newer than the snapshot that
+	// Raft first requested (R25).
 	Message raftpb.Message
-	// Owner is caller data.
+	// Owner lets the caller attach its own data to the snapshot.
 	Owner any
 }
 
@@ -38,7 +44,7 @@ func (s *Staged) At() raftlog.Position {
 	return raftlog.Position{Index: m.Index, Term: m.Term}
 }
 
-// Install asks the store to replace a replica's state with a staged snapshot.
+// Install asks the store to replace a replica's data with a snapshot that it has fully received.
 type Install struct {
 	Replica *Replica
 	Staged  *Staged
@@ -49,8 +55,11 @@ type outgoingSnapshots []outgoingSnapshot
 
 type outgoingSnapshot struct {
 	to    ident.PeerID
-	index uint64 // the snapshot's index at the time when Raft requested it
-	grace int    // the ticks for which the log stays reserved, or the constant inProgress
+	index uint64 // index is the log index in Raft's request for the snapshot. The data that is actually sent may be newer.
+	// After a snapshot has been sent, the leader keeps the following log entries for a while, so that the follower
+	// can catch up. "grace" is the number of ticks left. Until the snapshot has been sent, it has the special value
+	// inProgress.
+	grace int
 }
 
 const inProgress = -1
@@ -58,7 +67,9 @@ const inProgress = -1
 func (t *outgoingSnapshots) begin(to ident.PeerID, index uint64) {
 	for i := range *t {
 		if was := &(*t)[i]; was.to == to {
-			// Raft may request a snapshot that is still being sent.
+			// Raft may request a snapshot while one is still being sent to this follower. Keep the earlier index in
+			// that case, because the follower will need the log entries after the snapshot that is already on its
+			// way.
 			if was.grace != inProgress {
 				was.index = index
 			}
@@ -73,9 +84,9 @@ func (t *outgoingSnapshots) inProgressTo(to ident.PeerID) bool {
 	return slices.ContainsFunc(*t, func(s outgoingSnapshot) bool { return s.to == to && s.grace == inProgress })
 }
 
-// end releases the log entries that were reserved for a follower's snapshot. If the snapshot has arrived, the entries
-// stay for a grace period. After a failure they are released at once, because the next snapshot will be taken at a
-// later index.
+// end records that the sending of a snapshot has finished. If the snapshot has arrived, the log entries after it are
+// kept for a grace period, so that the follower can catch up. After a failure they may be dropped at once, because
+// the next snapshot will be taken at a later index.
 func (t *outgoingSnapshots) end(to ident.PeerID, arrived bool) {
 	for i := range *t {
 		if (*t)[i].to == to {
@@ -110,7 +121,8 @@ func (t *outgoingSnapshots) sweep() {
 	*t = kept
 }
 
-// reserved is the index after which the log must not be compacted.
+// The method "reserved" returns the log index of the oldest snapshot that is going out to a follower. The log must
+// keep all later entries, because that follower needs them to catch up.
 func (t *outgoingSnapshots) reserved() uint64 {
 	least := uint64(math.MaxUint64)
 	for _, each := range *t {
@@ -133,16 +145,16 @@ func (r *Replica) SnapshotSent(to ident.PeerID, arrived bool) {
 // incomingSnapshot is the snapshot that this replica is receiving.
 type incomingSnapshot struct {
 	staged *Staged // a received snapshot that Raft has yet to accept or ignore
-	// held is the log append that Raft has issued for the accepted snapshot. The append is delayed until the snapshot
-	// is installed.
+	// held is the message in which Raft asks to persist the snapshot that it has accepted. The replica handles this
+	// message only after the store has installed the snapshot.
 	held       *raftpb.Message
 	installing *Staged
 }
 
 func (c *incomingSnapshot) switching() bool { return c.held != nil }
 
-// Offer returns the MsgSnap that initializes a replica which has not run yet. Raft is not involved. Offer also
-// reserves the log entries after the snapshot, so that the new replica can catch up.
+// Offer returns a MsgSnap with which to initialize a new replica, without waiting for Raft to request a snapshot. It
+// also keeps the log entries after the snapshot from being dropped, so that the new replica can catch up.
 func (r *Replica) Offer(to ident.PeerID) raftpb.Message {
 	r.sending.begin(to, r.applied)
 	return raftpb.Message{
@@ -151,11 +163,14 @@ func (r *Replica) Offer(to ident.PeerID) raftpb.Message {
 	}
 }
 
-// Restore offers Raft a fully received snapshot. The next Ready returns the snapshot in Outbox.Installs or
-// Outbox.Discarded.
+// Restore offers Raft a fully received snapshot. The next call of Ready returns the snapshot in Outbox.Installs if
+// Raft accepts it, and otherwise in Outbox.Discarded.
 //
-// Restore reports false if the snapshot is for another replica, or is not ahead of this replica. It also reports
-// false if the snapshot has a higher term than its message, which means that the sender no longer led.
+// Restore returns false in these cases:
+//   - The snapshot is for another replica, or is not ahead of this replica.
+//   - Another snapshot is already waiting or being installed.
+//   - The sender had lost its leadership by the time it read the data. The last entry in the snapshot then has a
+//     higher term than the MsgSnap.
 func (r *Replica) Restore(s *Staged) bool {
 	m := &s.Message
 	switch {
@@ -168,8 +183,11 @@ func (r *Replica) Restore(s *Staged) bool {
 	return true
 }
 
-// decide passes the staged snapshot to Raft, which accepts or ignores it. The result must be handled in the same
-// Ready: once Raft has the snapshot's configuration, it must not see a change of the previous configuration.
+// decide passes a fully received snapshot to Raft, which accepts or ignores it.
+//
+// If Raft accepts, it switches to the snapshot's membership at once. From then on, the replica must not pass it
+// membership changes from older entries that are still being applied. So the caller, Replica.Ready, must find out
+// Raft's decision before it returns.
 func (r *Replica) decide() {
 	if s := r.receiving.staged; s != nil {
 		_ = r.node.Step(s.Message)
@@ -179,12 +197,13 @@ func (r *Replica) decide() {
 // Switching reports whether a snapshot is being installed.
 func (r *Replica) Switching() bool { return r.receiving.switching() }
 
-// ReservesLog reports whether the log entries after an outgoing snapshot must stay in memory, because they cannot be
-// spilled.
+// ReservesLog reports whether log entries must stay in memory for a follower that will need them after its snapshot.
+// That is the case if a snapshot is being sent or was just sent, and the entries cannot be spilled.
 func (r *Replica) ReservesLog() bool { return len(r.sending) > 0 && !r.spill.accepts() }
 
-// Reached makes Raft respond to a snapshot whose index this replica has already applied. Nothing is installed.
-// Without the response, a leader that missed an earlier response would offer the snapshot forever.
+// Reached handles the offer of a snapshot whose index this replica has already applied. It installs nothing, but
+// makes Raft tell the leader how far the replica has got. Without that response, a leader with an outdated view of
+// this replica would offer the snapshot forever.
 func (r *Replica) Reached(generation uint32, m raftpb.Message) {
 	if generation != r.generation || m.To != uint64(r.id) || m.Type != raftpb.MsgSnap || m.Snapshot == nil ||
 		m.Snapshot.Metadata.Index > r.applied || r.receiving.switching() {
@@ -202,7 +221,8 @@ func (r *Replica) discard(out *Outbox) {
 	}
 }
 
-// install asks the store to install the received snapshot. It delays Raft's log append m until the install is done.
+// install asks the store to install the received snapshot. The message m is Raft's request to persist that snapshot.
+// It is set aside until the install is done.
 func (r *Replica) install(m *raftpb.Message, out *Outbox) {
 	s := r.receiving.staged
 	invariant.True(s != nil && s.Message.Snapshot.Metadata.Index == m.Snapshot.Metadata.Index,
@@ -212,7 +232,8 @@ func (r *Replica) install(m *raftpb.Message, out *Outbox) {
 	out.Installs = append(out.Installs, Install{Replica: r, Staged: s})
 }
 
-// Installed reports that the staged snapshot, with configuration conf, is durably installed.
+// Installed tells the replica that the store has durably installed the received snapshot. The argument conf is the
+// snapshot's Raft configuration.
 func (r *Replica) Installed(conf fsm.Configuration, out *Outbox) {
 	m, at := r.receiving.held, r.receiving.installing.At()
 	invariant.True(at.Index > r.applied, "shard %v installs %d over the applied %d", r.shard, at.Index, r.applied)

@@ -10,22 +10,23 @@ import (
 type Spill interface {
 	// Append adds the entries that have just left memory.
 	Append(raftlog.Slice)
-	// Trim says that no member needs the entries up to the given index.
+	// Trim frees the spilled entries up to the given index, which no member needs any more.
 	Trim(index uint64)
-	// Read asks for some entries that follow an index. The store answers each call, in a later
-	// turn, with CatchUps.SendSpilled.
+	// Read asks the store to read spilled entries after the given index, for the given follower. It does not wait.
+	// The store later calls CatchUps.SendSpilled once for each Read.
 	Read(to ident.PeerID, after uint64)
 }
 
-// Spilling decides what a replica's Spill holds. Followers spill too, because one of them may be the leader by the
-// time a lagging member comes back.
+// Spilling decides which old log entries a replica saves to disk for lagging members, and when it deletes them.
+// Followers spill too, because one of them may be the leader by the time a lagging member comes back.
 type Spilling struct {
 	replica *Replica
 	files   Spill // nil if the store does not spill entries
-	// holding says that entries were appended since the spill was last emptied.
+	// holding is set if entries have been spilled since the spill was last emptied.
 	holding bool
-	// abandoned says that the lagging member needs a snapshot anyway, so spilling further entries is useless. The
-	// flag is cleared when a snapshot begins, or when all members have passed the index in the field abandonedAt.
+	// A replica stops spilling if the group's slowest member will need a snapshot anyway. It then sets "abandoned",
+	// and saves that member's last log index in abandonedAt. Spilling resumes when a snapshot begins, or when all
+	// members have got past abandonedAt.
 	abandoned   bool
 	abandonedAt uint64
 }
@@ -38,8 +39,9 @@ func (s *Spilling) accepts() bool { return s.files != nil && !s.abandoned }
 // Use gives the replica a Spill, in which it keeps the entries that a lagging member needs.
 func (s *Spilling) Use(files Spill) { s.files = files }
 
-// compactTo calls raftlog.Log.CompactTo, and spills the dropped entries if a member still needs them. Apart from a
-// snapshot install, this is the only way in which entries leave memory.
+// compactTo drops the oldest log entries until the log fits into "keep" bytes, but none above the index "floor". It
+// spills the dropped entries if a member still needs them. Apart from a snapshot install, this is the only way in
+// which entries leave memory.
 func (s *Spilling) compactTo(keep int, floor uint64) {
 	r := s.replica
 	before := r.log.All()
@@ -51,11 +53,12 @@ func (s *Spilling) compactTo(keep int, floor uint64) {
 	}
 }
 
-// memberNeeds reports whether a member may still ask for the entry at the given index.
+// memberNeeds reports whether the entry at the given index should be spilled, because a member may still ask for it.
+// That is always so if a member has not acknowledged the entry.
 //
-// A member may ask even for an entry that all members have acknowledged lately, because after a power failure it
-// resumes from its last sync. But a healthy group must not spill. Such an entry therefore counts as needed only if
-// the slowest member lacks most of the log after that entry.
+// A member can also lose a recently acknowledged entry in a power failure, and ask for it again. But keeping all such
+// entries would make even a healthy group spill. So such an entry is kept only if the slowest member is nearer to it
+// than to the log's end. For example, if the log ends at 200, entry 100 is kept while some member is below 150.
 func (s *Spilling) memberNeeds(index uint64) bool {
 	r := s.replica
 	matched := min(r.replicated.index, r.sending.reserved(), r.log.Last().Index)
@@ -88,7 +91,8 @@ func (s *Spilling) Clear() {
 	}
 }
 
-// Abandon frees all spilled entries, and spills no more for the member that lags now.
+// Abandon frees all spilled entries and stops spilling, so the lagging member will need a snapshot. Spilling resumes
+// when a snapshot begins, or when that member makes progress.
 func (s *Spilling) Abandon() {
 	s.Clear()
 	s.abandoned = true

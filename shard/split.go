@@ -8,24 +8,30 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// splitting is a leader's state while it proposes the entries of a split (docs/internals/split.md).
+// splitting tracks whether the leader has proposed a step of a shard split in the Raft log (docs/internals/split.md).
 type splitting struct {
-	// proposed is set while an entry of a split is in flight: until it is applied or dropped, or the leader steps
-	// down. Meanwhile the leader sends commit indexes at once, because followers wait for the commit to start the
-	// split's children (S15).
+	// "proposed" is true while the leader waits for its log entry for a step of a split. The wait ends when the entry
+	// is applied or dropped, or the leader steps down.
+	//
+	// While the flag is set, the leader sends each new commit index to its followers at once. They cannot start the
+	// child shards until they learn that the entry is committed (S15).
 	proposed bool
 }
 
-// dropped is called when Raft has dropped a proposal, as Raft does during a leadership transfer. If the proposal was
-// a step of a split, the placement driver's next instruction may propose that step again.
+// dropped is called when Raft has dropped a proposal, for example during a leadership transfer. If the proposal was a
+// step of a split, it clears s.proposed, so that the step can be proposed again.
 func (s *splitting) dropped(p *fsm.Proposal) {
 	if p.Command.Boundary() {
 		s.proposed = false
 	}
 }
 
-// ProposeSplit proposes a Mark or an EndShard, if this replica leads and the plan is still valid. The parameter split
-// becomes the command's value, and describes the split to the stores. The error is for diagnosis only.
+// ProposeSplit proposes one of two steps of a shard split:
+//   - command.Mark makes the stores start copying the data.
+//   - command.EndShard makes the new shards take over.
+//
+// The bytes in "split" describe the split to the stores. Nothing is proposed unless this replica leads, and the
+// plan's members and fence are still current. The error is for diagnosis only.
 func (r *Replica) ProposeSplit(kind command.Kind, plan fsm.Plan, split []byte) error {
 	c := command.Command{Kind: kind, Fence: plan.Fence, Number: int64(plan.ConfIndex), Value: split}
 	switch {
@@ -42,8 +48,9 @@ func (r *Replica) ProposeSplit(kind command.Kind, plan fsm.Plan, split []byte) e
 		return err
 	}
 	if kind == command.EndShard {
-		// End the lease now: followers may start the split's children before this replica has applied the entry
-		// (S13).
+		// Give up the read lease before proposing the entry that hands this shard over to its children. Followers may
+		// apply that entry before the leader does, and the children may then accept writes. A read under the old
+		// lease would miss those writes (S13).
 		r.lease.end()
 	}
 	r.splitting.proposed = true
@@ -51,12 +58,14 @@ func (r *Replica) ProposeSplit(kind command.Kind, plan fsm.Plan, split []byte) e
 	return nil
 }
 
-// Ended reports whether the replica has applied the entry with which a split ends its shard (S12).
+// Ended reports whether the shard has been split: the replica has applied the entry at which the child shards take
+// over (S12).
 func (r *Replica) Ended() bool { return r.conf.End != nil }
 
-// ElectEarly makes the child of a split elect its first leader without waiting for a timeout (S15). Its voters start
-// at almost the same moment, so they campaign one after another, as after a leader's crash (R41). They need not wait
-// for a lease to expire, because a new replica has never confirmed a lease.
+// ElectEarly makes a shard that a split has just created elect its first leader without waiting for a timeout (S15).
+// All its voters start at almost the same moment. To avoid a tied vote, they campaign one after another, as they do
+// after a leader's crash (R41). They need not wait for a read lease to expire, because the new shard has never had
+// one.
 func (r *Replica) ElectEarly() {
 	r.suspicion = suspicion{term: r.Term(), leftTicks: r.config.ElectionTicks}
 	r.suspicion.waitTicks = staggerTicks * r.rank(r.id)

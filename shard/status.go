@@ -25,15 +25,16 @@ type Status struct {
 	Conf     fsm.Configuration
 	// Changing says that the log holds a membership change that is not applied yet.
 	Changing bool
-	// ConfInLog is the index of the newest membership change that was appended to the log. Stores report it only for
-	// placement drivers of the releases 0.1 and 0.2.
+	// ConfInLog is the index of the newest membership change that was appended to the log. Only placement drivers of
+	// the releases 0.1 and 0.2 need it.
 	ConfInLog uint64
 	// Removed says that the replica has left the group. Retired says that the replica ignores all input, and no
 	// longer votes.
 	Removed, Retired bool
 	// Followers are the other members, as this leader knows them.
 	Followers []Follower
-	// NeedsSnapshot are the followers that fell behind the log in memory, and have not caught up yet.
+	// NeedsSnapshot lists the followers that are so far behind that the entries they need have left the leader's
+	// memory. A follower stays listed until it has caught up.
 	NeedsSnapshot []ident.PeerID
 }
 
@@ -48,7 +49,7 @@ type Follower struct {
 	SlowsWrites bool
 }
 
-// Leads reports whether the replica leads in its own view.
+// Leads reports whether the replica believes that it is the leader.
 func (r *Replica) Leads() bool { return r.leaderTerm != 0 }
 
 // Identity returns the replica's shard, generation and ID.
@@ -60,7 +61,7 @@ func (r *Replica) Term() uint64 { return r.node.BasicStatus().Term }
 // LogBytes is the memory that the log's entries take.
 func (r *Replica) LogBytes() int { return r.log.Bytes() }
 
-// Image returns a frame that holds the whole log.
+// Image returns the replica's whole Raft log, as one record to write to a log file.
 func (r *Replica) Image() raftlog.Frame { return r.log.Image() }
 
 // Tail returns the hard state and the entries after an applied position.
@@ -114,8 +115,8 @@ func (r *Replica) Status() Status {
 			s.Followers = append(s.Followers, Follower{
 				Peer: ident.PeerID(id), Match: p.Match, Active: p.RecentActive, SlowsWrites: catchesUp && c.pace.slows(),
 			})
-			// Raft clears RecentActive at each quorum check. A follower that is catching up is therefore listed even
-			// if the flag is false.
+			// Keep a follower in NeedsSnapshot while it is catching up, even if RecentActive is false. Raft clears
+			// that flag at each quorum check, so the follower would otherwise keep dropping out of the list.
 			if catchesUp || p.RecentActive && p.Next <= r.log.Base().Index {
 				s.NeedsSnapshot = append(s.NeedsSnapshot, ident.PeerID(id))
 			}

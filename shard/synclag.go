@@ -10,35 +10,39 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// SyncLag measures for how long writes that this replica has answered are durable on only a minority
-// of the voters (R52). It assumes that the replica's own store syncs a write before it answers.
+// SyncLag measures how long a write takes to be synced to disk on a majority of the voters, after it was acknowledged
+// to its client (R52). It assumes that this replica's own store syncs a write before acknowledging it. An election
+// does not reset the measurement.
 //
-// Followers report their durable index in the Commit field of their responses, which Raft does not
-// use there. The answered writes are remembered across terms, so an election hides no lag.
+// Followers report their synced index in the otherwise unused field Commit of their Raft responses.
 type SyncLag struct {
 	replica *Replica
-	// answered lists the writes that most voters may not have synced, oldest first.
+	// The writes in "answered" were acknowledged to clients, but may not yet be synced to disk on a majority. The
+	// oldest come first.
 	answered []answeredWrites
 	// synced is the durable index that each follower has last reported.
 	synced map[uint64]uint64
 }
 
-// answeredWrites is a group of consecutive entries whose clients have been answered. The field index is the group's
-// last log index. The field firstMs is when its first entry was answered, on the clock Config.Elapsed.
+// answeredWrites is a group of consecutive log entries whose clients have been answered. "index" is the group's last
+// log index. "firstMs" is when its first entry was answered, on the clock Config.Elapsed.
 type answeredWrites struct{ index, firstMs uint64 }
 
 const (
-	// answeredStepMs is the precision of the measured lag. The lag may be overestimated by this much.
+	// answeredStepMs is the precision with which SyncLag measures how long acknowledged writes remain unsynced. It
+	// may overestimate that time by this much.
 	answeredStepMs = 100
-	// maxAnswered bounds the list of answered writes, and covers over six seconds. Once the list is full, further
-	// writes count as being as old as its last item.
+	// maxAnswered limits the list in which SyncLag tracks writes that are acknowledged but not yet synced. Each item
+	// covers answeredStepMs, so the list can measure a lag of over six seconds. Beyond that, new writes are added to
+	// the last item, and their lag is overestimated.
 	maxAnswered = 64
 )
 
-// SyncLag returns the replica's measure of its followers' syncs.
+// SyncLag returns the part of the replica that measures how long followers take to sync acknowledged writes to disk.
 func (r *Replica) SyncLag() *SyncLag { return &r.syncLag }
 
-// Answered notes that the replica's clients are getting the results of the entries up to the given index.
+// Answered must be called when the writes up to the given log index are acknowledged to their clients. It starts
+// measuring how long they remain unsynced.
 func (l *SyncLag) Answered(index uint64) {
 	now := l.replica.writes.clock.elapsed()
 	if n := len(l.answered); n > 0 && now < l.answered[n-1].firstMs+answeredStepMs {
@@ -73,7 +77,7 @@ func (l *SyncLag) Pending() bool {
 	return len(l.answered) > 0
 }
 
-// forgetSynced drops the writes that a majority has synced.
+// forgetSynced stops tracking the writes that a majority of the voters has synced to disk.
 func (l *SyncLag) forgetSynced() {
 	voters := l.replica.conf.Voters
 	indexes := make([]uint64, len(voters))
@@ -91,16 +95,18 @@ func isResponseToLeader(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp
 }
 
-// send puts the follower's durable index into a response to its leader. The message carries the index plus 1, because
-// 0 means that the follower runs an earlier release, which reports no index.
+// A follower tells its leader up to which log index it has synced to disk. The method "send" adds that index to an
+// outgoing response. It sends the index plus 1, to distinguish index 0 from the unset field that older releases send.
 func (l *SyncLag) send(m *raftpb.Message) {
 	if isResponseToLeader(m) {
 		m.Commit = l.replica.durable + 1
 	}
 }
 
-// receive notes the durable index in a follower's response. A follower of an earlier release reports none and
-// counts as synced, because otherwise no write would be accepted during an upgrade.
+// The method "receive" reads from a follower's response how far that follower has synced to disk.
+//
+// Followers of older releases do not report this, and are treated as fully synced. If they were treated as lagging,
+// the leader would refuse writes during an upgrade.
 func (l *SyncLag) receive(m *raftpb.Message) {
 	if !isResponseToLeader(m) {
 		return

@@ -2,13 +2,17 @@ package shard
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// leaderSyncs tells followers up to which index their leader has synced. The leader may have acknowledged the writes
-// up to that index to clients (R64). The index travels in the RejectHint of heartbeats, which Raft does not use.
+// leaderSyncs tells followers up to which log index their leader has synced to disk. The leader sends the index in
+// its heartbeats, in the otherwise unused field RejectHint.
+//
+// Writes up to that index may have been acknowledged to clients. If a recovery later continues without those writes,
+// a follower that has them must not delete its data (R64).
 type leaderSyncs struct {
-	// sent is the synced index that this replica announced in its last heartbeat.
+	// A leader's heartbeats say up to which log index it has synced to disk. "sent" is the index in this replica's
+	// latest heartbeat.
 	sent uint64
-	// received is the highest synced index that any leader has reported. The field taken is the value that
-	// TakeLeaderSynced last returned.
+	// Leaders report up to which log index they have synced to disk. "received" is the highest such index that this
+	// replica has heard. "taken" is the highest that it has passed on to its store, through TakeLeaderSynced.
 	received, taken uint64
 }
 
@@ -33,8 +37,8 @@ func (l *SyncLag) TakeLeaderSynced() (index uint64, risen bool) {
 	return s.received, risen
 }
 
-// Unannounced reports whether the replica has followers, and has yet to tell them that it has synced all
-// that it has applied.
+// Unannounced reports whether the leader still has to tell its followers that its latest applied entries are synced
+// to disk. It tells them in its first heartbeat after the sync. The result is false if the replica is the only voter.
 func (l *SyncLag) Unannounced() bool {
 	r := l.replica
 	return len(r.conf.Voters) > 1 && r.leaderSyncs.sent < r.applied

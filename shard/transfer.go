@@ -11,14 +11,15 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// departure is the state of a leadership transfer. A replica whose store is stopping transfers its leadership, so
-// that the group need not wait for an election timeout. The replica first lets pending writes finish, because
-// stepping down would make their outcome unknown. A requested transfer works the same way, with a target and a time
-// limit.
+// departure is the state of a leadership transfer. A transfer has one of two causes:
+//   - The store is stopping. The transfer spares the group the wait for an election timeout.
+//   - The transfer was requested, for example by the placement driver. It then has a target and a time limit.
 //
-// Writes are refused during an attempt, and the placement driver repeats its instruction with each report. To keep
-// writes from being refused forever, a repeated instruction does not extend an attempt, and a failed attempt is
-// followed by a pause.
+// The leader refuses new writes during a transfer. It first lets pending writes finish, because stepping down would
+// make their outcome unknown.
+//
+// The placement driver keeps repeating its instruction, which must not block writes forever. So a repeated
+// instruction does not extend the time limit, and a failed transfer is followed by a pause.
 type departure struct {
 	begun      bool
 	target     ident.PeerID // the requested next leader; 0 for any voter
@@ -27,7 +28,8 @@ type departure struct {
 	transferee ident.PeerID // the voter last asked to lead
 }
 
-// transferring reports whether the replica should transfer its leadership.
+// transferring reports whether a leadership transfer is wanted now, either because the store is stopping or because
+// one was requested.
 func (d *departure) transferring() bool { return d.begun || d.ticks > 0 }
 
 func (d *departure) tick(electionTicks int) {
@@ -42,8 +44,9 @@ func (d *departure) tick(electionTicks int) {
 	}
 }
 
-// Transfer tries for one election timeout to make a voter the leader. It does nothing if the configuration is joint
-// (P-8), or if the configuration's index differs from the argument confIndex. The error is for diagnosis only.
+// Transfer tries for one election timeout to make a voter the leader. confIndex identifies the Raft configuration for
+// which the transfer was planned. Transfer does nothing if the configuration has changed since, or is joint (P-8).
+// The error is for diagnosis only.
 func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
 	switch {
 	case r.departure.ticks > 0:
@@ -56,7 +59,9 @@ func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
 		return errors.New("a membership change is in progress")
 	case r.conf.Index != confIndex || !r.conf.Votes(to):
 		return fmt.Errorf("it was planned on configuration %d, and %d is applied", confIndex, r.conf.Index)
-	case r.fitness.of(to).Blocks(fitness.LeadUrgently): // writes would wait for a transfer that cannot finish
+	// Refuse a target whose store is too unhealthy to lead. The transfer could not finish, and would only hold up
+	// writes.
+	case r.fitness.of(to).Blocks(fitness.LeadUrgently):
 		return fmt.Errorf("store %v %v", to.Store(), r.fitness.of(to).Obstacle(fitness.LeadUrgently))
 	case !r.caughtUp(to):
 		return fmt.Errorf("replica %v is unresponsive or lags too far behind", to)
@@ -66,8 +71,9 @@ func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
 	return nil
 }
 
-// caughtUp reports whether a follower has responded lately and lacks at most maxLag entries. A heartbeat from the
-// follower's store is not enough, because messages to the follower may still be lost.
+// caughtUp reports whether a follower has recently responded to this leader, and lacks at most maxLag entries. It is
+// not enough to know that the follower's store is alive. Only a Raft response proves that the leader's messages reach
+// the follower.
 func (r *Replica) caughtUp(follower ident.PeerID) bool {
 	last, err := r.log.LastIndex()
 	near := false
@@ -77,15 +83,17 @@ func (r *Replica) caughtUp(follower ident.PeerID) bool {
 	return err == nil && near
 }
 
-// Departing reports whether the replica's store is stopping, while the replica still leads and has a voter to which
-// it can transfer the leadership.
+// Departing reports whether the replica has yet to hand over its leadership before its store stops. It is false if no
+// other voter can take over.
 func (r *Replica) Departing() bool {
 	return r.departure.begun && r.leaderTerm != 0 && r.chooseTransferee() != 0
 }
 
 // maybeTransfer asks a voter to take over the leadership. If Raft aborts that transfer after an election timeout, the
-// next call asks another voter. maybeTransfer does nothing while the configuration is joint, because Raft would not
-// leave a joint configuration during a transfer (P-8).
+// next call asks another voter.
+//
+// No transfer starts during a joint configuration. A transfer blocks proposals, so Raft could not propose the entry
+// that completes the membership change (P-8).
 func (r *Replica) maybeTransfer() {
 	if !r.departure.transferring() || r.leaderTerm == 0 || r.conf.Joint() || r.writes.open() {
 		return
@@ -108,9 +116,11 @@ func (r *Replica) transferee() ident.PeerID {
 	return r.departure.transferee
 }
 
-// chooseTransferee returns the voter that should lead next, or zero. It prefers a voter that is fully fit to
-// lead. A replica that gives up the leadership because its disk is slow or hung accepts only such a voter, so
-// that leaders do not move between equally slow disks (R50).
+// chooseTransferee returns the voter that should lead next, or zero. It prefers a voter on a healthy store. If there
+// is none, it accepts a store that has problems but can still lead.
+//
+// There is no such fallback if the reason for the transfer is this store's slow or hung disk. The leadership could
+// otherwise move back and forth between slow disks (R50).
 func (r *Replica) chooseTransferee() ident.PeerID {
 	best := r.bestVoterTo(fitness.Lead)
 	if best != 0 || r.fitness.own.Has(fitness.DiskSlow|fitness.DiskHung) && !r.departure.begun {
@@ -119,8 +129,10 @@ func (r *Replica) chooseTransferee() ident.PeerID {
 	return r.bestVoterTo(fitness.LeadUrgently)
 }
 
-// bestVoterTo picks a voter that is fit for the purpose: the requested target of the transfer, or else the voter with
-// the longest log. It avoids the previous transferee if it can.
+// bestVoterTo picks the next leader, or returns zero. It skips voters whose stores are too unhealthy for the given
+// purpose; fitness.LeadUrgently tolerates more than fitness.Lead. If the transfer has a requested target, only that
+// voter is considered. Otherwise the voter with the longest log wins, but the target of the previous attempt comes
+// last.
 func (r *Replica) bestVoterTo(purpose fitness.Purpose) ident.PeerID {
 	best, most := ident.PeerID(0), uint64(0)
 	r.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {

@@ -2,20 +2,25 @@ package shard
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// votes enforces two rules: a vote is sent only after it is synced to disk (R4), and none is
-// granted while a leader's lease may rely on this replica (R17).
+// The type "votes" enforces two rules for elections:
+//   - A replica sends its vote only after the vote is synced to disk (R4).
+//   - A replica does not vote while a leader's read lease may still depend on it (R17).
 type votes struct {
 	recorded raftpb.HardState
 	pending  raftpb.HardState // the vote that is being synced to disk
-	// behind holds the messages that wait until the vote is synced, in order.
+	// While this replica's vote in an election is being synced to disk, its Raft responses must wait. They are queued
+	// in "behind", oldest first.
 	behind []raftpb.Message
-	// held is the number of ticks for which a restarted replica still refuses all votes, because the previous process
-	// may have confirmed a lease (P-13).
+	// held is the number of ticks for which a restarted replica still refuses to vote. It may have answered a
+	// heartbeat just before its restart. The leader's read lease then relies on this replica not voting for a while
+	// (P-13).
 	held int
-	// promised counts the remaining ticks in which only the target of a transfer gets a vote. Each append or
-	// heartbeat from the leader resets the count to the field silence, which is the election timeout.
+	// After each append or heartbeat from its leader, a replica refuses to vote for one election timeout. A
+	// leadership transfer is exempt. The field "silence" is that timeout in ticks, and "promised" is the number of
+	// ticks left.
 	promised, silence int
-	// leased is how many of the ticks in the field promised protect a lease that the leader has announced (R81).
+	// "leased" counts down the ticks until the leader's announced read lease has certainly expired. Until then the
+	// replica refuses to vote, even if it suspects that the leader has crashed (R81).
 	leased int
 }
 
@@ -32,8 +37,8 @@ func (v *votes) cast(hard raftpb.HardState) (raftpb.HardState, bool) {
 	return hard, true
 }
 
-// waiting reports whether a vote is being synced. Raft needs the responses to its log writes in order, so all later
-// responses wait for that sync too.
+// waiting reports whether a vote is being synced to disk. Until the sync ends, the replica holds back the vote. It
+// holds back the acknowledgements of later log writes too, because Raft needs its responses in order.
 func (v *votes) waiting() bool { return v.pending.Term != 0 }
 
 // release is called when a vote has been synced to disk. It returns the messages that waited for the sync.
@@ -54,14 +59,15 @@ func (v *votes) tick() {
 	v.leased = max(v.leased-1, 0)
 }
 
-// withheld reports whether the replica refuses to vote, because a leader's lease may still rely on that refusal.
+// withheld reports whether the replica currently refuses to vote. It refuses so that no new leader is elected while
+// the old leader's read lease may be valid.
 func (v *votes) withheld() bool { return v.held > 0 || v.promised > 0 }
 
-// heard handles a message from the current leader. The replica renews its promise not to vote, and stops suspecting
-// that the leader has crashed.
+// heard handles an append or heartbeat from the current leader. The replica stops suspecting that the leader has
+// crashed. It also refuses to vote for one more election timeout, which protects the leader's read lease.
 //
-// The promise is needed because Raft refuses votes only while it knows a leader. Any message of a later term, even a
-// late response to an old vote request, makes Raft forget the leader. Raft would then vote at once.
+// The Raft library has a similar rule, but that is not enough. The library forgets the leader on any message of a
+// later term, even a late response to an old vote request, and would then vote at once.
 func (r *Replica) heard(m *raftpb.Message) {
 	if m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
 		return
@@ -75,7 +81,8 @@ func (r *Replica) heard(m *raftpb.Message) {
 	}
 }
 
-// takingOver is raft's context for the vote requests of a leadership transfer.
+// etcd-raft puts the string takingOver into Message.Context of a vote request, if the election is part of a
+// leadership transfer.
 const takingOver = "CampaignTransfer"
 
 func (r *Replica) refusesVote(m *raftpb.Message) bool {
@@ -83,7 +90,9 @@ func (r *Replica) refusesVote(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgVote && m.Type != raftpb.MsgPreVote {
 		return false
 	}
-	// A vote request of an earlier term may go on to Raft, which only rejects it and reports the current term.
+	// Refuse to vote if the leader was heard from recently. There are two exceptions. A leadership transfer may
+	// proceed. And a request with an outdated term goes on to Raft, whose rejection tells the sender the current
+	// term.
 	broken := v.promised > 0 && string(m.Context) != takingOver && m.Term >= r.node.BasicStatus().Term
 	return v.held > 0 || broken
 }

@@ -10,22 +10,24 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// writes are a replica's proposals: queued until an entry takes them, then
-// pending until the entry is committed or the leadership is lost.
+// writes holds a replica's unfinished writes. A write is queued until it is proposed as part of a log entry. It is
+// then pending until that entry is committed, or the replica loses its leadership.
 type writes struct {
 	queued []*fsm.Proposal
-	// pending lists the entries that are proposed but not committed. The field maxRounds bounds their number.
+	// "pending" holds the log entries that are proposed but not committed. Each entry is one round of replication,
+	// and at most maxRounds may be in flight.
 	pending   []inLog
 	next      uint64
 	maxRounds int
-	// paused keeps the queued proposals out of the log.
+	// While "paused" is set, writes stay in the queue, and the leader does not propose them to Raft.
 	paused bool
 
 	clock leaderClock
 }
 
-// inLog holds the proposals of one log entry. The entry is identified by the first proposal ID in its header, because
-// the entry's index is not certain before the commit.
+// inLog holds the writes that were proposed together in one log entry. "first" is the ID of the first write, which
+// also appears in the entry's header. The committed entry is recognized by that ID. Its log index would not do,
+// because another leader's entry could commit at the same index.
 type inLog struct {
 	first     uint64
 	proposals []*fsm.Proposal
@@ -41,8 +43,8 @@ func (w *writes) wantEntry(leading uint64) bool {
 	return leading != 0 && len(w.queued) > 0 && len(w.pending) < w.maxRounds && !w.paused
 }
 
-// nextBatch dequeues the proposals for the next entry. It returns separately the dequeued proposals whose deadline
-// has passed.
+// nextBatch takes from the queue as many proposals as fit into one log entry. Proposals that have missed their
+// deadline are left out of the entry, and returned in "late".
 func (w *writes) nextBatch() (proposals, late []*fsm.Proposal, bytes int) {
 	proposals = make([]*fsm.Proposal, 0, min(len(w.queued), command.MaxCommands))
 	now := w.clock.elapsed()
@@ -115,8 +117,9 @@ func (r *Replica) proposeEntry() {
 	}
 }
 
-// bind splits committed entries into runs, the units in which entries are applied. It attaches this replica's
-// proposals to the runs that carry them.
+// bind divides committed entries into runs, which are groups of consecutive entries that are applied together. Writes
+// that this replica has proposed are still waiting for their results. bind attaches each such write to the run that
+// will apply it.
 func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	for rest := m.Entries; len(rest) > 0; {
 		n := r.lengthOfRun(rest)
@@ -127,8 +130,9 @@ func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	return runs
 }
 
-// lengthOfRun returns how many of the entries form the next run to apply: at least one. An entry for which
-// fsm.IsBoundary holds is alone in its run (L5).
+// lengthOfRun returns the largest n for which entries[:n] can be applied together. It is at least 1. The total size
+// is limited by Config.RunBytes. And some entries, such as the steps of a split, must be applied alone
+// (fsm.IsBoundary, L5).
 func (r *Replica) lengthOfRun(entries []raftpb.Entry) int {
 	bytes := len(entries[0].Data)
 	for n := 1; n < len(entries); n++ {
@@ -143,7 +147,9 @@ func (r *Replica) lengthOfRun(entries []raftpb.Entry) int {
 	return len(entries)
 }
 
-// bindRun ties this replica's proposals to the entries that carry them.
+// bindRun builds a run: a group of consecutive committed entries that are applied together. If this replica has
+// proposed some of the entries, their writes are waiting for results. bindRun moves those writes from the pending
+// list to the run.
 func (r *Replica) bindRun(entries []raftpb.Entry, reply []raftpb.Message) Apply {
 	run := Apply{Run: fsm.Run{Entries: entries, Newest: r.config.Newest}, Replica: r, reply: reply}
 	for i := range entries {
@@ -164,5 +170,5 @@ func (r *Replica) bindRun(entries []raftpb.Entry, reply []raftpb.Message) Apply 
 	return run
 }
 
-// QueuedWrites is the number of writes that wait for an entry.
+// QueuedWrites returns the number of writes that have not been proposed to Raft yet.
 func (r *Replica) QueuedWrites() int { return len(r.writes.queued) }

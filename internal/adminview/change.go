@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// Change is the main effect of an operation.
+// Change summarizes what an operation does to a shard, such as moving a replica from one store to another.
 type Change struct {
-	// Kind is "move", "add", "remove", "transfer" or "split"; empty for any other effect.
+	// Kind says what the operation does. It is "move", "add" or "remove" for a replica, "transfer" for the
+	// leadership, or "split". It is empty for anything else.
 	Kind string `json:"kind"`
 	// From is the store that loses a replica or the leadership, and To is the store that gains it. Zero means no
 	// store.
@@ -40,7 +41,8 @@ type layout struct {
 	leader uint64
 }
 
-// parseLayout reads a text such as "1 2* 3 (4)", and skips the learners in brackets.
+// parseLayout parses the list of a shard's stores, such as "1 2* 3 (4)". A star marks the leader. Parentheses mark a
+// learner, which parseLayout skips.
 func parseLayout(text string) layout {
 	var l layout
 	for word := range strings.FieldsSeq(text) {

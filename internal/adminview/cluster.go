@@ -29,7 +29,7 @@ type Cluster struct {
 	Findings []string `json:"findings"`
 }
 
-// RefusesWrites reports whether a cluster in the given mode serves only reads.
+// RefusesWrites reports whether a cluster's mode is read-only or standby. Such a cluster serves only reads.
 func RefusesWrites(mode string) bool { return mode == pdpb.ModeReadOnly || mode == pdpb.ModeStandby }
 
 // Router holds the addresses of a router.
@@ -40,24 +40,24 @@ type Router struct {
 	Metrics string `json:"metrics,omitempty"`
 }
 
-// Backup says how far a continuous backup has got.
+// Backup describes how up to date a continuous backup is.
 type Backup struct {
 	Location string `json:"location"`
-	// AgeSeconds is the age of the newest delta.
+	// AgeSeconds is the age of the newest incremental backup.
 	AgeSeconds float64 `json:"age_seconds"`
 	Late       bool    `json:"late"`
 	LacksBase  bool    `json:"lacks_base"`
 }
 
-// Standby says how far a standby is behind its primary.
+// Standby says how far a standby cluster lags behind the primary cluster whose data it copies.
 type Standby struct {
 	Location string `json:"location"`
-	// State is current, late, seeding or stopped.
+	// State is "current", "late", "stopped", or "seeding" while the standby loads its data for the first time.
 	State      string  `json:"state"`
 	LagSeconds float64 `json:"lag_seconds"`
 }
 
-// StandbyOf returns the view of a standby's status. The field b.Standby must be set.
+// StandbyOf converts the status of a standby cluster to a Standby for display. The field b.Standby must be true.
 func StandbyOf(b *pdpb.BackupStatus) *Standby {
 	v := &Standby{Location: b.Location, State: "current", LagSeconds: float64(b.AgeMs) / 1000}
 	switch {
@@ -65,13 +65,14 @@ func StandbyOf(b *pdpb.BackupStatus) *Standby {
 		v.State = "stopped"
 	case b.LacksBase && b.NewestMs == 0:
 		v.State = "seeding"
-	case b.Late, b.LacksBase: // a standby also lacks a base backup while it reloads its data
+	// A standby also counts as late while it loads all its data again. LacksBase is set during such a full load.
+	case b.Late, b.LacksBase:
 		v.State = "late"
 	}
 	return v
 }
 
-// ClusterOf returns the view of a status.
+// ClusterOf converts the placement driver's status response to a Cluster for display.
 func ClusterOf(a *pdpb.ClusterStatusResponse) Cluster {
 	v := Cluster{
 		Cluster:               ident.ClusterID(a.Cluster).String(),

@@ -1,9 +1,8 @@
-// Package adminview turns the placement driver's responses into views: plain structs that
-// miructl prints and the console sends to its page. Both therefore give the same verdict on a
-// cluster, in the same words.
+// Package adminview turns the placement driver's responses into views: plain structs that miructl prints and the
+// console sends to its page. Both therefore give the same verdict on a cluster, in the same words.
 //
-// The JSON names are part of miructl's output (docs/reference/cli.md), so they do not change.
-// The package has no state, makes no calls and lays out nothing.
+// The JSON names are part of miructl's output (docs/reference/cli.md), so they do not change. The package has no
+// state, sends no requests, and leaves the layout of the output to its callers.
 //
 //	to change                                   edit
 //	when a cluster counts as healthy            health.go

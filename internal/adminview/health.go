@@ -19,9 +19,10 @@ const (
 type Health struct {
 	Health   string  `json:"health"`
 	Findings []Issue `json:"findings"`
-	// Warnings concern security. They change neither Health nor the exit code.
+	// Warnings lists security issues. They change neither the Health field nor miructl's exit code.
 	Warnings []Issue `json:"warnings,omitempty"`
-	// Notices concern temporary restrictions. Like warnings, they change neither Health nor the exit code.
+	// Notices lists temporary restrictions, such as a store that gets no leaders for now. They change neither the
+	// Health field nor miructl's exit code.
 	Notices []Issue `json:"notices,omitempty"`
 }
 
@@ -38,7 +39,7 @@ type Issue struct {
 	Shard     uint64 `json:"shard,omitempty"`
 }
 
-// HealthOf judges a cluster by its status.
+// HealthOf derives the cluster's overall health, and its list of issues, from the placement driver's status response.
 func HealthOf(a *pdpb.ClusterStatusResponse) Health {
 	v := Health{Health: Healthy, Findings: issuesOf(a.Details), Warnings: issuesOf(a.Warnings), Notices: issuesOf(a.Notices)}
 	outage, task := false, false
@@ -60,7 +61,7 @@ func HealthOf(a *pdpb.ClusterStatusResponse) Health {
 	return v
 }
 
-// Title is the verdict as it is shown to users.
+// Title returns the cluster's health in the words that are shown to users.
 func (h Health) Title() string {
 	if h.Health == ActionRequired {
 		return "action required"

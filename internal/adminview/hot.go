@@ -9,13 +9,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Hot is the traffic of shards and stores, the busiest first.
+// Hot lists the read and write rates of shards and stores. In each list, the busiest comes first.
 type Hot struct {
 	Shards []Traffic `json:"shards"`
 	Stores []Traffic `json:"stores"`
 }
 
-// Traffic is what a shard or a store serves as leader, per second.
+// Traffic holds the reads and writes per second of one shard or one store. A store's rates are summed over the shards
+// that it leads.
 type Traffic struct {
 	ID     uint64  `json:"id"`
 	Leader uint64  `json:"leader_store,omitempty"`
@@ -28,7 +29,7 @@ type Served map[uint64]served
 
 type served struct{ peer, reads, writes uint64 }
 
-// ServedOf reads the counters of the shards that have a leader.
+// ServedOf returns how many reads and writes each shard's leader has served. It skips shards without a leader.
 func ServedOf(shards []*pdpb.ShardStatus) Served {
 	all := make(Served, len(shards))
 	for _, s := range shards {
@@ -48,7 +49,7 @@ func HotOf(before, after Served, took time.Duration) Hot {
 	for shard, is := range after {
 		was := before[shard]
 		if was.peer != is.peer || is.reads < was.reads || is.writes < was.writes {
-			continue // a leader change or a restart reset the counters
+			continue // Skip this shard, because a leader change or a restart has reset its counters.
 		}
 		v.Shards = append(v.Shards, Traffic{
 			ID: shard, Leader: uint64(ident.PeerID(is.peer).Store()),

@@ -15,27 +15,27 @@ type Condition string
 
 // The conditions of a shard, best first.
 const (
-	// Whole means that all voters are on stores that report to the placement driver.
+	// Whole means that no voter of the shard is on a missing or disconnected store.
 	Whole Condition = "ok"
 	// Degraded: a voter is missing, and a majority remains.
 	Degraded Condition = "degraded"
-	// Electing: a majority remains, and the leader is missing.
+	// Electing means that the shard has no working leader, but still has the majority to elect one.
 	Electing Condition = "electing"
 	// Down: the shard serves no requests until its stores return or it is recovered.
 	Down Condition = "down"
 )
 
-// Impact tells what the issues of a cluster mean for its clients.
+// Impact tells how the health issues of a cluster affect its clients.
 //
-// A store counts as missing as soon as an issue says so. The store's state and the reports of its replicas show the
-// absence only later, after the time set in store.disconnected-after.
+// Impact treats a store as missing as soon as a health issue reports it missing. It does not wait for the store to be
+// marked as disconnected, which takes the time set in store.disconnected-after.
 type Impact struct {
 	shards  []*pdpb.ShardStatus
 	missing map[uint64]bool
 	mode    string
 }
 
-// ImpactOf relates the issues in a status to the shards.
+// ImpactOf returns an Impact, which tells how the cluster's health issues affect the clients of the given shards.
 func ImpactOf(status *pdpb.ClusterStatusResponse, shards []*pdpb.ShardStatus) Impact {
 	m := Impact{shards: shards, missing: map[uint64]bool{}, mode: status.Mode}
 	for _, issue := range status.Details {
@@ -46,10 +46,10 @@ func ImpactOf(status *pdpb.ClusterStatusResponse, shards []*pdpb.ShardStatus) Im
 	return m
 }
 
-// Missing reports whether a store has stopped reporting to the placement driver.
+// Missing reports whether the placement driver no longer hears from the store.
 func (m Impact) Missing(store uint64) bool { return m.missing[store] }
 
-// Condition judges one shard.
+// Condition returns how close a shard is to an outage.
 func (m Impact) Condition(s *pdpb.ShardStatus) Condition {
 	voters, present, led := m.count(s)
 	switch {
@@ -63,7 +63,8 @@ func (m Impact) Condition(s *pdpb.ShardStatus) Condition {
 	return Whole
 }
 
-// count returns how many voters a shard has, how many of them are present, and whether the leader is present.
+// count returns how many voters a shard has, how many of them are present, and whether the leader is present. A voter
+// is present unless its store is missing or disconnected.
 func (m Impact) count(s *pdpb.ShardStatus) (voters, present int, led bool) {
 	for _, peer := range s.GetRoute().GetPeers() {
 		if peer.Role == metapb.PeerRole_PEER_ROLE_LEARNER {
@@ -82,7 +83,7 @@ func disconnected(s *pdpb.ShardStatus, store uint64) bool {
 	return slices.ContainsFunc(s.Replicas, func(r *pdpb.ReplicaStatus) bool { return r.Store == store && !r.Connected })
 }
 
-// Clients describes what clients get from the whole cluster.
+// Clients describes in words how well the whole cluster serves its clients right now.
 func (m Impact) Clients() string {
 	if len(m.shards) == 0 {
 		return "The cluster has no shards yet, so it serves no requests."
@@ -124,18 +125,19 @@ func (m Impact) describe(matches func(*pdpb.ShardStatus) bool) string {
 	return served + " are served for all keys." + refused
 }
 
-// Explanation is an issue with its consequence.
+// Explanation is a health issue together with its effect on clients.
 type Explanation struct {
 	Issue
 	// Clients is what the issue means for clients; empty if that is not known.
 	Clients string `json:"clients,omitempty"`
 	// Cause is the underlying error, if the error is too long to include in the What field.
 	Cause string `json:"cause,omitempty"`
-	// Advice is further help, which follows the remedy in Todo.
+	// Advice is further help for the administrator. It is shown after the issue's remedy.
 	Advice string `json:"advice,omitempty"`
 }
 
-// Explain adds to each issue what it means for clients. The issues that require action come first in the result.
+// Explain returns the given health issues, each with a description of its effect on clients. Issues that require
+// action come first.
 func (m Impact) Explain(issues []Issue) []Explanation {
 	all := []Explanation{}
 	for _, issue := range issues {

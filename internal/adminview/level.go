@@ -10,7 +10,8 @@ import (
 // Level is the cluster's feature level, and what prevents raising it.
 type Level struct {
 	Level level.Level `json:"level"`
-	// Newest is the highest level that either the leading placement driver or this program supports.
+	// Newest is the higher of two feature levels: this program's newest level, and the leading placement driver's
+	// newest level.
 	Newest       level.Level `json:"newest_level"`
 	CanRollBack  bool        `json:"can_roll_back"`
 	Blockers     []string    `json:"blockers"`
@@ -18,7 +19,8 @@ type Level struct {
 	ShardsBehind uint32      `json:"shards_behind"`
 }
 
-// LevelOf returns the feature level in a status.
+// LevelOf extracts the cluster's feature level, and what prevents raising it, from the placement driver's status
+// response.
 func LevelOf(status *pdpb.ClusterStatusResponse) Level {
 	l := status.GetLevel()
 	driver := level.Of(l.GetNewestLevel())
@@ -36,7 +38,8 @@ func LevelOf(status *pdpb.ClusterStatusResponse) Level {
 	return v
 }
 
-// OldDriver returns the message for a leading placement driver that is too old for the next level.
+// OldDriver returns a message that asks the administrator to upgrade the leading placement driver. Use it if that
+// driver's old release keeps the cluster's feature level from rising.
 func OldDriver(status *pdpb.ClusterStatusResponse) string {
 	return fmt.Sprintf("placement driver %s supports only level %d: upgrade it", status.PdLeader, level.Of(status.GetLevel().GetNewestLevel()))
 }

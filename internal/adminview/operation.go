@@ -6,7 +6,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Operations lists the changes of shards and stores that run, wait or have ended.
+// Operations lists the running and finished changes to shards, such as replica moves and splits. It also lists the
+// pending requests of administrators, and the stores that are being drained.
 type Operations struct {
 	Running  []Operation    `json:"running"`
 	History  []Operation    `json:"history,omitempty"`
@@ -14,7 +15,7 @@ type Operations struct {
 	Drains   []Drain        `json:"drains"`
 }
 
-// Operation is a change of one shard.
+// Operation describes one change to a shard, such as a replica move or a split, and its progress.
 type Operation struct {
 	Number     uint64   `json:"number"`
 	Shard      uint64   `json:"shard"`
@@ -32,7 +33,7 @@ type Operation struct {
 	BytesTotal uint64   `json:"bytes_total"`
 	BytesRate  uint64   `json:"bytes_per_second"`
 	LeftMs     uint64   `json:"left_ms"`
-	// Children is set for a split: the shards that replace this one.
+	// Children lists the new shards if the operation is a split.
 	Children  []uint64 `json:"children,omitempty"`
 	Statement []string `json:"statement,omitempty"`
 	DryRun    bool     `json:"dry_run,omitempty"`
@@ -40,7 +41,7 @@ type Operation struct {
 	Took time.Duration `json:"-"`
 }
 
-// AdminRequest is an administrator's change of a shard that has not completed.
+// AdminRequest is an administrator's pending request to change a shard.
 type AdminRequest struct {
 	Shard  uint64 `json:"shard"`
 	Action string `json:"action"`
@@ -58,7 +59,7 @@ type Drain struct {
 	Empty        bool   `json:"empty"`
 }
 
-// OperationsOf returns the view of a list of operations.
+// OperationsOf converts the placement driver's list of operations to the form that is displayed.
 func OperationsOf(a *pdpb.ListOperatorsResponse) Operations {
 	v := Operations{Running: []Operation{}, Requests: []AdminRequest{}, Drains: []Drain{}}
 	for _, op := range a.Running {
@@ -76,7 +77,7 @@ func OperationsOf(a *pdpb.ListOperatorsResponse) Operations {
 	return v
 }
 
-// OperationOf returns the view of an operation.
+// OperationOf converts an operation from its protobuf form to the form that is displayed.
 func OperationOf(op *pdpb.Operator) Operation {
 	v := Operation{
 		Number: op.Number, Shard: op.Shard, By: op.By, Why: op.Why, From: op.From, To: op.To, Steps: list(op.Steps),
@@ -97,12 +98,12 @@ func adminRequestOf(w *pdpb.AdminRequest) AdminRequest {
 	return AdminRequest{w.Shard, enumText(action.String(), "SHARD_ACTION_"), w.From, w.To, Clock(w.SinceMs)}
 }
 
-// DrainOf returns the view of a drain.
+// DrainOf converts the progress of emptying a store to the form that is displayed.
 func DrainOf(d *pdpb.Drain) Drain {
 	return Drain{d.Store, d.ReplicasLeft, d.BytesLeft, d.LeftMs, d.Empty}
 }
 
-// Clock formats a Unix time in milliseconds. It is empty for zero.
+// Clock converts Unix milliseconds to a timestamp in RFC 3339 format. It returns "" if ms is zero.
 func Clock(ms int64) string {
 	if ms == 0 {
 		return ""

@@ -5,7 +5,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Settled holds the durability that every store is known to provide now, and the read mode.
+// Settled holds the durability settings that are known to be in effect on every store. It also says whether leaders
+// serve reads under a lease.
 type Settled struct {
 	RaftLog           string `json:"raft_log"`
 	WALSync           string `json:"wal_sync"`

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Shard is a shard with the last reports of its replicas.
+// Shard describes a shard for display, including the state that each of its replicas last reported.
 type Shard struct {
 	ID          uint64   `json:"id"`
 	RangeFirst  string   `json:"range_first"`
@@ -28,7 +28,7 @@ type Shard struct {
 	Split  *Split `json:"split,omitempty"`
 }
 
-// Replica is the last report of a replica.
+// Replica describes a replica for display, as its store last reported it to the placement driver.
 type Replica struct {
 	Store     uint64 `json:"store"`
 	Peer      string `json:"peer"`
@@ -47,18 +47,20 @@ type Replica struct {
 	LogBytes    uint64 `json:"log_bytes"`
 }
 
-// RaftTerm is a Raft term, whose upper half is the generation of the shard.
+// RaftTerm holds a Raft term in several forms, for display. The upper 32 bits of a term are the shard's generation.
 type RaftTerm struct {
 	Term     uint64 `json:"term"`
 	TermText uint64 `json:"term_text,string"`
-	// TermInGeneration is the lower half of the term. Tables show only this number.
+	// TermInGeneration is the lower 32 bits of the Raft term. It leaves out the upper 32 bits, which hold the shard's
+	// generation. Printed tables show TermInGeneration instead of the whole term.
 	TermInGeneration uint32 `json:"term_in_generation"`
 }
 
-// TermOf returns the view of a term.
+// TermOf converts a Raft term to the forms that are displayed.
 func TermOf(term uint64) RaftTerm { return RaftTerm{term, term, uint32(term)} }
 
-// ShardOf returns the view of a shard. Its keys and bytes are the leader's.
+// ShardOf converts a shard's status to a Shard for display. The counts of keys and bytes come from the leader's
+// report.
 func ShardOf(s *pdpb.ShardStatus) Shard {
 	leader := ident.PeerID(s.GetRoute().GetLeader())
 	hashes := s.GetShard().GetRange()

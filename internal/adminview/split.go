@@ -4,8 +4,12 @@ import "github.com/miruvor/miruvor/proto/pdpb"
 
 // Split is the latest attempt to split a shard.
 type Split struct {
-	// State is "building", "ready", "ended", "done" or "void". The child shards serve requests once the state is
-	// "ended" or "done".
+	// State is one of these:
+	//   - "building": the stores are copying the parent shard into the child shards.
+	//   - "ready": the copies are complete.
+	//   - "ended": the children serve requests in place of the parent.
+	//   - "done": the parent's replicas have also been discarded.
+	//   - "void": the split was abandoned.
 	State     string   `json:"state"`
 	Attempt   uint64   `json:"attempt"`
 	Children  []uint64 `json:"children"`
@@ -14,10 +18,11 @@ type Split struct {
 	Why       string   `json:"why"`
 	Began     string   `json:"began,omitempty"`
 	Ended     string   `json:"ended,omitempty"`
-	// Reason says why the attempt has been given up (state "void"), or is being cancelled.
+	// Reason says why the split was abandoned (state "void"), or why it is being cancelled.
 	Reason string `json:"reason,omitempty"`
 
-	// The fields below show the progress of a running split. They mean the same as in the type Operation.
+	// The fields below show the progress of a running split. Step is the number of the current step, from 1. Waits
+	// says what that step is waiting for. LeftMs estimates the remaining time.
 	Steps      []string `json:"steps,omitempty"`
 	Step       uint32   `json:"step,omitempty"`
 	Waits      string   `json:"waits,omitempty"`
@@ -27,7 +32,7 @@ type Split struct {
 	LeftMs     uint64   `json:"left_ms,omitempty"`
 }
 
-// splitOf returns the view of a shard's latest split attempt, or nil if there has been none.
+// splitOf describes a shard's latest split attempt for display. It returns nil if there has been none.
 func splitOf(s *pdpb.ShardStatus) *Split {
 	record, progress := s.GetShard().GetSplit(), s.GetSplit()
 	if record == nil {

@@ -27,7 +27,7 @@ type Store struct {
 	LogState        string            `json:"log_state"`
 }
 
-// StoreOf returns the view of a store.
+// StoreOf converts a store's status to a Store for display.
 func StoreOf(s *pdpb.StoreStatus) Store {
 	return Store{
 		ID:              s.GetStore().GetId(),
@@ -48,7 +48,8 @@ func StoreOf(s *pdpb.StoreStatus) Store {
 	}
 }
 
-// labelsOf returns a store's own labels, overridden by the administrator's.
+// labelsOf merges a store's own labels with the labels that an administrator has given it. The administrator's value
+// wins, and an empty value removes the label.
 func labelsOf(s *metapb.Store) map[string]string {
 	labels := maps.Clone(s.GetLabels())
 	for name, value := range s.GetGivenLabels() {
@@ -69,7 +70,7 @@ func weightOf(s *metapb.Store) float64 {
 	return s.GetWeight()
 }
 
-// StateText returns a store's state as the Store view shows it.
+// StateText returns the lower-case name of a store's state, for display.
 func StateText(s metapb.StoreState) string {
 	return strings.ToLower(strings.TrimPrefix(s.String(), "STORE_STATE_"))
 }

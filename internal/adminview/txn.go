@@ -9,20 +9,21 @@ import (
 
 // Transactions lists the shards with open transactions or recent conflicts.
 type Transactions struct {
-	// Shards lists the shards with a stuck transaction first, and then those whose requests meet the most locks.
+	// Shards holds the transaction statistics of each shard. Shards with a stuck transaction come first. The others
+	// are sorted by how often requests find a key locked, highest rate first.
 	Shards []ShardTransactions `json:"shards"`
 	// Leaderless lists the shards that have no leader, and whose transactions are therefore unknown.
 	Leaderless []uint64 `json:"shards_without_leader"`
 }
 
-// ShardTransactions is a shard's part in transactions over several shards.
+// ShardTransactions holds one shard's statistics on the multi-shard transactions in which it takes part.
 type ShardTransactions struct {
 	Shard       uint64 `json:"shard"`
 	LeaderStore uint64 `json:"leader_store"`
 	Open        uint32 `json:"open"`
 	OpenBytes   uint64 `json:"open_bytes"`
 	OldestAgeMs uint64 `json:"oldest_age_ms"`
-	// DecidedBy is the shard that decides the oldest open transaction.
+	// DecidedBy is the shard that decides whether the oldest open transaction commits or aborts.
 	DecidedBy uint64 `json:"oldest_decided_by,omitempty"`
 	// Stuck gives the cause and the remedy if a transaction is stuck.
 	Stuck     string  `json:"stuck,omitempty"`
@@ -32,7 +33,7 @@ type ShardTransactions struct {
 	LockWaits float64 `json:"lock_waits_per_second"`
 }
 
-// TransactionsOf returns the view of the placement driver's list of transactions.
+// TransactionsOf converts the placement driver's list of transactions to the form that is displayed.
 func TransactionsOf(list *pdpb.ListTransactionsResponse) Transactions {
 	v := Transactions{Shards: []ShardTransactions{}, Leaderless: append([]uint64{}, list.Leaderless...)}
 	for _, s := range list.Shards {

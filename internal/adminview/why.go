@@ -9,7 +9,7 @@ type Why struct {
 	Remarks []Remark `json:"remarks"`
 }
 
-// Remark is one statement of a scheduler.
+// Remark is one scheduler's explanation of a decision about a shard or a store.
 type Remark struct {
 	Scheduler  string    `json:"scheduler"`
 	Text       string    `json:"text"`
@@ -23,7 +23,7 @@ type Verdict struct {
 	Why    string `json:"why,omitempty"`
 }
 
-// WhyOf returns the view of an explanation.
+// WhyOf converts the schedulers' explanations of their decisions to the form that is displayed.
 func WhyOf(a *pdpb.WhyResponse) Why {
 	v := Why{Remarks: []Remark{}}
 	for _, r := range a.Remarks {

@@ -32,7 +32,7 @@ var borders = []border{
 	},
 	{
 		imported: "go.etcd.io/etcd",
-		// The last of these packages simulates etcd.
+		// The simulator's package "daemons" may import etcd because it simulates an etcd server.
 		only: []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "tools/miructl/importer", "tools/lab/simulator/daemons"},
 		why:  "only what the placement driver promises lies in etcd (miruload measures etcd as a peer, and miructl imports from it)",
 	},
@@ -93,7 +93,7 @@ var borders = []border{
 
 // closed maps a package to the only packages of this module that it may import.
 var closed = map[string][]string{
-	// Other programs import the client, so it must stay small.
+	// Applications import the Go client, so it must have few dependencies.
 	"router/client": {
 		"proto", "internal/net/address", "internal/net/backoff", "internal/budget", "internal/net/callstream", "internal/net/dial",
 		"internal/net/hedge", "internal/keyspace/plainkeys", "internal/session", "internal/security/tlsconfig",
@@ -134,8 +134,10 @@ func (b border) holds(imported string) bool {
 	return within(imported, b.imported) && !withinAny(imported, b.except)
 }
 
-// admits reports whether a package may import the restricted path. pd/client is a library for other components and
-// does not share the privileges of pd.
+// admits reports whether the given package may import the restricted path b.imported.
+//
+// Package pd and its subpackages may import etcd, except pd/client. Other components link pd/client, and would
+// otherwise depend on etcd too.
 func (b border) admits(importer string) bool {
 	if within(importer, "pd/client") && b.imported == "go.etcd.io/etcd" {
 		return false

@@ -6,23 +6,23 @@ import (
 	"slices"
 )
 
-// The pure core is package shard and its subpackages: it takes input and returns work. It must not depend on a
-// goroutine, clock, socket, file or random source. Otherwise it could behave differently in the simulator and in a
-// store.
+// This file checks that package shard and its subpackages, called the pure core, are deterministic. They leave all
+// I/O to their caller. They must use no goroutine, clock, socket, file or random source. With any of those, they
+// could behave differently in the simulator than in a real store.
 
-// impureImports lists the packages that the pure core must not import.
+// impureImports lists the imports that are forbidden in the packages that must be deterministic (see PureCore).
 var impureImports = []string{
 	"net", "os", "syscall", "golang.org/x/sys", "C", "unsafe", "crypto/rand", "math/rand",
 	"log", "google.golang.org/grpc", "github.com/prometheus",
 }
 
-// clockFunctions lists the functions of package time that the pure core must not call. The core may use the package's
-// types.
+// clockFunctions lists the functions of package time that deterministic packages must not call (see PureCore). Types
+// such as time.Duration are allowed.
 var clockFunctions = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "Tick", "NewTimer", "NewTicker"}
 
-// PureCore finds uses of goroutines, clocks, sockets, files and randomness in shard, pd/rebuild,
-// router/routing/parts, router/routing/cut and router/routing/transact. Packages whose name ends in "test" are test
-// helpers, and are exempt as tests are.
+// PureCore checks the packages that must be deterministic, such as shard and pd/rebuild. It reports each use of a
+// goroutine, clock, socket, file or random source. Tests are exempt. So are test helper packages, whose names end in
+// "test".
 func PureCore(packages []Package) []Violation {
 	var found []Violation
 	for _, p := range packages {

@@ -11,7 +11,8 @@ const (
 	// The maximum lengths of a file and of a function, in tests too. Longer code usually holds more than one idea.
 	maxFileLines     = 450
 	maxFunctionLines = 90
-	// The maximum length of a file with a main function, which should only connect components.
+	// maxMainLines limits the length of a file that contains func main. Such a file should only wire components
+	// together.
 	maxMainLines = 60
 )
 
@@ -64,7 +65,8 @@ func Sizes(packages []Package) []Violation {
 	return found
 }
 
-// Mains finds main files that are too long, and code that runs before main.
+// Mains finds init functions, which are forbidden. It also reports each file with a main function if that file is too
+// long.
 func Mains(packages []Package) []Violation {
 	var found []Violation
 	for _, f := range written(packages) {

@@ -43,7 +43,8 @@ var neighbours = map[string][]string{
 
 	"kvnode/rocks":      {"kvnode/rocks/memtable", "kvnode/rocks/wal"},
 	"kvnode/localspace": {"kvnode/segment"},
-	// The packages below kvnode/store are its features. They cannot import kvnode/store itself.
+	// Each subpackage of kvnode/store implements one feature of the store. kvnode/store may import its subpackages,
+	// but not the other way round.
 	"kvnode/store": {
 		"kvnode/segment", "kvnode/spill", "kvnode/transport", "kvnode/snapshot", "kvnode/localspace",
 		"kvnode/store/upkeep", "kvnode/store/watchdog", "kvnode/store/feed", "kvnode/store/waits", "kvnode/store/cuts", "kvnode/store/refusal",

@@ -20,7 +20,7 @@ type Package struct {
 	Files []*File
 }
 
-// File is one parsed source file, whatever its build constraints are.
+// File is one parsed Go source file. Files are parsed even if build constraints exclude them.
 type File struct {
 	Name      string // the file's path, relative to the module's root
 	Test      bool
@@ -134,7 +134,7 @@ func (f *File) at(n ast.Node) string {
 	return fmt.Sprintf("%s:%d", f.Name, f.fset.Position(n.Pos()).Line)
 }
 
-// within reports whether the package pkg is the package top or one of its subpackages.
+// within reports whether the first package is the second package or one of its subpackages.
 func within(pkg, top string) bool { return pkg == top || strings.HasPrefix(pkg, top+"/") }
 
 func withinAny(pkg string, tops []string) bool {

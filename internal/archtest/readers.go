@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// privateParsers maps the calls that only internal/text/input may make to their replacements.
+// privateParsers lists the parsing functions that only internal/text/input may call. Each value says what other
+// packages should use instead.
 var privateParsers = map[string]string{
 	"humanize.ParseBytes":    "input.Size, or a flag that shows `bytes`",
 	"humanize.ParseBigBytes": "input.Size",
@@ -17,18 +18,21 @@ var privateParsers = map[string]string{
 	"yaml.Unmarshal":         "input.YAML",
 }
 
-// applyReaders are the calls that make flags use the parsers of internal/text/input. cmdline.Run counts because it
-// calls input.Command, which the Readers rule verifies in package cmdline.
+// applyReaders lists the functions that make a program parse its flags with the shared parsers of
+// internal/text/input. Each package that defines CLI commands must call one of these functions. cmdline.Run qualifies
+// because it calls input.Command.
 var applyReaders = []string{"input.Command", "input.Flags", "cmdline.Run"}
 
-// ownOutput is a file that is exempt from the Readers rule. It parses only the JSON that it has just written, to
-// print it as YAML.
+// ownOutput is a file that may call a parser without going through internal/text/input. It reads no user input: it
+// parses only its own JSON output, to print that output as YAML.
 const ownOutput = "tools/miructl/cli/output.go"
 
-// editor is a package that may parse YAML itself. It needs the syntax trees to write files back with their comments.
+// editor names a package that may use the YAML library directly instead of internal/text/input. That package needs
+// the syntax tree, to edit a file without losing its comments.
 const editor = "tools/miructl/yamledit"
 
-// Readers finds code that reads users' input without internal/text/input.
+// Readers finds code that parses user input, such as sizes, paths or YAML, without the shared parsers of
+// internal/text/input.
 func Readers(packages []Package) []Violation {
 	var found []Violation
 	for _, p := range packages {

@@ -6,16 +6,17 @@ import (
 	"regexp"
 )
 
-// Comments name the rules of recovery (R1, R29a, S1) and the pitfalls of etcd-raft
-// (P-4) by number. The pages under docs/internals state them: recovery.md (R, P), split.md (S),
-// levels.md (L), transactions.md (T, X), watch.md (F), backup.md (B) and collections.md (C).
+// These patterns match the numbers by which comments cite design rules, such as R1, R29a or S1, and pitfalls of
+// etcd-raft, such as P-4. The letter tells which page under docs/internals defines a number: R and P are in
+// recovery.md, S in split.md, L in levels.md, T and X in transactions.md, F in watch.md, B in backup.md and C in
+// collections.md.
 var (
 	reference  = regexp.MustCompile(`\b([BCFRLSTX][1-9]\d?a?|P-[1-9]\d?)\b`)
 	definition = regexp.MustCompile(`(?m)^(?:#+|-) ([BCFRLSTX]\d+a?|P-\d+):`)
 )
 
-// Numbers lists the rules and pitfalls that a page explains: those whose number
-// begins a heading or a list item, followed by a colon.
+// Numbers returns the rule numbers, such as R1 or P-4, that a documentation page defines. A definition is a heading
+// or list item that starts with the number and a colon.
 func Numbers(page string) map[string]bool {
 	known := map[string]bool{}
 	for _, m := range definition.FindAllStringSubmatch(page, -1) {
@@ -24,7 +25,8 @@ func Numbers(page string) map[string]bool {
 	return known
 }
 
-// References returns a check that finds comments which cite an unknown rule or pitfall number.
+// References returns a check of the rule numbers in comments, such as R1 or P-4. The check reports each number that
+// is not in the given set.
 func References(known map[string]bool) func(packages []Package) []Violation {
 	return func(packages []Package) []Violation {
 		var found []Violation

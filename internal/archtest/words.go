@@ -9,7 +9,8 @@ import (
 	"strings"
 )
 
-// replacements lists words that an engineer of this field would not search for.
+// replacements maps each banned word to what should be written instead. A word is banned if an engineer of this field
+// would not search for it.
 var replacements = map[string]string{
 	"anew":         "again, or recovered",
 	"stand still":  "unresponsive",
@@ -36,7 +37,7 @@ var replacements = map[string]string{
 }
 
 // serverReplacements lists the words that are banned in pd and kvnode only. Elsewhere these words have their plain
-// meaning, or are part of a released name.
+// meaning, or are part of a public name that cannot change.
 var serverReplacements = map[string]string{
 	"picture":  "cluster snapshot",
 	"scene":    "plan context",
@@ -54,14 +55,15 @@ var serverReplacements = map[string]string{
 var (
 	// word matches one word of a text, or one part of an identifier in camel case.
 	word = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]`)
-	// releasedName matches names that scripts rely on.
+	// releasedName matches public names that may keep a banned word, because users' scripts rely on them.
 	releasedName = regexp.MustCompile(`--doors|"doors"|"needs a person"|NobodyRetries|nobody: change the request|writes: nobody blindly`)
-	// storedName matches the names in pd's protos and etcd keys.
+	// storedName matches the names in pd's protos and etcd keys, which are exempt from the bans in
+	// serverReplacements.
 	storedName = regexp.MustCompile(`pdpb\.\w+|root \+ "\w+"`)
 	textFiles  = []string{".go", ".proto", ".md", ".yml", ".yaml", ".service", ".env"}
 )
 
-// Words finds banned words, the keys of the replacements map, in code, messages and documents.
+// Words searches the project's code and documents for banned words. The map "replacements" lists those words.
 func Words(root fs.FS) ([]Violation, error) {
 	var found []Violation
 	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {

@@ -5,44 +5,50 @@ import (
 	"sync/atomic"
 )
 
-// Ceiling bounds the sum of budgets whose own limits add up to more than the memory. It is safe for
-// concurrent use.
+// Ceiling is a memory limit that several budgets share. Each budget limits the memory for one purpose, but these
+// limits add up to more than the process has. A Ceiling is safe for concurrent use.
 //
-// Each budget has an Account, and may fill up to that account's grant. The grants together fit the ceiling:
+// Each budget has an Account. The account's grant is the amount that the budget may hold at the moment. The sum of
+// all grants stays within the ceiling:
 //
-//  1. A grant begins at the account's reserve and never falls below it, so no budget can starve another.
-//  2. A budget that needs more has its grant raised, if the ceiling has room.
-//  3. Only when the room runs out does the ceiling take back what the budgets no longer use. So under a
-//     steady load a charge only reads its grant, and a release does not involve the ceiling at all.
+//  1. A grant starts at a guaranteed minimum, the reserve, and never falls below it. So no budget can starve another.
+//  2. If a budget needs more and the ceiling has room, the ceiling raises that budget's grant.
+//  3. If the ceiling has no room, it takes back the unused parts of all grants.
 //
-// The ceiling never waits for memory, and takes no other lock while it holds its own. To a caller its denial
-// looks like a full budget, so it adds no wait between budgets that could deadlock.
+// Under a steady load the grants do not change, so budgets acquire memory without locking the ceiling. Releasing
+// memory never involves the ceiling.
 //
-// A charge can exceed its grant if it is forced, or if it races with step 3. It then counts in full
-// against the next raise of any grant.
+// The ceiling cannot cause a deadlock between budgets. It never waits for memory, and takes no other lock while it
+// holds its own. When it denies memory, the caller simply sees a full budget.
+//
+// A budget can exceed its grant through ForceAcquire, or by acquiring memory during step 3. The ceiling counts the
+// excess as used when it next decides whether to raise a grant.
 type Ceiling struct {
 	maxBytes int64
-	accounts []*Account // constant once a budget is in use
+	accounts []*Account // one for each budget; the list must not change once any budget is in use
 	frozen   atomic.Bool
 
-	mu sync.Mutex // orders the changes of grants
+	mu sync.Mutex // held while changing how much memory an account is granted
 }
 
-// NewCeiling returns a ceiling without accounts.
+// NewCeiling returns a memory limit of maxBytes for several budgets to share. Call Open once for each budget.
 func NewCeiling(maxBytes int64) *Ceiling { return &Ceiling{maxBytes: maxBytes} }
 
-// Open adds an account for a budget in which one unit stands for unitBytes bytes. The account uses none of the
-// ceiling's memory until the budget joins it.
+// Open creates an account that tracks one budget's part of this shared memory limit. The account takes effect when it
+// is passed to the budget's Join method.
+//
+// reserveBytes is the budget's guaranteed minimum. unitBytes is 1 if the budget counts bytes. If the budget counts
+// items such as connections, unitBytes is the memory of one item.
 func (c *Ceiling) Open(name string, reserveBytes, unitBytes int64) *Account {
 	a := &Account{ceiling: c, name: name, unitBytes: unitBytes, reserve: max(1, reserveBytes/unitBytes)}
 	c.accounts = append(c.accounts, a)
 	return a
 }
 
-// MaxBytes returns the size of the ceiling.
+// MaxBytes returns the memory limit for all budgets together.
 func (c *Ceiling) MaxBytes() int64 { return c.maxBytes }
 
-// Accounts returns the accounts that a budget has joined.
+// Accounts returns one Account for each budget that counts against this shared memory limit.
 func (c *Ceiling) Accounts() (joined []*Account) {
 	for _, a := range c.accounts {
 		if a.used != nil {
@@ -52,9 +58,9 @@ func (c *Ceiling) Accounts() (joined []*Account) {
 	return joined
 }
 
-// SetFrozen freezes or thaws the ceiling. A frozen ceiling grants no more memory to its budgets, and takes back the
-// granted memory that they do not use. Freeze it while the process holds more memory than its budgets have
-// counted.
+// SetFrozen freezes or unfreezes the Ceiling, the memory limit that several budgets share. Freezing takes unused
+// memory back from the budgets, but leaves each its guaranteed minimum. A frozen Ceiling grants no further memory.
+// Freeze the Ceiling while the process uses more memory than the budgets have counted.
 func (c *Ceiling) SetFrozen(frozen bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,11 +70,12 @@ func (c *Ceiling) SetFrozen(frozen bool) {
 	}
 }
 
-// Frozen returns what SetFrozen has set.
+// Frozen reports whether this shared memory limit currently denies all requests for more memory. SetFrozen turns that
+// on and off.
 func (c *Ceiling) Frozen() bool { return c.frozen.Load() }
 
-// FreeBytes returns by how many bytes the budgets under the ceiling can still grow in total. Their guaranteed
-// reserves do not count as free.
+// FreeBytes returns how many bytes are left under this shared memory limit. Each budget's guaranteed minimum counts
+// as taken, even if the budget does not use it.
 func (c *Ceiling) FreeBytes() int64 {
 	if c.Frozen() {
 		return 0
@@ -76,8 +83,9 @@ func (c *Ceiling) FreeBytes() int64 {
 	return max(0, c.maxBytes-c.sum((*Account).needed))
 }
 
-// raise tries to raise an account's grant to the given number of units. If the ceiling is exhausted, raise first
-// takes back the granted memory that the budgets do not use.
+// raise tries to give one budget a larger part of the shared memory limit. The argument "units" is the total that the
+// budget needs, for example in bytes or connections. If too little memory is left, raise first takes back unused
+// memory from all budgets.
 func (c *Ceiling) raise(a *Account, units int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

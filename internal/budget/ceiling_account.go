@@ -2,8 +2,11 @@ package budget
 
 import "sync/atomic"
 
-// Account records how much of a Ceiling one budget may use, in the units of that budget. Track, Allows, Limit and
-// Explain accept a nil Account, which stands for a process without a ceiling.
+// Account records one budget's part of a Ceiling, the memory limit that several budgets share. It counts in the
+// budget's own units, such as bytes or connections.
+//
+// In a process without a Ceiling, accounts are nil. The methods Track, Allows, Limit and Explain may be called on a
+// nil Account.
 type Account struct {
 	// The fields of this group do not change after the call of Track.
 	ceiling      *Ceiling
@@ -12,12 +15,15 @@ type Account struct {
 	reserve, max int64
 	used         *atomic.Int64 // the budget's own usage counter
 
-	grant   atomic.Int64 // the units that the budget may hold now; changes under Ceiling.mu
+	// grant is how much the shared memory limit (the Ceiling) currently lets this budget use. It is measured in
+	// multiples of unitBytes. Changing it requires Ceiling.mu.
+	grant   atomic.Int64
 	denials atomic.Int64
 }
 
-// Track gives the account the usage counter and the limit of its budget. Call Track before using any budget under the
-// ceiling.
+// Track connects a budget to its account, so that the shared memory limit (the Ceiling) can see the budget's usage.
+// The arguments are the budget's usage counter and its own limit. Call Track during setup, before any budget of that
+// Ceiling is used.
 func (a *Account) Track(used *atomic.Int64, limit int64) {
 	if a == nil {
 		return
@@ -27,8 +33,9 @@ func (a *Account) Track(used *atomic.Int64, limit int64) {
 	a.grant.Store(a.reserve)
 }
 
-// Allows reports whether the ceiling lets the budget hold the given number of units in total. It raises the account's
-// grant if necessary. The budget must still check its own limit.
+// Allows reports whether there is enough memory for a budget to grow to the given total. The total is in the budget's
+// own units, such as bytes or connections. If necessary, Allows asks the shared memory limit (the Ceiling) for more
+// memory. It does not check the budget's own limit, so the caller must do that.
 func (a *Account) Allows(units int64) bool {
 	return a == nil || units <= a.grant.Load() || a.raise(units)
 }
@@ -41,7 +48,8 @@ func (a *Account) raise(units int64) bool {
 	return false
 }
 
-// Limit returns how much the budget could hold now: its own limit, or less if the ceiling is short of room.
+// Limit returns how much the budget could hold now: its own limit, or less if the memory that it shares with other
+// budgets is running out.
 func (a *Account) Limit(own int64) int64 {
 	if a == nil {
 		return own
@@ -49,8 +57,8 @@ func (a *Account) Limit(own int64) int64 {
 	return min(own, max(a.grant.Load(), a.needed()+a.ceiling.FreeBytes()/a.unitBytes))
 }
 
-// Explain returns a remark to append to the text of a refusal, if the ceiling has lowered the budget's limit. The
-// remark starts with a space.
+// Explain returns a note to append to an error message. The note starts with a space, and says that a memory shortage
+// has lowered the budget's limit. If the limit is not lowered, the note is empty.
 func (a *Account) Explain() string {
 	if a == nil || a.Limit(a.max) == a.max {
 		return ""
@@ -61,22 +69,27 @@ func (a *Account) Explain() string {
 // Name identifies the budget in metrics and logs.
 func (a *Account) Name() string { return a.name }
 
-// UsedBytes returns what the budget holds.
+// UsedBytes returns how much memory the account's budget currently uses.
 func (a *Account) UsedBytes() int64 { return a.used.Load() * a.unitBytes }
 
-// LimitBytes returns what the budget could hold now.
+// LimitBytes returns how many bytes the budget may use right now. This is below the budget's configured limit while
+// other budgets use up the process's memory.
 func (a *Account) LimitBytes() int64 { return a.Limit(a.max) * a.unitBytes }
 
-// Denials counts how often the ceiling had no room for the budget.
+// Denials returns how many times this budget could not grow because the process was short of memory.
 func (a *Account) Denials() int64 { return a.denials.Load() }
 
-// needed returns the part of the grant that the ceiling must not take back: what is in use plus the headroom
-// that large charges have left free (see Spare), and at least the reserve.
+// needed returns how much a budget keeps when the shared memory limit (the Ceiling) takes back unused memory.
+//
+// The budget keeps what it uses, and never less than its guaranteed minimum, a.reserve. It also keeps some unused
+// memory as a margin: at most one seventh of its usage. The result is in the budget's own units, such as bytes or
+// connections.
 func (a *Account) needed() int64 {
 	used := a.used.Load()
 	return max(a.reserve, used, min(a.grant.Load(), used+Spare(used)))
 }
 
-// Spare returns the headroom that must stay free when n units are in use. The headroom is one eighth of the sum of
-// both.
+// Spare returns how much of a budget must stay free for other users while one user holds the amount n. A user may
+// take only seven eighths of what is available, so the result is n/7. For example, a user can hold 70 bytes only if
+// 10 more stay free.
 func Spare(n int64) int64 { return n / (sparedPart - 1) }

@@ -2,37 +2,44 @@ package budget
 
 import "time"
 
-// For budget.go.
+// The threshold above which a message counts against a Budget (budget.go).
 const (
-	// FreeBytes is how many bytes of each message are not charged to a budget. Small messages therefore pass a full
-	// budget, and never touch the shared counter. The limits on connections and calls bound their memory.
+	// FreeBytes is how many bytes of each message do not count against a memory budget. Small messages are therefore
+	// accepted even if the budget is full, and never touch its shared counter. Their memory is bounded instead by the
+	// limits on connections and calls.
 	FreeBytes = 32 << 10
 )
 
-// For queue.go.
+// These constants control how long a request waits when a budget is short of memory (queue.go).
 const (
-	// maxWait limits the wait in AwaitRoom. It leaves half of the usual 10 s timeout for the request itself.
+	// maxWait is the longest time that a request waits for room in a budget. It leaves half of the usual 10 s timeout
+	// for running the request.
 	maxWait = 5 * time.Second
-	// halfLife is the decay time of announced bytes: the sizes that callers have passed to AwaitRoom. They count as
-	// used at first, and halve in each halfLife. The real bytes are charged as they arrive. A client that announces
-	// bytes and sends none therefore delays other clients only briefly.
+	// Budget.AwaitRoom admits a large message before its bytes arrive. It sets memory aside for the message, so that
+	// it does not admit too many at once. But the client may never send the message, and that memory would then block
+	// other clients. So the memory that is set aside shrinks by half after each halfLife.
 	halfLife = 20 * time.Millisecond
-	// If AwaitRoom finds no room for the duration of stallTime, it assumes that the bytes in use belong to stalled
-	// clients, which neither finish their requests nor read their responses. It ignores those bytes for the duration
-	// of stallMemory.
+	// A stalled client holds memory, but neither finishes its requests nor reads its responses. Waiting for that
+	// memory is pointless.
+	//
+	// When a request has waited for the duration stallTime, the budget assumes that stalled clients hold all used
+	// bytes. The budget then ignores those bytes when it decides whether a request must wait. It forgets the
+	// assumption after stallMemory.
 	stallTime   = 2 * time.Second
 	stallMemory = 10 * time.Second
 )
 
-// For shared.go.
+// The limit on one user's share of a budget (shared.go).
 const (
-	// One owner must leave 1/sparedPart of the available room free for the other owners.
+	// sparedPart keeps one user from taking a whole budget. Each user must leave 1/8 of the available amount free.
+	// For example, if the limit is 100 and other users hold 20, a user may take 70 of the other 80.
 	sparedPart = 8
 )
 
-// For window.go.
+// This constant limits how long one large request can hold up other large requests (window.go).
 const (
-	// maxHold is how long a transfer without a response may occupy the window. The limit is needed because the
-	// transfer's shard may be unavailable, and its deadline minutes away.
+	// maxHold is the longest time for which a large request counts against a Window's limit on bytes in flight.
+	// Without this bound, a request to an unavailable shard could block other requests until its deadline, which may
+	// be minutes away.
 	maxHold = 2 * time.Second
 )

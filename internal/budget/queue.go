@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// queue orders the callers of AwaitRoom.
+// queue makes callers wait for room in a budget in FIFO order (see Budget.AwaitRoom).
 type queue struct {
 	once sync.Once
 	head chan struct{} // head is a lock, held by the first caller in the queue. It guards the fields below.
@@ -15,11 +15,12 @@ type queue struct {
 	decayedAt, stalledAt time.Time
 }
 
-// AwaitRoom waits in FIFO order until half of the budget is free, and reports whether that happened in time. It
-// acquires nothing.
+// AwaitRoom waits until at most half of the budget is in use. Callers are served in FIFO order. AwaitRoom returns
+// false if maxWait passes or ctx ends first. It acquires no memory. For sizes up to 32 KiB (FreeBytes), it returns
+// true at once.
 //
-// Call it before receiving a request or value of the given size. The data stays with the sender during the wait,
-// whereas a refused request is received, discarded and sent again.
+// Call it before receiving a request or value of the given size. Waiting is cheaper than refusing, because the data
+// stays with the sender. A refused request would be received, discarded and sent again.
 func (b *Budget) AwaitRoom(ctx context.Context, size int) bool {
 	if Cost(size) == 0 {
 		return true
@@ -48,8 +49,13 @@ func (b *Budget) AwaitRoom(ctx context.Context, size int) bool {
 	return true
 }
 
-// hasRoom reports whether half of the budget is free. The sizes that were lately passed to AwaitRoom count as used,
-// and the bytes of stalled clients are ignored. Only the caller at the head of the queue may call hasRoom.
+// hasRoom reports whether the next waiting message may be admitted. The rule is that at most half of the budget may
+// be in use, with two adjustments:
+//   - Recently admitted messages may not have arrived yet. Their bytes (q.announced) already count as used.
+//   - Stalled clients may never release their bytes (q.stalled). Those bytes count towards neither the usage nor the
+//     limit.
+//
+// Only the caller at the head of the queue may call hasRoom.
 func (b *Budget) hasRoom() bool {
 	q, used, now := &b.queue, b.Used(), time.Now()
 	if halvings := now.Sub(q.decayedAt) / halfLife; halvings > 0 {

@@ -12,26 +12,30 @@ import (
 // An owner's share is seven eighths of what the other owners leave. This rule needs no list of owners, and gives a
 // sole owner most of the budget. The owner "" stands for a cluster without users, and has no limit but Max.
 //
-// A cache evicts instead of refusing: it calls ForceAcquire, and then evicts entries of the owner that Largest
-// returns.
+// A cache can use a Shared too. It adds each entry with ForceAcquire, and then makes room by evicting entries of the
+// owner that holds the most (see Largest).
 type Shared struct {
 	Max int64 // the limit, which must not change once the budget is in use
 
-	account *Account // nil unless the budget has joined a Ceiling
+	// account is this budget's part of a memory limit that several budgets share. It is nil if no such limit applies.
+	account *Account
 
-	mu   sync.Mutex
-	used atomic.Int64     // the units of all owners; atomic because the Ceiling reads it without the mutex
-	held map[string]int64 // units by owner; an owner that holds none has no entry
+	mu sync.Mutex
+	// used is the total that all users hold. It is atomic because the shared memory limit (Ceiling) reads it without
+	// the mutex.
+	used atomic.Int64
+	held map[string]int64 // how many units each user holds; a user that holds none has no entry
 }
 
-// Join puts the budget under a ceiling, as Budget.Join does.
+// Join makes the budget count against a memory limit that it shares with other budgets. See Budget.Join.
 func (s *Shared) Join(a *Account) *Shared {
 	a.Track(&s.used, s.Max)
 	s.account = a
 	return s
 }
 
-// TryAcquire counts n units if they fit the owner's share; zero units always fit.
+// TryAcquire acquires n units for the given user, if they fit into that user's share of the budget. Zero units always
+// fit.
 func (s *Shared) TryAcquire(owner string, n int) bool {
 	if n == 0 {
 		return true
@@ -49,7 +53,7 @@ func (s *Shared) TryAcquire(owner string, n int) bool {
 	return true
 }
 
-// ForceAcquire counts n units, even above the owner's share.
+// ForceAcquire acquires n units for the given user, even if that exceeds the user's share of the budget.
 func (s *Shared) ForceAcquire(owner string, n int) {
 	if n == 0 {
 		return
@@ -59,13 +63,13 @@ func (s *Shared) ForceAcquire(owner string, n int) {
 	s.add(owner, n)
 }
 
-// Release returns n units that the owner has acquired.
+// Release gives n units back to the budget. The owner is the user that acquired them.
 func (s *Shared) Release(owner string, n int) { s.ForceAcquire(owner, -n) }
 
-// Used returns the units of all owners.
+// Used returns how many units all users hold together.
 func (s *Shared) Used() int64 { return s.used.Load() }
 
-// Largest returns the owner that holds the most.
+// Largest returns the user that holds the largest part of the budget.
 func (s *Shared) Largest() (owner string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,8 +82,9 @@ func (s *Shared) Largest() (owner string) {
 	return owner
 }
 
-// Explain returns a remark on the owner's share and on the ceiling, to append to the text of a refusal. The remark
-// starts with a space, or is empty.
+// Explain returns a note to append to the error message of a refused request. The note states how much of the budget
+// the user may hold. If a memory shortage has lowered the budget's limit, the note says so too. The note is empty or
+// starts with a space.
 func (s *Shared) Explain(owner, unit string) string {
 	if owner == "" {
 		return s.account.Explain()

@@ -8,23 +8,26 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// Window bounds the bytes of large transfers in flight. Transfers that do not fit wait in FIFO order. Small calls
-// bypass the window.
+// Window limits the total size of the large reads and writes (transfers) that are in flight. Transfers that do not
+// fit wait in FIFO order. Small requests bypass the window.
 //
-// The transfers to all servers share one window, so the slowest server sets the pace. With a window for each store,
-// the faster stores would commit more than the slowest store can follow, and that store would need snapshots.
+// One window covers all stores, so that the slowest store sets the pace. With one window per store, the fast stores
+// would commit writes faster than the slowest store can replicate them. That store would fall behind and need
+// snapshots.
 type Window struct {
 	room           *semaphore.Weighted
 	bytesPerServer int64
 }
 
-// NewWindow returns a window that grows with the number of servers.
+// NewWindow returns a Window that allows bytesPerServer bytes in flight per server, on average. Callers pass the
+// current number of servers to Enter.
 func NewWindow(bytesPerServer int64) *Window {
 	return &Window{room: semaphore.NewWeighted(bytesPerServer), bytesPerServer: bytesPerServer}
 }
 
-// TryEnter reserves a part of the window for a transfer, and returns a function that frees it. That function may be
-// called more than once. TryEnter returns nil if the transfer would have to wait.
+// TryEnter counts a large request against the limit on bytes in flight. The limit grows with the given number of
+// servers. If the request does not fit, TryEnter returns nil without waiting. If it fits, call the returned function
+// when the request has ended. Repeated calls of that function are harmless.
 func (w *Window) TryEnter(bytes int64, servers int) (leave func()) {
 	if share := w.share(bytes, servers); w.room.TryAcquire(share) {
 		return w.hold(share)
@@ -32,9 +35,11 @@ func (w *Window) TryEnter(bytes int64, servers int) (leave func()) {
 	return nil
 }
 
-// Enter is like TryEnter, but waits for up to three quarters of the time until the deadline. Under overload every
-// transfer waits that long. The last quarter is for the transfer itself: if it were sent at the last moment, it would
-// time out with an unknown outcome.
+// Enter waits until the limit on bytes in flight admits a transfer, and returns a function to call when the transfer
+// has ended. It gives up and returns nil after three quarters of the time until the deadline.
+//
+// The last quarter is kept for the transfer itself. Otherwise, under overload, every transfer would be sent at the
+// last moment, and would time out with an unknown outcome.
 func (w *Window) Enter(ctx context.Context, bytes int64, servers int, deadline time.Time) (leave func()) {
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/4*3)
 	defer cancel()
@@ -44,8 +49,11 @@ func (w *Window) Enter(ctx context.Context, bytes int64, servers int, deadline t
 	return nil
 }
 
-// share returns how much of the window a transfer takes. That is at most half of the window, so that one
-// transfer can travel while another is applied.
+// share returns how much of the window a request occupies. The window limits the average bytes in flight per server,
+// so the size is divided by the number of servers.
+//
+// No request occupies more than half of the window. Two requests therefore always fit: one can be sent while a server
+// applies the other.
 func (w *Window) share(bytes int64, servers int) int64 {
 	return min(bytes/int64(max(servers, 1)), w.bytesPerServer/2)
 }

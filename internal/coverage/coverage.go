@@ -11,34 +11,38 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Others describes the copies of a shard that remain in service if the judged copy is deleted.
+// Others describes the copies of a shard's data that would remain in service after one copy is deleted.
 type Others struct {
-	// Shard is the shard's current record. Its Formation field says where the earlier generations ended.
+	// Shard is the shard's current metadata. Its Formation field records the log positions at which earlier
+	// generations ended.
 	Shard *metapb.Shard
-	// Index is the log index up to which the other copies are known to hold the current generation durably.
+	// Index is a position in the log of the shard's current generation. The remaining copies of the shard are known
+	// to hold all writes up to this position durably.
 	Index uint64
-	// Continuous says that no store has returned to an older state of its disk since the judged copy last took part
-	// in its group (R66). A recovery that reports no loss then has every write that the copy has acknowledged,
-	// whatever the copy's position.
+	// Continuous is true if no store's disk was rolled back after the examined copy last took part in Raft (R66).
+	//
+	// This matters if the copy's log position is unreadable. Such a copy may be deleted only if no later recovery of
+	// the shard has lost data. After a rollback, a recovery can lose data without noticing.
 	Continuous bool
 }
 
-// Verdict is the decision on one copy of a shard's data. The zero value means that the copy must be kept.
+// Verdict says whether one copy of a shard's data may be deleted. The zero value means that the copy must be kept.
 type Verdict struct {
-	// Covered says that the other copies hold every acknowledged write of this copy, so this copy may be deleted.
+	// Covered says that a copy of a shard's data may be deleted, because the other copies hold all its acknowledged
+	// writes.
 	Covered bool
-	// Reason says why the copy must be kept, in a sentence whose subject is "it".
+	// Reason says why the copy of the data must be kept, for example "it belongs to no shard that the cluster knows".
 	Reason string
 }
 
 func keep(format string, args ...any) Verdict { return Verdict{Reason: fmt.Sprintf(format, args...)} }
 
-// Judge decides whether a copy may be deleted. It allows that only if the copy is provably covered: the other copies
-// hold all its acknowledged writes.
+// Judge decides whether a copy of a shard's data may be deleted. It allows that only if the other copies provably
+// hold all acknowledged writes of this copy. The copy is then called covered.
 //
-// The applied states of one generation are prefixes of one log (R3), and each generation continues an earlier
-// generation from its base (R20). Together these logs form the shard's history. A copy is covered if its last entry
-// is part of that history.
+// Within one generation, every replica has applied a prefix of the same log (R3). A new generation continues an
+// earlier generation's log from a position called the base (R20). The shard's history is thus one long log that runs
+// through several generations. A copy is covered if its last entry is in that history.
 func Judge(c *metapb.CopyState, others Others) Verdict {
 	current := others.Shard.GetGeneration()
 	switch {
@@ -49,14 +53,17 @@ func Judge(c *metapb.CopyState, others Others) Verdict {
 	case beganElsewhere(c, others.Shard.Formation):
 		return keep("it belongs to another branch of the shard's history")
 	case c.Unreadable && c.Generation == current:
-		// No recovery has ended the copy's generation, so Raft has kept all the entries of the copy.
+		// An unreadable copy of the data may be deleted if it belongs to the shard's current generation. Within a
+		// generation, Raft guarantees that the shard still has every entry that the copy applied.
 		return Verdict{Covered: true}
 	case c.Unreadable && others.Continuous && others.Shard.Formation.NewestLoss() <= c.Generation && c.Generation < current:
 		return Verdict{Covered: true}
 	case c.Unreadable:
 		return keep("it has an unreadable state, and the shard was recovered without it")
 	case current == 0 && others.Shard.Parent != 0 && ident.GenerationOf(c.Term) < c.Generation:
-		return Verdict{Covered: true} // The copy is a child of an abandoned split, and holds only its parent's entries (S18).
+		// A split was meant to create this shard, but the shard never started (generation 0). The copy is a leftover
+		// of that abandoned split. It may be deleted, because all its entries came from the parent shard (S18).
+		return Verdict{Covered: true}
 	case c.Generation > current:
 		return keep("it is of generation %d, and the shard has reached only generation %d", c.Generation, current)
 	case c.Generation < current:
@@ -67,19 +74,26 @@ func Judge(c *metapb.CopyState, others Others) Verdict {
 	return Verdict{Covered: true}
 }
 
-// beganElsewhere reports whether the copy and the shard's record disagree on where the copy's generation began.
-// Two recoveries have then used the same generation, as can happen after a restore of the placement driver.
+// beganElsewhere reports whether a copy of a shard's data disagrees with the shard's metadata about the base of a
+// generation. If so, two different recoveries have used the same generation number. That can happen after the
+// placement driver is restored from a backup.
 func beganElsewhere(c *metapb.CopyState, f *metapb.Formation) bool {
 	own, recorded := c.Base, f.BaseOf(c.Base.GetGeneration())
 	return own != nil && recorded != nil && (own.Index != recorded.Index || own.Term != recorded.Term || own.AtMs != recorded.AtMs)
 }
 
-// judgeEnded decides whether a copy from an ended generation may be deleted. A forced recovery can skip generations,
-// so judgeEnded follows the chain of bases backwards from the current generation.
+// judgeEnded decides whether a copy of a shard's data from an older generation may be deleted. It finds the later
+// generation that continued the copy's log. It then compares that generation's base with the copy's log position.
+//
+// A forced recovery can skip generations, so adding 1 to the copy's generation is not enough. The search instead goes
+// back from the current generation.
 func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
 	written, base := ident.GenerationOf(c.Term), f.BaseOf(f.GetGeneration())
-	// A copy that has applied nothing since its generation began has a last entry from an earlier generation. A base
-	// from either of the two generations continues the copy.
+	// c is an old copy of the shard's data, and b is the base of a later generation. continuesCopy reports whether
+	// that later generation started from c's Raft log. b.Term tells which generation's log it started from.
+	//
+	// Two generations count as c's: c.Generation, and the generation of c's last entry ("written"). They differ if c
+	// has applied nothing since c.Generation began.
 	continuesCopy := func(b *metapb.Base) bool {
 		return ident.GenerationOf(b.Term) == c.Generation || ident.GenerationOf(b.Term) == written
 	}
@@ -96,9 +110,13 @@ func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
 	case c.Index <= base.Index:
 		return keep("it belongs to another branch of the shard's history")
 	case !base.Lossy && c.Term == base.Term && c.Acknowledged <= base.Index:
-		// The copy is ahead of the base, because a follower can apply entries before its leader does. That leader
-		// took part in the recovery (R22), so the base includes all that the leader had applied. The leader has
-		// therefore acknowledged none of the extra entries, unless its disk went back in time (R64).
+		// This copy of the data has applied entries beyond the next generation's base, but it may still be deleted.
+		// It belonged to a follower that applied entries sooner than its leader. No client was told that the extra
+		// entries succeeded.
+		//
+		// A leader acknowledges only writes that it has applied, and the leader took part in the recovery (R22). So
+		// the base includes every acknowledged write, unless the leader's disk was rolled back. The check of
+		// c.Acknowledged guards against such a rollback (R64).
 		return Verdict{Covered: true}
 	}
 	return keep("it has applied up to %d, and generation %d began with only %d", c.Index, base.Generation, base.Index)

@@ -1,5 +1,6 @@
-// Package fitness has the one table that says which conditions keep a replica from leading or from counting as ready,
-// and which keep a store from receiving replicas (R72).
+// Package fitness decides what a replica or store may still do when it has a problem, such as a slow disk. The
+// problems are called conditions. One table says which conditions keep a replica from leading or from counting as
+// ready, and which keep a store from receiving replicas (R72).
 //
 // A store and the placement driver observe different things, so each derives the conditions that it can see. Both
 // then ask this package what the conditions rule out. The package is pure, and holds no state.
@@ -7,10 +8,11 @@ package fitness
 
 import "github.com/miruvor/miruvor/proto/pdpb"
 
-// Conditions is a set of things that are wrong with a replica or its store. The values are neither stored nor sent.
+// Conditions is a bit set of the problems of a replica or its store. The bits may be renumbered, because they are
+// neither stored nor sent.
 type Conditions uint32
 
-// These are the conditions that a replica or its store can have. The table in table.go describes each of them.
+// These are the problems that a replica or its store can have. table.go describes each of them.
 const (
 	Unresponsive Conditions = 1 << iota
 	Unsteady
@@ -37,42 +39,51 @@ const (
 	HangWarning
 )
 
-// Purpose is something that a replica or its store is needed for.
+// Purpose is a duty of a replica or its store, such as leading a shard. Conditions.Blocks reports whether a problem,
+// such as a slow disk, rules a duty out.
 type Purpose uint16
 
 const (
-	// Lead means receiving the leadership of a shard.
+	// Lead asks whether a replica is fit to become the leader of its shard.
 	Lead Purpose = 1 << iota
-	// LeadUrgently means receiving a leadership that cannot stay on its present store.
+	// LeadUrgently asks whether a replica is fit to replace a leader that cannot go on leading. It tolerates more
+	// problems than Lead does.
 	LeadUrgently
-	// KeepLeading means staying the leader although another replica could lead. It also covers campaigning.
+	// KeepLeading asks whether a replica is fit to remain the leader. An unfit replica should hand the leadership
+	// over if another replica can take it. It should also avoid starting a Raft election.
 	KeepLeading
-	// Host means receiving a new replica.
+	// Host asks whether a store is fit to receive a new replica.
 	Host
-	// Split means copying a shard for an automatic split.
+	// Split asks whether a store is fit to copy a shard's data for an automatic split.
 	Split
-	// Count means that a replica counts as ready, both in the cluster's health and in the majority that must remain
-	// when a store stops.
+	// Count asks whether a replica is healthy enough to be counted as ready. The number of ready replicas determines
+	// the cluster's health. It also tells whether a store can stop without leaving a shard short of a majority.
 	Count
-	// Commit means acknowledging writes at all, however slowly.
+	// Commit asks whether a replica can help writes to commit by acknowledging them, even if slowly.
 	Commit
-	// Sync means that a replica syncs new writes soon, so that its leader has reason to wait for that replica (R73).
+	// Sync asks whether a replica can sync new writes to disk promptly. If it cannot, the leader does not count on
+	// its syncs (R73).
 	Sync
-	// Upkeep means proposing background work that reads the data: expiry, reclaiming, trimming and counting.
+	// Upkeep asks whether a replica is fit to start background maintenance, which must read the replica's data.
+	// Maintenance removes expired keys, frees deleted collections, trims the history of changes, and counts keys.
 	Upkeep
-	// Heartbeat means sending heartbeats to other stores, so that silence means a broken link.
+	// Heartbeat asks whether a store is able to send heartbeats to other stores. If it is able to but none arrive,
+	// the network link is presumed broken.
 	Heartbeat
 )
 
-// Reason explains one condition.
+// Reason holds the texts that explain a problem of a replica or store to an administrator.
 type Reason struct {
-	// Filter is the short label that the placement driver shows when it rules a store out for this condition.
+	// Filter is a short label for the problem, such as "slow". The placement driver shows it to explain why it did
+	// not choose a store.
 	Filter string
-	// Text describes the condition as the rest of a sentence that begins with a store's name, such as "store 3".
+	// Text describes the problem, for example "has a slow disk". Messages put the store's name in front: "store 3 has
+	// a slow disk".
 	Text string
 }
 
-// FromStats returns the conditions that a store reports of itself. The stats may be nil.
+// FromStats extracts a store's problems, such as a slow disk, from the statistics that the store has sent. The
+// argument may be nil.
 func FromStats(stats *pdpb.StoreStats) Conditions {
 	c := DiskLow.If(stats.GetDiskLow())
 	for _, p := range stats.GetProblems() {
@@ -81,7 +92,8 @@ func FromStats(stats *pdpb.StoreStats) Conditions {
 	return c
 }
 
-// If returns c if its argument is true, and otherwise the empty set.
+// If helps to build a set of problems. For example, DiskLow.If(true) is DiskLow, and DiskLow.If(false) is the empty
+// set.
 func (c Conditions) If(holds bool) Conditions {
 	if holds {
 		return c
@@ -92,10 +104,12 @@ func (c Conditions) If(holds bool) Conditions {
 // Has reports whether the two sets have a condition in common.
 func (c Conditions) Has(others Conditions) bool { return c&others != 0 }
 
-// Blocks reports whether any condition in c makes a replica or store unfit for purpose p.
+// Blocks reports whether any problem in the set c rules out the activity p. For example, a slow disk rules out
+// leading a shard.
 func (c Conditions) Blocks(p Purpose) bool { return c != 0 && c.Obstacle(p) != 0 }
 
-// Obstacle returns the first condition in c, in table order, that blocks purpose p. It returns zero if there is none.
+// Obstacle returns the problem in the set c that rules out the activity p, such as leading a shard. It returns zero
+// if no problem does. If several do, the first one in table.go wins.
 func (c Conditions) Obstacle(p Purpose) Conditions {
 	for i := range table {
 		if r := &table[i]; c.Has(r.condition) && r.blocks&p != 0 {
@@ -105,7 +119,8 @@ func (c Conditions) Obstacle(p Purpose) Conditions {
 	return 0
 }
 
-// Reason explains the condition in c that comes first in the table.
+// Reason returns the texts that explain a replica's or store's problem to an administrator. If the set c contains
+// several problems, the first one in table.go wins.
 func (c Conditions) Reason() Reason {
 	for i := range table {
 		if c.Has(table[i].condition) {
@@ -115,5 +130,6 @@ func (c Conditions) Reason() Reason {
 	return Reason{}
 }
 
-// String describes the condition in c that comes first in the table.
+// String describes a replica's or store's problem, for example "has a slow disk". If the set c contains several
+// problems, the first one in table.go wins.
 func (c Conditions) String() string { return c.Reason().Text }

@@ -1,6 +1,7 @@
-// Package ident defines the IDs of clusters, stores, shards and replicas, and the layout of terms.
+// Package ident defines the IDs of clusters, stores, shards and replicas. It also defines how a Raft term encodes a
+// shard's generation.
 //
-// Distinct types prevent mix-ups. They are plain integers on the wire.
+// Each kind of ID has its own type, to prevent mix-ups. On the wire, all IDs are plain integers.
 package ident
 
 import (
@@ -29,8 +30,11 @@ const (
 	bootBits  = 22
 	seqBits   = 20
 
-	// MaxStore is the largest store ID that a PeerID can hold. The highest bit pattern is left out, so that no PeerID
-	// collides with the IDs near 2^64 that etcd-raft reserves for its local threads.
+	// MaxStore is the largest store ID that may appear in a PeerID. The next value, with all 20 bits set, is not
+	// used.
+	//
+	// The three parts of a PeerID add up to only 62 bits. So even the largest PeerID stays below the IDs near 2^64,
+	// which etcd-raft reserves for itself.
 	MaxStore = 1<<storeBits - 2
 	// MaxBoot is the largest boot number that a PeerID can hold. It allows 4 million restarts.
 	MaxBoot = 1<<bootBits - 1
@@ -39,8 +43,8 @@ const (
 )
 
 // PeerID is the Raft ID of a replica. Its bits are store:20 | boot:22 | sequence:20. The hosting store allocates IDs
-// in increasing order and never reuses them (R2). If two replicas of a shard have IDs of the same store, the replica
-// with the lower ID is therefore dead.
+// in increasing order and never reuses them (R2). A store holds only one replica of a shard. So if a shard has two
+// IDs from the same store, the lower ID belongs to a replica that no longer exists.
 type PeerID uint64
 
 // NewPeerID composes a replica ID. It panics if an argument is out of range, because a store must stop rather than
@@ -58,10 +62,10 @@ func (p PeerID) Store() StoreID { return StoreID(p >> (bootBits + seqBits)) }
 // Boot returns the store's boot in which the ID was allocated.
 func (p PeerID) Boot() Boot { return Boot(p >> seqBits & MaxBoot) }
 
-// Sequence returns the number of the ID within its boot.
+// Sequence returns the last part of the replica ID, which numbers the IDs that a store allocates during one boot.
 func (p PeerID) Sequence() uint64 { return uint64(p) & MaxSequence }
 
-// String writes the form people see, such as s3.b2.1.
+// String formats the ID for logs and messages, for example "s3.b2.1".
 func (p PeerID) String() string {
 	if p == 0 {
 		return "none"

@@ -1,7 +1,7 @@
 package ident
 
-// The upper half of a Raft term is the generation of its shard, so Raft itself rejects the messages of
-// earlier generations (R20).
+// generationShift puts a shard's generation into the upper 32 bits of its Raft terms. Messages from an earlier
+// generation thus have lower terms, and Raft itself rejects them (R20).
 const generationShift = 32
 
 // FirstTerm returns the lowest Raft term of a generation.
@@ -10,7 +10,8 @@ func FirstTerm(generation uint32) uint64 { return uint64(generation) << generati
 // GenerationOf returns the generation that a Raft term belongs to.
 func GenerationOf(term uint64) uint32 { return uint32(term >> generationShift) }
 
-// DriverTermJump is how many terms the placement driver skips when it continues with a new etcd, after a rebuild or a
-// relocation. The placement driver's terms are etcd revisions. The jump is large enough to pass any revision that the
-// former etcd can have reached unnoticed. Routers recognize a new etcd by this jump (S19).
+// DriverTermJump is added to the placement driver's leadership term when the driver moves to a new etcd cluster.
+// Terms must keep growing, but they come from etcd revisions, which start over in a new etcd. The jump is large
+// enough to exceed the old terms even if the last of them is unknown. Routers also recognize a new etcd by this jump
+// (S19).
 const DriverTermJump = 1 << 32

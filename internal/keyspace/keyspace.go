@@ -1,16 +1,17 @@
 // Package keyspace defines the prefixes that keep Redis's databases and namespaces apart.
 //
-// A keyspace is one database of one namespace. The router adds its prefix to each key of a Redis
-// connection, and removes it from each reply. So does package plainkeys. Stores see the full key:
+// A keyspace is one database of one namespace. The router adds the keyspace's prefix to each key from a Redis client,
+// and removes it from each reply. Package plainkeys does the same for gRPC and HTTP clients. Stores see the key with
+// its prefix, which is called the full key:
 //
-//	namespace        database  full key of "cart"
-//	the root         0         cart
-//	the root         3         __db:3__:cart
-//	shop, one shard  3         {__ns:shop__}3:cart
-//	shop, spread     3         __ns:shop__:3:cart
+//	namespace         database   full key of "cart"
+//	the root          0          cart
+//	the root          3          __db:3__:cart
+//	shop, one shard   3          {__ns:shop__}3:cart
+//	shop, spread      3          __ns:shop__:3:cart
 //
-// The first tag of a key decides its shard, so the braces keep a namespace in one. The prefixes
-// are part of the stored data and must never change. Their constants are in reserved.go.
+// The first {hash tag} of a key decides its shard, so a prefix in braces keeps a whole namespace in one shard. The
+// prefixes are part of the stored data and must never change. Their constants are in reserved.go.
 //
 // The package is pure: it has no state, and imports only the protocols.
 package keyspace
@@ -31,8 +32,8 @@ type Keyspace struct {
 	DB        int
 }
 
-// Parse splits a full key into its keyspace and the key that a Redis client sees. It fails for a key that has a
-// reserved prefix but belongs to no keyspace. The returned key shares the argument's memory.
+// Parse splits a stored key into its namespace and database, and the key that a Redis client sees. It fails if the
+// key starts with a malformed namespace or database prefix. The returned key shares the argument's memory.
 func Parse(full []byte) (k Keyspace, key []byte, ok bool) {
 	k.Namespace, _, ok = NamespaceOf(full)
 	if !ok {
@@ -45,8 +46,8 @@ func Parse(full []byte) (k Keyspace, key []byte, ok bool) {
 	return k, key, true
 }
 
-// InDatabase0 converts a full key to the full key of the same name in database 0 of the same namespace. A key that
-// belongs to no keyspace is returned unchanged.
+// InDatabase0 rewrites the prefix of a stored key, so that the key lies in database 0 of the same namespace. A key
+// with a malformed prefix is returned unchanged.
 func InDatabase0(full []byte) []byte {
 	if !Reserved(full) {
 		return full
@@ -72,8 +73,9 @@ func (k Keyspace) Prefix() []byte {
 // Key adds the keyspace's prefix to a key. The result is the full key, which stores see.
 func (k Keyspace) Key(key []byte) []byte { return append(k.Prefix(), key...) }
 
-// Ranges returns the key ranges of the keyspace, in key order. Database 0 of the root namespace consists of the gaps
-// between the reserved prefixes. Every other keyspace is a single range.
+// Ranges returns the key ranges of this database, in key order. That is normally one range: the keys with the
+// database's prefix. Database 0 of the root namespace has no prefix, and owns all ranges outside the prefixes of
+// other databases and namespaces.
 func (k Keyspace) Ranges() []Range {
 	if k == (Keyspace{}) {
 		return without(reservedPrefixes[:]...)

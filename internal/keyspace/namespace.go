@@ -37,8 +37,8 @@ func validName(name []byte) bool {
 	return len(name) > 0 && len(name) <= MaxNameBytes
 }
 
-// NamespaceOf returns the namespace of a full key or channel, and the bytes after the namespace's prefix. It fails if
-// the key starts like a namespace prefix, but that prefix is malformed.
+// NamespaceOf parses the namespace prefix of a stored key or pub/sub channel. It returns the namespace and the bytes
+// after the prefix. It fails if the prefix is malformed.
 func NamespaceOf(full []byte) (n Namespace, rest []byte, ok bool) {
 	prefix, rest, ok := CutNamespace(full)
 	if len(prefix) > 0 {
@@ -49,7 +49,8 @@ func NamespaceOf(full []byte) (n Namespace, rest []byte, ok bool) {
 	return n, rest, ok
 }
 
-// CutNamespace is like NamespaceOf, but returns the namespace's prefix instead of a Namespace. It does not allocate.
+// CutNamespace splits a stored key or pub/sub channel into its namespace prefix and the rest. It fails if the prefix
+// is malformed. Unlike NamespaceOf, it does not allocate.
 func CutNamespace(full []byte) (prefix, rest []byte, ok bool) {
 	if !InNamespace(full) {
 		return nil, full, true
@@ -65,11 +66,11 @@ func CutNamespace(full []byte) (prefix, rest []byte, ok bool) {
 // IsRoot reports whether n is the root namespace, which connections use by default.
 func (n Namespace) IsRoot() bool { return n.Name == "" }
 
-// OneShard reports whether all keys of the namespace lie in one shard. They then all have the hash of the namespace's
-// prefix.
+// OneShard reports whether all keys of the namespace lie in one shard. The prefix of such a namespace is a hash tag,
+// so all its keys have the same hash value.
 func (n Namespace) OneShard() bool { return !n.IsRoot() && !n.Spread }
 
-// Database returns one of the namespace's keyspaces.
+// Database returns the namespace's database with the given number.
 func (n Namespace) Database(db int) Keyspace { return Keyspace{Namespace: n, DB: db} }
 
 // Prefix returns the bytes that precede each key and each pub/sub channel of the namespace. The root namespace has no
@@ -82,8 +83,9 @@ func (n Namespace) Prefix() []byte {
 	return slices.Concat([]byte(start), []byte(n.Name), []byte(end))
 }
 
-// Ranges returns the key ranges of all the namespace's databases, in key order. The root namespace consists of the
-// gaps between the prefixes of the other namespaces. Every other namespace is a single range.
+// Ranges returns the key ranges of the namespace, in key order. That is normally one range: the keys with the
+// namespace's prefix. The root namespace has no prefix, and owns all ranges outside the prefixes that are reserved
+// for other namespaces.
 func (n Namespace) Ranges() []Range {
 	if n.IsRoot() {
 		return without(spreadStart, oneShardStart)
@@ -91,8 +93,8 @@ func (n Namespace) Ranges() []Range {
 	return []Range{withPrefix(n.Prefix())}
 }
 
-// Cut removes the namespace's prefix from a full key or channel. It fails if the key or channel belongs to another
-// namespace. It does not allocate.
+// Cut removes the namespace's prefix from a stored key or pub/sub channel. It fails if the key or channel belongs to
+// another namespace. It does not allocate.
 func (n Namespace) Cut(full []byte) (rest []byte, ok bool) {
 	if n.IsRoot() {
 		return full, !InNamespace(full)
@@ -101,8 +103,8 @@ func (n Namespace) Cut(full []byte) (rest []byte, ok bool) {
 	return cutPrefixes(full, start, n.Name, end)
 }
 
-// Split returns the database of a full key, and the key that a Redis client sees. It fails unless the key belongs to
-// a database of this namespace. It does not allocate.
+// Split parses a stored key into its database number and the key that a Redis client sees. It fails unless the key
+// belongs to a database of this namespace. It does not allocate.
 func (n Namespace) Split(full []byte) (db int, key []byte, ok bool) {
 	rest, ok := n.Cut(full)
 	switch {

@@ -6,7 +6,8 @@ const (
 	databaseStart, databaseEnd = "__db:", "__:"
 	spreadStart, spreadEnd     = "__ns:", "__:"
 	oneShardStart, oneShardEnd = "{__ns:", "__}"
-	numberEnd                  = ":" // numberEnd follows the database number in the keys of a namespace.
+	// numberEnd is the colon after the database number 3 in a key such as "{__ns:shop__}3:cart".
+	numberEnd = ":"
 )
 
 // reservedPrefixes lists the key prefixes that are reserved for databases and namespaces, in key order.
@@ -27,7 +28,8 @@ func NamespaceRanges() []Range {
 	return []Range{withPrefix([]byte(spreadStart)), withPrefix([]byte(oneShardStart))}
 }
 
-// Reserved reports whether a full key lies in one of ReservedRanges. It does not allocate.
+// Reserved reports whether a stored key starts with a prefix that is reserved for databases or namespaces. It does
+// not allocate.
 func Reserved(full []byte) bool {
 	if len(full) < len(databaseStart) || full[1] != '_' {
 		return false
@@ -35,12 +37,12 @@ func Reserved(full []byte) bool {
 	return hasPrefix(full, databaseStart) || InNamespace(full)
 }
 
-// InNamespace reports whether a full key or channel has a prefix that is reserved for namespaces.
+// InNamespace reports whether a stored key or pub/sub channel starts with a prefix that is reserved for namespaces.
 func InNamespace(full []byte) bool {
 	return hasPrefix(full, spreadStart) || hasPrefix(full, oneShardStart)
 }
 
-// InOneShard reports whether a full key has the prefix of a namespace that keeps all its keys in one shard.
+// InOneShard reports whether a stored key has the prefix of a namespace that keeps all its keys in one shard.
 func InOneShard(full []byte) bool { return hasPrefix(full, oneShardStart) }
 
 func hasPrefix(b []byte, prefix string) bool {

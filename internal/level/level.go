@@ -1,7 +1,6 @@
-// Package level numbers the feature levels of a cluster. A level fixes the
-// formats, commands and limits that replicas may use, so that processes of
-// different releases can run together (L1, docs/internals/levels.md). It imports nothing
-// of the project.
+// Package level defines the feature levels of a cluster. A feature level is a number that says which formats,
+// commands and limits the replicas may use. It lets processes of different releases run together (L1,
+// docs/internals/levels.md). The package imports no other package of the project.
 package level
 
 import (
@@ -9,66 +8,76 @@ import (
 	"math"
 )
 
-// Level is a feature level. A number never changes its meaning.
+// Level is a feature level. Each level's number means the same in all releases.
 type Level uint16
 
 const (
-	// First is the level of the formats that releases without feature levels use.
+	// First is the lowest feature level. Releases that predate feature levels use its formats.
 	First Level = 1
-	// Replicated makes the feature level part of a shard's state. A shard that is created at this level derives the
-	// versions of its keys from the shard's creation time.
+	// Replicated is the feature level that brings two changes:
+	//   - Each shard records its own feature level in its replicated state.
+	//   - A new shard derives the first version number for its keys from its creation time.
 	Replicated Level = 2
-	// Txn adds transactions on keys of one hash, and users and roles.
+	// Txn is the feature level that adds transactions on keys with the same hash tag. It also adds users and roles.
 	Txn Level = 3
 	// Split adds the commands that split a shard.
 	Split Level = 4
-	// Watch adds the history of changes that watches read.
+	// Watch is the feature level that adds watches. To serve them, shards can keep a history of their changes.
 	Watch Level = 5
 	// Transactions adds transactions over any keys and shards.
 	Transactions Level = 6
 	// Collections adds hashes, sets, sorted sets, lists and streams.
 	Collections Level = 7
-	// Namespaces adds Redis's databases and namespaces.
+	// Namespaces is the feature level that adds namespaces, and numbered databases as in Redis.
 	Namespaces Level = 8
-	// Deltas adds two things for continuous backups: a hold that keeps the history of changes from being trimmed, and
-	// the recording of edits of large collections in that history.
+	// Deltas is the feature level that adds incremental backups, called deltas. They are built from a shard's history
+	// of changes. From this level on, that history includes the edits of large collections. A backup can also keep
+	// the history from being trimmed.
 	Deltas Level = 8
-	// Modes adds shards that are read-only, or part of a standby.
+	// Modes is the feature level that gives shards a mode. The mode can mark a shard as read-only, or as part of a
+	// standby cluster.
 	Modes Level = 8
-	// Renames adds the op that moves a collection to another key with the same hash value, and the op Footprint.
+	// Renames is the feature level that adds two separate ops:
+	//   - "Rename" moves a collection to another key with the same hash tag.
+	//   - "Footprint" estimates the size of a value of any type.
 	Renames Level = 8
-	// FieldExpiry adds the expiry of the fields of a hash.
+	// FieldExpiry is the feature level that lets single fields of a Redis hash expire.
 	FieldExpiry Level = 8
-	// WideTxns lets a transaction compare a key range, and allows more operations in a transaction within one shard.
+	// WideTxns is the feature level that lets a transaction check a whole key range for changes when it commits. This
+	// level also allows more operations in a single-shard transaction.
 	WideTxns Level = 8
-	// Verify adds the log command that marks the position at which the replicas of a shard compare their data.
+	// Verify is the feature level that lets the replicas of a shard compare their data. It adds a Raft log command,
+	// which makes them all examine their data at the same log position.
 	Verify Level = 9
-	// Durability adds the records that are needed to change the settings wal.sync and raft.log in a running cluster.
+	// Durability is the feature level that lets a running cluster change the settings wal.sync and raft.log. Such a
+	// change is recorded in etcd and in each store.
 	Durability Level = 9
-	// Counters adds the counters of the keys and bytes of namespaces.
+	// Counters is the feature level that adds per-namespace counts of keys and bytes to each shard.
 	Counters Level = 9
-	// Eviction adds the namespaces that are caches, and the command that evicts a key.
+	// Eviction lets a namespace act as a cache, and adds the log command that evicts a key.
 	Eviction Level = 9
-	// Settings adds Redis's setting notify-keyspace-events to the record of each namespace, including the root
-	// namespace.
+	// Settings is the feature level that lets the cluster store Redis's setting notify-keyspace-events. Each
+	// namespace has its own value, including the root namespace.
 	Settings Level = 9
-	// Repair adds the records that let recoveries and replacements keep data that they cannot prove safe to delete.
+	// Repair is the feature level that adds history to the records in etcd, such as a shard's earlier bases and a
+	// store's earlier boots. Recovering a shard or replacing a store can leave old data behind. That data is kept
+	// unless the history proves that deleting it loses no write.
 	Repair Level = 10
-	// Leases adds the records that are needed to change the setting reads.lease in a running cluster.
+	// Leases is the feature level that lets a running cluster turn lease reads on or off (the setting reads.lease).
 	Leases Level = 10
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Repair
 )
 
-// Of converts a number from a message or a record to a Level. Zero becomes First, because a process that reports no
+// Of converts a received or stored number to a feature level. Zero becomes First, because a process that reports no
 // level supports only the first level (L7).
 func Of[N ~uint16 | ~uint32 | ~uint64](n N) Level {
 	return Level(min(max(uint64(n), uint64(First)), math.MaxUint16))
 }
 
-// Check returns an error with the remedy if a process is too old for its cluster (L10). Its arguments are the name of
-// the process, the highest level that the process supports, and the cluster's level.
+// Check returns an error if the named process is too old for its cluster (L10). "newest" is the highest feature level
+// that the process supports, and "required" is the cluster's level.
 func Check(process string, newest, required Level) error {
 	if newest >= required {
 		return nil

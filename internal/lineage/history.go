@@ -7,17 +7,19 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// To accept a store, it is enough to know whether the store runs on its current data directory. To delete another
-// directory of that store, one must also know how that directory differs from the current directory (R66). An earlier
-// state of the current directory holds no data of its own. A copy on which a store has run separately may hold writes
-// that exist nowhere else.
+// This file helps to decide whether an old copy of a store's data directory may be deleted (R66). Knowing that the
+// copy is old is not enough. If the copy is just an earlier state of the current directory, deleting it loses
+// nothing. But if a store has run on the copy separately, the copy may hold writes that exist nowhere else.
 
-// UnknownSequence replaces a boot's last database sequence number if that number is not known.
+// UnknownSequence means "not known" in BootMark.Sequence. That field normally says how far a store's writes got
+// during one boot, as a sequence number of the engine.
 const UnknownSequence = math.MaxUint64
 
-// maxRecent bounds how many boots a store's record lists, because every process receives that record. A copy of the
-// data directory that is older than all listed boots cannot be compared with the current directory, and so is not
-// deleted.
+// maxRecent bounds how many of a store's recent boots the placement driver lists in the store's metadata. The list is
+// short, because every process receives that metadata.
+//
+// The list is the evidence that an old copy of the store's data directory is safe to delete. If a copy is older than
+// all listed boots, there is no such evidence, and the copy is kept.
 const maxRecent = 16
 
 // Recent returns the newest boots of a data directory, at most maxRecent of them.
@@ -25,26 +27,31 @@ func Recent(boots []*metapb.BootMark) []*metapb.BootMark {
 	return slices.Clone(boots[max(0, len(boots)-maxRecent):])
 }
 
-// Holds reports whether a store's current data directory provably includes the given state, which is a boot and a
-// sequence number. The first argument is the placement driver's record of the store.
+// Holds reports whether a store provably still has all its writes up to an earlier point in time. The argument
+// "state" names that point, for example boot 3 at engine sequence number 500. The argument "registered" is the
+// placement driver's current record of the store.
 func Holds(registered *metapb.Store, state *metapb.BootMark) bool {
 	return isRegistered(registered, state) || slices.ContainsFunc(registered.Ancestors, func(a *metapb.BootMark) bool {
 		return SameBoot(a, state) && a.Sequence != UnknownSequence && a.Sequence >= state.GetSequence()
 	})
 }
 
-// SameBranch reports whether a data directory, given by the list of its boots, is provably the store's registered
-// directory or an earlier state of that directory.
+// SameBranch reports whether a data directory is provably a store's current directory, or just an earlier state of
+// it. A copy on which the store has run separately does not qualify, because it may hold other writes.
+//
+// The argument "boots" lists the store's runs on the directory in question. The argument "registered" is the
+// placement driver's record of the store.
 func SameBranch(registered *metapb.Store, boots []*metapb.BootMark) bool {
 	return HasRegistered(registered, boots) || len(boots) > 0 && Holds(registered, boots[len(boots)-1])
 }
 
-// HasRegistered reports whether the list includes the boot that the store has registered with the placement driver.
+// HasRegistered reports whether the list "boots" contains a store's latest registered boot. The first argument is the
+// placement driver's record of the store, which names that boot.
 func HasRegistered(registered *metapb.Store, boots []*metapb.BootMark) bool {
 	return slices.ContainsFunc(boots, func(b *metapb.BootMark) bool { return isRegistered(registered, b) })
 }
 
-// SameBoot reports whether two marks identify the same run of a store's process.
+// SameBoot reports whether a and b identify the same run of a store's process.
 func SameBoot(a, b *metapb.BootMark) bool {
 	return a.GetBoot() == b.GetBoot() && a.GetNonce() == b.GetNonce()
 }

@@ -1,9 +1,9 @@
-// Package lineage tells the current data directory of a store from an old copy of it (R1).
+// Package lineage detects a store that runs on an old copy of its data directory (R1).
 //
-// An old copy has forgotten entries and votes that other replicas rely on, and cannot notice that by
-// itself. So the placement driver and the other stores act as witnesses. Each remembers the last
-// boot that it has accepted from the store, and how much of its database that boot had synced. A
-// later boot lists its ancestors, and a witness accepts it only if the remembered boot is among them.
+// An old copy lacks entries and votes that other replicas rely on, and the store cannot notice that by itself. So the
+// placement driver and the other stores act as witnesses. Each remembers the store's last boot that it has accepted,
+// and how much data the store had synced in that boot. After a restart, the store lists its ancestors: the earlier
+// boots that ran on its directory. A witness accepts the store only if the boot that it remembers is in this list.
 //
 // The package holds no state.
 package lineage
@@ -16,8 +16,11 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// MaxAncestors bounds the earlier boots that a data directory remembers. A witness (the placement driver or another
-// store) that has missed more restarts than this can compare only the boot numbers.
+// MaxAncestors bounds the list of earlier boots (ancestors) that a store keeps in its data directory.
+//
+// Other processes remember the store's last boot, and look for it in this list after a restart. If it is missing, the
+// store is running on an old copy of its directory. But if the list does not reach back that far, they can check only
+// that the boot number has grown.
 const MaxAncestors = 256
 
 // Remedy tells an administrator what to do about a store that was started on an old copy of its data directory.
@@ -27,24 +30,27 @@ const Remedy = "start the store on its current data directory; on this copy it i
 // Claim is what a running store reports about its current boot and the earlier boots of its data directory.
 type Claim struct {
 	Boot, Nonce uint64
-	// Synced is the last database sequence number that this boot has synced. It is left zero in any message that
-	// could arrive after a later report of the same process.
+	// Synced is the last sequence number that the engine has synced in this boot. It is left zero in messages that
+	// may arrive out of order. The receiver could otherwise see the number decrease, and conclude that the store has
+	// lost data.
 	Synced uint64
-	// Ancestors lists the earlier boots of the data directory, oldest first. Each entry has the sequence number that
-	// the database had when the following boot opened it. Stores of releases up to 0.4 send an empty list.
+	// Ancestors lists the store's earlier boots on this data directory, oldest first. Each entry says how far that
+	// boot's writes survived the next restart, as a sequence number of the engine. Stores of releases up to 0.4 send
+	// an empty list.
 	Ancestors []*metapb.BootMark
 }
 
-// OldCopyError says that a store runs on an old copy of its data directory: the directory lacks a state that the
-// placement driver or another store has seen.
+// OldCopyError says that a store is running on an old copy of its data directory. The placement driver or another
+// store remembers a boot or a synced write of this store, but the directory has no record of it.
 type OldCopyError struct{ Detail *metapb.OldCopy }
 
 func (e *OldCopyError) Error() string {
 	return "its data directory is an old copy: " + e.Detail.GetCause()
 }
 
-// Check returns an *OldCopyError if what a store reports about itself contradicts the argument seen. That argument is
-// the last boot of the store that the caller knows, or nil if the caller knows none.
+// Check returns an *OldCopyError if a store is running on an old copy of its data directory. The Claim is the store's
+// own account of its boots. Check compares it with "seen", the store's last boot as the caller remembers it. Pass nil
+// if the caller remembers none.
 func Check(seen *metapb.BootMark, c Claim) error {
 	cause := contradiction(seen, c)
 	if cause == "" {
@@ -71,7 +77,9 @@ func contradiction(seen *metapb.BootMark, c Claim) string {
 
 func missingAncestor(seen *metapb.BootMark, ancestors []*metapb.BootMark) string {
 	if len(ancestors) == 0 || seen.Boot < ancestors[0].Boot {
-		return "" // the last known boot is older than all ancestors that the store lists
+		// The caller remembers the store's boot "seen", but the store's list of earlier boots does not reach back
+		// that far. The list then cannot show whether the data directory is an old copy, so report no problem.
+		return ""
 	}
 	i := slices.IndexFunc(ancestors, func(a *metapb.BootMark) bool { return a.Boot == seen.Boot && a.Nonce == seen.Nonce })
 	switch {
@@ -83,15 +91,18 @@ func missingAncestor(seen *metapb.BootMark, ancestors []*metapb.BootMark) string
 	return ""
 }
 
-// Extend appends a boot to the ancestors, and drops the oldest ones if there are more than MaxAncestors.
+// Extend appends a boot to a data directory's list of earlier boots. It keeps only the newest MaxAncestors entries.
 func Extend(ancestors []*metapb.BootMark, newest *metapb.BootMark) []*metapb.BootMark {
 	all := append(slices.Clip(ancestors), newest)
 	return all[max(0, len(all)-MaxAncestors):]
 }
 
-// WithoutSequences returns a copy of the given boots in which each sequence number is the maximum, so that Check
-// objects to none of these numbers. A store calls it after noticing by itself that it has lost synced data. That is
-// safe, because the store then gives up all its replica IDs (R39).
+// WithoutSequences returns a copy of a store's list of earlier boots, with all engine sequence numbers set to
+// "unknown".
+//
+// A store sends this copy if it knows that it has lost synced data. The real numbers would reveal the loss, and other
+// processes would refuse the store (see Check). Hiding the loss is safe, because the store rejoins all its shards
+// with new replica IDs (R39).
 func WithoutSequences(ancestors []*metapb.BootMark) []*metapb.BootMark {
 	all := make([]*metapb.BootMark, len(ancestors))
 	for i, a := range ancestors {

@@ -12,16 +12,16 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Session is the identity under which writes are sent.
+// Session gives each write a client ID and a sequence number, by which stores recognise a retry.
 type Session struct {
 	client uint64
-	// ahead is by how many milliseconds the cluster's time is ahead of the local clock.
+	// ahead is the cluster's time minus the local time, in milliseconds.
 	ahead atomic.Int64
 
 	mu sync.Mutex
-	// ended[i] reports whether the write with sequence number low+i has ended. All writes with a number below the
-	// field low have ended. The slice's length is bounded by the limit on writes in flight and by the timeout of the
-	// oldest write.
+	// "low" is the lowest sequence number whose write has not ended. ended[i] says whether write number low+i has
+	// ended. The slice cannot grow without bound, because the writes in flight are limited and the oldest one
+	// eventually times out.
 	low   uint64
 	ended []bool
 }
@@ -30,7 +30,7 @@ type Session struct {
 // 1.
 func New(client uint64) *Session { return &Session{client: max(client, 1), low: 1} }
 
-// Write is one write of a session, over all its attempts.
+// Write represents one write of a session, including all its retries.
 type Write struct {
 	session  *Session
 	sequence uint64
@@ -47,12 +47,14 @@ func (s *Session) Begin() *Write {
 	return w
 }
 
-// Fork returns a copy of w for one shard, when a write goes to several shards at once. The copy has the same sequence
-// number but its own header (see Stamp). Calling End on the copy does nothing: the write lasts until w ends.
+// Fork returns a copy of w with the same sequence number. A write that goes to several shards uses one copy for each
+// shard. Each copy has its own timestamp, so Restamp can correct it for one shard without affecting the others.
+//
+// Call End on the original. On a copy, End does nothing.
 func (w *Write) Fork() *Write { return &Write{session: w.session, sequence: w.sequence, forked: true} }
 
-// Stamp returns the session header to send with every attempt of the write. The first call builds the header, and
-// later calls reuse it.
+// Stamp returns the header by which a store recognises a retry of this write. The first call builds the header, and
+// later calls reuse it, so that every attempt sends the same one.
 func (w *Write) Stamp() *kvpb.Session {
 	if w.stamped == nil {
 		s := w.session
@@ -67,14 +69,16 @@ func (w *Write) Stamp() *kvpb.Session {
 	return w.stamped
 }
 
-// Restamp makes the next call of Stamp build a new session header, based on the time that a store has reported. It is
-// allowed only if all attempts so far were refused, and so had no effect.
+// Restamp gives the write a new timestamp after a store has refused it for clock skew. The argument is that store's
+// current time. The next call of Stamp returns the new timestamp. Call Restamp only if all attempts so far were
+// refused, and so had no effect.
 func (w *Write) Restamp(nowMs uint64) {
 	w.session.SyncClock(nowMs)
 	w.stamped = nil
 }
 
-// SyncClock adopts a store's time for later writes.
+// SyncClock records how far the local clock is off, given a store's current time. The timestamps of later writes are
+// corrected by that offset.
 func (s *Session) SyncClock(nowMs uint64) { s.ahead.Store(int64(nowMs) - time.Now().UnixMilli()) }
 
 // End declares that the write will not be retried.

@@ -13,16 +13,16 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// versionFile is the source of the version of every program and package. It is in this directory because
-// Go embeds only files below a package.
+// versionFile holds the file VERSION, which defines the version of all our programs and packages. The file is in this
+// directory because Go cannot embed a file from a parent directory.
 //
 //go:embed VERSION
 var versionFile string
 
 // Only the linker sets these variables.
 var (
-	// release is the version that scripts/dist gives the package that it builds. The version has a suffix if the
-	// commit has no tag.
+	// release is the version of a packaged build, and is set by scripts/dist. A build from an untagged Git commit has
+	// a suffix after the version number.
 	release = ""
 	commit  = ""
 )
@@ -33,10 +33,12 @@ type Format struct {
 	Version uint32
 }
 
-// Release returns the version that was built, such as "v1.2.3". Commit tells builds of one version apart.
+// Release returns the version of this build, such as "v1.2.3". To distinguish two builds of the same version, use the
+// function Commit.
 func Release() string { return cmp.Or(release, "v"+strings.TrimSpace(versionFile)) }
 
-// Module is the version to give "go install" for programs that match this one.
+// Module returns the Go module version of this binary, or "latest" if it is unknown. Use it in "go install
+// path@version" to install other programs of the same version.
 func Module() string {
 	return cmp.Or(strings.TrimSuffix(moduleVersion(buildInfo()), "+dirty"), "latest")
 }
@@ -57,8 +59,8 @@ func moduleVersion(info *debug.BuildInfo) string {
 	return info.Main.Version
 }
 
-// pseudoVersion matches the end of the version of an untagged commit. A build
-// by "go install path@version" has no other record of its commit.
+// pseudoVersion extracts the commit hash from a Go pseudo-version. A binary built by "go install path@version" has no
+// other record of its commit.
 var pseudoVersion = regexp.MustCompile(`\d{14}-([0-9a-f]{12})$`)
 
 func commitOf(info *debug.BuildInfo) string {

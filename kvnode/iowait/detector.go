@@ -14,8 +14,11 @@ import (
 	"github.com/miruvor/miruvor/internal/process/sched"
 )
 
-// Detector samples one kind of engine call, and raises GOMAXPROCS while many of the calls wait for the disk. It is
-// safe for concurrent use. A nil Detector, which a store has in the simulator, only runs the calls.
+// Detector notices when the engine's reads or syncs often wait for the disk. Each waiting call occupies a Go
+// processor, so the Detector then raises GOMAXPROCS.
+//
+// A Detector is safe for concurrent use. A nil Detector is valid and measures nothing. Simulated stores use a nil
+// Detector.
 type Detector struct {
 	callKind
 	boost bool // if false, the Detector measures but never raises GOMAXPROCS
@@ -24,23 +27,27 @@ type Detector struct {
 	slow  atomic.Bool  // true while many calls wait for the disk; changed under mu
 
 	mu      sync.Mutex
-	changed time.Time // when the field slow last changed; guarded by the mutex
+	changed time.Time // when d.slow last changed; guarded by mu
 }
 
-// callKind describes one kind of call.
+// callKind holds the parameters for detecting that engine calls wait for the disk. Reads have one set of parameters,
+// and syncs another.
 type callKind struct {
-	// procs is added to GOMAXPROCS while many calls wait for the disk. The field longWait is the shortest wait that
-	// counts.
+	// procs is added to GOMAXPROCS while many calls wait for the disk. A call counts as waiting if it blocks for at
+	// least longWait.
 	procs    int
 	longWait time.Duration
-	// sumsWaits says that the waits within one call are added up instead of averaged. A sync needs this, because it
-	// waits first for the data and then for the file system's journal.
+	// sumsWaits says how to judge an engine call that blocks several times. If it is true, the call counts as slow
+	// when its total wait reaches longWait. If it is false, the average wait must reach longWait. Syncs use the
+	// total, because a sync waits first for the data and then for the file system's metadata.
 	sumsWaits bool
-	// sampleEvery says that one in this many calls is measured. A measurement costs about 20 us.
+	// sampleEvery says how often to measure the wait for the disk: once in this many engine calls. A measurement
+	// takes about 20 us, which is too much for every call.
 	sampleEvery uint32
 }
 
-// ForSyncs returns a detector for synced commits. The detector raises GOMAXPROCS only if the argument is true.
+// ForSyncs returns a Detector that notices when the engine's synced commits wait for the disk. The Detector raises
+// GOMAXPROCS only if boost is true.
 func ForSyncs(boost bool) *Detector {
 	return &Detector{callKind: callKind{procs: 1, longWait: longSyncWait, sumsWaits: true, sampleEvery: sampleSyncEvery}, boost: boost}
 }
@@ -56,14 +63,15 @@ func ForReads(r prometheus.Registerer, boost bool) *Detector {
 	return d
 }
 
-// Close undoes any increase of GOMAXPROCS. Call it after the last call of Measure.
+// Close lowers GOMAXPROCS again if the Detector has raised it. Call it after the last call of Measure.
 func (d *Detector) Close() {
 	if d != nil {
 		d.setSlow(false, 0)
 	}
 }
 
-// BatchSize returns how many of n queued reads one reader should take. The result does not exceed the limit.
+// BatchSize returns how many of n queued reads one reader goroutine should take. Normally that is the given limit.
+// While the disk is slow it may be fewer, so that several readers share the reads and wait for the disk in parallel.
 func (d *Detector) BatchSize(n, limit int) int {
 	if d == nil || !d.slow.Load() {
 		return limit
@@ -71,13 +79,14 @@ func (d *Detector) BatchSize(n, limit int) int {
 	return min(limit, (n+DiskReads-1)/DiskReads)
 }
 
-// Measure runs an engine call and samples whether it waited.
+// Measure runs an engine call. For one call in every sampleEvery, it also measures whether the call waited for the
+// disk.
 func (d *Detector) Measure(call func()) {
 	if d == nil || d.calls.Add(1)%d.sampleEvery != 0 {
 		call()
 		return
 	}
-	runtime.LockOSThread() // the times are per thread
+	runtime.LockOSThread() // the kernel counts CPU time per thread, so stay on this one
 	stat := openThreadStat()
 	began, before := time.Now(), stat.read()
 	call()
@@ -91,8 +100,8 @@ func (d *Detector) Measure(call func()) {
 	d.observe(waits > 0 && waited >= d.longWait)
 }
 
-// observe adds a sample to a moving average over about sixteen samples. Concurrent calls may lose a sample, which is
-// harmless.
+// observe records whether a measured call waited for the disk, in a moving average over about sixteen calls. A race
+// can lose one measurement, which is harmless.
 func (d *Detector) observe(waited bool) {
 	mean := d.waits.Load() * 15 / 16
 	if waited {
@@ -104,8 +113,8 @@ func (d *Detector) observe(waited bool) {
 	}
 }
 
-// setSlow raises GOMAXPROCS if its first argument is true, and otherwise undoes the raise. It does nothing if the
-// last change was less than the given duration ago.
+// setSlow records whether the disk is slow. It raises GOMAXPROCS when the disk becomes slow, and lowers it again when
+// the disk recovers. It does nothing if the last change was less than minAge ago.
 func (d *Detector) setSlow(slow bool, minAge time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -121,15 +130,18 @@ func (d *Detector) setSlow(slow bool, minAge time.Duration) {
 	sched.AddProcs(more)
 }
 
-// threadTimes counts a thread's time slices, and the time for which the thread was running or runnable. All other
-// time counts as waiting for the disk, because engines hold no lock for long while they read.
+// threadTimes holds a thread's scheduler statistics. "busy" is how long the thread was running or runnable, and
+// "slices" is how often it was scheduled.
+//
+// A thread that is not busy is assumed to wait for the disk. It could also wait for a lock in the engine, but a read
+// never does so for long.
 type threadTimes struct {
 	busy   time.Duration
 	slices int64
 }
 
-// threadStat is the descriptor of the file with a thread's times, or -1. An os.File would take
-// several more system calls.
+// threadStat is the file descriptor of /proc/thread-self/schedstat, which has a thread's scheduler statistics. It is
+// -1 if the file could not be opened. A raw descriptor needs fewer system calls than an os.File.
 type threadStat int
 
 func openThreadStat() threadStat {
@@ -140,9 +152,10 @@ func openThreadStat() threadStat {
 	return threadStat(fd)
 }
 
-func (s threadStat) close() { _ = unix.Close(int(s)) } // nothing was written
+func (s threadStat) close() { _ = unix.Close(int(s)) } // the file was only read, so errors do not matter
 
-// read returns the thread's times, or zero if the kernel does not count them.
+// read returns how long the thread has been running or runnable, and how often it was scheduled. It returns zeros if
+// the kernel does not provide these statistics.
 func (s threadStat) read() (t threadTimes) {
 	var buffer [64]byte
 	n, err := unix.Pread(int(s), buffer[:], 0)

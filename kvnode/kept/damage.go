@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// probeExtraBytes sets how precisely behindDamage searches for the end of a damaged block. The keys that it tries are
-// this many bytes longer than the last readable key. A readable key is skipped too if it differs from an unreadable
-// key only beyond that length.
+// To find the end of a corrupt block, behindDamage seeks to made-up keys of a fixed length. That length is the length
+// of the last readable key plus probeExtraBytes. The search cannot tell longer keys apart if they begin with the same
+// bytes, so it may skip some readable keys.
 const probeExtraBytes = 64
 
 // seek returns an iterator at the first user key that is not less than the given key.
@@ -22,16 +22,17 @@ func seek(view engine.View, key []byte) (engine.Iterator, error) {
 	return rows, err
 }
 
-// behindDamage returns the key at which reading can resume, if the data just after the given key is damaged. It
-// returns nil if nothing more is readable.
+// behindDamage returns the key at which reading can resume, when a corrupt block follows the given key. It returns
+// nil if nothing more is readable.
 //
-// An iterator never passes a damaged block, and does not say where the block ends. But a seek fails only if it lands
-// in the block. So behindDamage treats keys as numbers, doubles its step until a seek succeeds, and then bisects.
+// An iterator stops at a corrupt block, and does not say where the block ends. But a seek fails only if it lands in
+// the block. So behindDamage treats keys as numbers, and seeks twice as far ahead each time until a seek succeeds. A
+// binary search then finds the end of the block.
 func behindDamage(view engine.View, key []byte) []byte {
 	width := len(key) + probeExtraBytes
 	asKey := func(n *big.Int) []byte { return n.FillBytes(make([]byte, width)) }
 	fails := func(n *big.Int) bool {
-		if n.BitLen() > 8*width { // beyond all keys
+		if n.BitLen() > 8*width { // n is past the largest possible key, and so past the corrupt block
 			return false
 		}
 		rows, err := seek(view, asKey(n))

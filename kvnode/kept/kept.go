@@ -1,8 +1,8 @@
-// Package kept lets an administrator list, read and discard the copies that a store keeps (R65): former
-// replicas, and data directories that were set aside. Package coverage decides which are kept.
+// Package kept lets an administrator list, read and discard a store's kept copies (R65). A kept copy is old data that
+// is not deleted, because it may hold writes that the cluster lacks. It comes from a former replica, or from the data
+// directory of a replaced store. Package "coverage" decides which data must be kept.
 //
-// The package has no state. Each Source owns its copies, and page.go turns their keys into the records
-// of a backup.
+// This package has no state. Each Source owns its copies, and page.go exports their keys in the format of a backup.
 package kept
 
 import (
@@ -15,22 +15,27 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Source holds one kind of kept copies, such as former replicas. List may run concurrently with the other methods,
-// which run one at a time.
+// Source manages one kind of kept copy. A kept copy is old data that may hold writes which the cluster lacks, such as
+// the data of a former replica.
+//
+// Calls of Read and Discard run one at a time. The List method may be called concurrently with them.
 type Source interface {
-	// List describes the copies. It is called for each heartbeat, and so must not wait for the disk.
+	// List describes each copy of old data that this Source keeps. It must not wait for the disk, because it is
+	// called for each heartbeat.
 	List() []*pdpb.KeptCopy
-	// Read calls the callback with a view of each space of the named copy. Read is called once for each page of an
-	// export. If several views have the same key, the first view wins.
+	// Read lets the callback read the named copy of old data. The callback gets one view for each engine space of the
+	// copy. If several views have the same key, the value in the first view counts. When an administrator exports a
+	// copy, Read is called once for each page of keys.
 	Read(name string, read func([]engine.View) error) error
-	// Discard deletes a copy for good.
+	// Discard permanently deletes the named copy of old data.
 	Discard(name string) error
 }
 
-// Sources lists every Source of a store. The names of copies are unique across all sources.
+// Sources gives access to all of a store's kept copies (old data that the store no longer serves). No two copies have
+// the same name, even in different sources.
 type Sources []Source
 
-// List describes all copies.
+// List describes the kept copies of all sources.
 func (all Sources) List() (copies []*pdpb.KeptCopy) {
 	for _, s := range all {
 		copies = append(copies, s.List()...)
@@ -38,7 +43,8 @@ func (all Sources) List() (copies []*pdpb.KeptCopy) {
 	return copies
 }
 
-// Answer carries out an administrator's call.
+// Answer carries out an administrator's request to read or discard a kept copy (old data that the store no longer
+// serves).
 func (all Sources) Answer(call *pdpb.KeptCall) *pdpb.AnswerKeptCallRequest {
 	answer := &pdpb.AnswerKeptCallRequest{Id: call.Id}
 	var err error
@@ -46,7 +52,8 @@ func (all Sources) Answer(call *pdpb.KeptCall) *pdpb.AnswerKeptCallRequest {
 	case *pdpb.KeptCall_Read:
 		answer.Page, err = all.read(request.Read)
 	case *pdpb.KeptCall_Discard:
-		if s := all.holderOf(request.Discard.Name); s != nil { // if no source has the copy, the call is a retry
+		// A missing copy is not an error, because an earlier attempt of this call may have discarded it.
+		if s := all.holderOf(request.Discard.Name); s != nil {
 			err = s.Discard(request.Discard.Name)
 		}
 	default:
@@ -70,8 +77,8 @@ func (all Sources) read(req *pdpb.ReadKeptCopyRequest) (page *pdpb.ReadKeptCopyR
 	return page, err
 }
 
-// holderOf returns the source that lists a copy with this name, or nil. A source therefore never sees a name
-// that a caller has made up.
+// holderOf returns the Source that keeps the named copy of old data, or nil if there is no such copy. Always validate
+// a name from a request in this way before calling Source.Read or Source.Discard.
 func (all Sources) holderOf(name string) Source {
 	for _, s := range all {
 		if slices.ContainsFunc(s.List(), func(c *pdpb.KeptCopy) bool { return c.Name == name }) {

@@ -13,31 +13,35 @@ import (
 )
 
 const (
-	// pageBytes is the size at which a page is full. The last record can exceed it by up to the size of the largest
-	// value.
+	// An administrator reads a store's old data (a kept copy) in pages. pageBytes is the target size of one page. The
+	// last record may take a page over this size.
 	pageBytes = 1 << 20
-	// recordOverheadBytes is the memory of a record beside its key and value.
+	// recordOverheadBytes is the memory that one record of a response takes in addition to its key and value.
 	recordOverheadBytes = 128
 )
 
-// space is the reading position in one engine space. A page merges the keys of several spaces.
+// space iterates over one engine space while an administrator reads a store's old data (a kept copy). If the copy has
+// several spaces, their keys are merged.
 type space struct {
 	view engine.View
 	rows engine.Iterator
-	// lost says that damage has made all remaining keys of this space unreadable.
+	// lost says that all remaining keys of this space are in corrupt blocks, and cannot be read.
 	lost bool
 }
 
-// pageBuilder fills one page.
+// pageBuilder collects one page of keys and values for an administrator who reads a store's old data (a kept copy).
 type pageBuilder struct {
 	spaces []space
 	page   *pdpb.ReadKeptCopyResponse
 	bytes  int
 }
 
-// readPage reads the keys of all views in ascending order, starting at a cursor. Nothing writes to a kept copy, so
-// its pages are consistent without a snapshot. They include expired keys, which a restore skips. readPage skips
-// damaged blocks instead of failing, because this may be the last copy of the data.
+// readPage reads one page of a kept copy (old data that the store no longer serves). It starts at the cursor, and
+// merges the keys of all views in ascending order. A kept copy never changes, so successive pages are consistent
+// without a snapshot.
+//
+// Expired keys are included. They are filtered out later, when the data is restored. Corrupt blocks are skipped
+// instead of failing the read, because this may be the last copy of the data.
 func readPage(views []engine.View, from *pdpb.KeptCursor) (*pdpb.ReadKeptCopyResponse, error) {
 	b := &pageBuilder{page: &pdpb.ReadKeptCopyResponse{}}
 	defer b.close()
@@ -92,8 +96,8 @@ func (b *pageBuilder) lowest(reached []byte) (lowest *space, err error) {
 	return lowest, nil
 }
 
-// skipDamage moves a space's iterator past a damaged block, if it has stopped at one. It records the gap in the
-// page, under the last key that was read.
+// skipDamage moves an iterator past a corrupt block, if it has stopped at one. To show where data is missing, it adds
+// the last key before the gap to the response's Incomplete list.
 func (b *pageBuilder) skipDamage(s *space, reached []byte) error {
 	if err := s.rows.Err(); !errors.Is(err, engine.ErrDamaged) {
 		return err
@@ -113,8 +117,8 @@ func (b *pageBuilder) skipDamage(s *space, reached []byte) error {
 	return rows.Err()
 }
 
-// add appends a key to the page, with its string value or with the piece of its collection that starts at the offset.
-// It returns the offset of the next piece, or zero if the key is complete.
+// add appends a key and its value to the response. A collection is added in pieces: each call adds the piece that
+// starts at the given offset. The result is the offset of the next piece, or zero if the value is complete.
 func (b *pageBuilder) add(s *space, key []byte, offset uint64) (next uint64, err error) {
 	head, err := keys.ParseRecord(s.rows.Value())
 	if err != nil {
@@ -142,7 +146,8 @@ func (b *pageBuilder) add(s *space, key []byte, offset uint64) (next uint64, err
 	return next, nil
 }
 
-// pass advances each iterator that is at the given key.
+// pass moves past a user key once it has been handled. Several spaces may hold the key, so pass advances every
+// iterator that is at this key.
 func (b *pageBuilder) pass(key []byte) {
 	for _, s := range b.spaces {
 		if s.rows.Valid() && bytes.Equal(keys.UserKey(s.rows.Key()), key) {
@@ -153,7 +158,7 @@ func (b *pageBuilder) pass(key []byte) {
 
 var errLoading = errors.New("the collection was still being loaded")
 
-// dumpPiece returns the encoded part of a collection that starts at an offset.
+// dumpPiece serializes one piece of a collection, such as a Redis hash. The offset says where the piece starts.
 func dumpPiece(view engine.View, key []byte, head *keys.Record, offset uint64) ([]byte, error) {
 	op := collection.DumpOp(offset)
 	result, err := collection.Run(&op, collection.Stored{
@@ -172,14 +177,15 @@ func dumpPiece(view engine.View, key []byte, head *keys.Record, offset uint64) (
 	}
 }
 
-// nodes reads the nodes of one collection.
+// nodes reads the parts of one collection, such as a Redis hash. A collection is stored as a tree, and each tree node
+// has its own key in the engine.
 type nodes struct {
 	view       engine.View
 	hash       partition.Hash
 	collection uint64
 }
 
-// Node implements collection.Nodes.
+// Node reads one node of the tree that stores the collection. It implements collection.Nodes.
 func (n nodes) Node(number uint64) ([]byte, error) {
 	key := keys.NodeKey(n.hash, n.collection, number)
 	value, ok, err := n.view.Get(key[:])

@@ -14,27 +14,32 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A supervisor restarts a store at once, so anything that one start learns about the data directory must be saved for
-// the next start. The boot record saves the directory's earlier boots, whether the directory was refused as an old
-// copy, and any loss of synced data.
+// The boot record carries information from one start of a store to the next. It holds the data directory's earlier
+// boots, any loss of synced data, and whether the cluster has refused the directory as an outdated copy.
+//
+// Such problems must be saved because a supervisor such as systemd restarts a failed store at once, and the next
+// start might not detect them again.
 
-// Start is what a process knows when it opens the local space.
+// Start holds the inputs that Open needs to record a new boot of the store.
 type Start struct {
 	// OSBoot is the boot ID of the machine.
 	OSBoot string
-	// Random draws the directory ID and the nonce.
+	// Random returns random numbers, for the ID of a new data directory and for the nonce that identifies this boot.
 	Random func() uint64
 	// Suspect says why the engine may have lost synced data (R39). It is nil if there is no sign of that.
 	Suspect error
-	// RejoinOldCopy lets a directory that was refused as an old copy start, with new replica IDs.
+	// RejoinOldCopy lets the store start even though the cluster has refused its data directory as an outdated copy.
+	// The replicas then get new IDs.
 	RejoinOldCopy bool
-	// RestoreAs, if not zero, is the cluster that the store belongs to from this boot on (R71).
+	// RestoreAs is the ID of the new cluster that a store joins when it is restored from a volume snapshot (R71). It
+	// is zero in a normal start.
 	RestoreAs ident.ClusterID
 }
 
-// skippedBoots applies when a store rejoins on an old copy of its directory. The store's boot number jumps this far
-// beyond the last boot known to the process that refused the store. That process may have missed some restarts, whose
-// replica IDs must not be used again (R2).
+// skippedBoots is how far the boot number jumps when a store rejoins with an outdated copy of its data directory.
+// Replica IDs contain the boot number, so a number must never be used twice (R2). The copy does not know which
+// numbers were used after it was made, and the cluster may not have seen them all either. So the store jumps far past
+// the last known number.
 const skippedBoots = 1000
 
 // begin reads the store's identity and previous boot, and durably writes the record of this boot.
@@ -80,8 +85,8 @@ func (l *Records) begin(start Start) error {
 	return nil
 }
 
-// readFormer sets l.Former to the last boot that got as far as resuming the Raft logs. By default that is the
-// previous boot.
+// readFormer sets l.Former to the last boot that got as far as loading the Raft logs. If the database names no such
+// boot, readFormer uses the previous boot, and saves that choice in the batch b.
 func (l *Records) readFormer(b engine.Batch, previous *localpb.Boot) error {
 	l.Former = &localpb.Boot{}
 	known, err := l.read(formerKey, l.Former)
@@ -92,11 +97,16 @@ func (l *Records) readFormer(b engine.Batch, previous *localpb.Boot) error {
 	return err
 }
 
-// restoreAs moves the store to another cluster, and returns the record to use as its previous boot there.
+// restoreAs moves a store into a new cluster after a restore from a volume snapshot. It returns the record to use as
+// the store's previous boot.
 //
-// The other stores may have been copied later, and know of votes, entries and boots that this directory lacks. So no
-// replica keeps its ID: the saved log tails are dropped, and the log files belong to the former cluster. With new
-// IDs, the check for old copies is unnecessary. The store passes that check because it lists no earlier boots.
+// The snapshots of other stores may have been taken later. Those stores may then remember votes, entries and boots
+// that this store has forgotten. So every replica must get a new ID, which happens when the replica finds no Raft
+// log. restoreAs therefore deletes the log entries that a clean stop saved in the database. The log files can stay:
+// they belong to the old cluster, and are rejected.
+//
+// The returned record lists no earlier boots, so that peers do not refuse the data directory as outdated. The new
+// replica IDs make this safe.
 func (l *Records) restoreAs(b engine.Batch, cluster ident.ClusterID, previous *localpb.Boot) (*localpb.Boot, error) {
 	l.Identity.Cluster = uint64(cluster)
 	put(b, identityKey, l.Identity)
@@ -114,10 +124,13 @@ func (l *Records) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot,
 	next := &localpb.Boot{
 		Format: Format, Boot: previous.Boot + 1, Nonce: start.Random(), OsBootId: start.OSBoot,
 		Ancestors: previous.Ancestors, Suspect: previous.Suspect,
-		Unannounced: l.Identity.Store != 0, // A new store announces its boot by registering, before it resumes any Raft log.
+		// Unannounced means that no other process knows of this boot yet. An existing store makes its boot known only
+		// after it has loaded its Raft logs. A new store registers with the placement driver first, so its boot
+		// counts as known from the start.
+		Unannounced: l.Identity.Store != 0,
 	}
-	// Failed starts are not listed as ancestors, so that a crash loop cannot push the boots that really ran out of
-	// the list.
+	// Add the previous boot to the list of earlier boots, unless it failed before any other process saw it. The list
+	// is bounded, so a crash loop would otherwise displace the boots that matter.
 	if previous.Boot != 0 && !previous.Unannounced {
 		parent := &metapb.BootMark{Boot: previous.Boot, Nonce: previous.Nonce, Sequence: l.engine.Sequence()}
 		next.Ancestors = lineage.Extend(next.Ancestors, parent)
@@ -141,7 +154,8 @@ func (l *Records) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot,
 	return next, nil
 }
 
-// Suspect returns why this boot must give up all replica IDs (store.Config.Suspect), or nil.
+// Suspect returns why the store may have lost synced data, or nil. After such a loss, all its replicas must rejoin
+// with new IDs (see store.Config.Suspect).
 func (l *Records) Suspect() error {
 	if l.Boot.Suspect == "" {
 		return nil
@@ -149,8 +163,8 @@ func (l *Records) Suspect() error {
 	return errors.New(l.Boot.Suspect)
 }
 
-// PutResumed records that this boot has resumed the Raft logs and recorded any damage to them. Once the batch is
-// synced, the store may announce this boot to other processes.
+// PutResumed records that this boot has completed two steps of the start: loading the Raft logs, and marking the
+// replicas that may have lost data. Once the batch is synced, the store may tell other processes about this boot.
 func (l *Records) PutResumed(b engine.Batch, log metapb.RaftLog) {
 	resumed := proto.CloneOf(l.Boot)
 	resumed.RaftLog = log
@@ -160,8 +174,8 @@ func (l *Records) PutResumed(b engine.Batch, log metapb.RaftLog) {
 	put(b, formerKey, resumed)
 }
 
-// RecordSuspect persists that the running store has found a loss of synced data. The next boot
-// then gives up all replica IDs.
+// RecordSuspect persists that the running store has found a loss of synced data. At the next boot, all its replicas
+// rejoin with new IDs.
 func (l *Records) RecordSuspect(why error) error {
 	l.bootRecord.Lock()
 	defer l.bootRecord.Unlock()
@@ -173,15 +187,16 @@ func (l *Records) RecordSuspect(why error) error {
 	return l.save(bootKey, boot, true)
 }
 
-// RecordRefusal persists that a peer or the placement driver has recognised this directory as an old copy. Later
-// starts then fail even if that process is down (R1).
+// RecordRefusal persists that a peer or the placement driver has refused this store, because its data directory is an
+// outdated copy. Later starts then fail even if that peer or driver is down (R1).
 func (l *Records) RecordRefusal(refusal *metapb.OldCopy) error {
 	l.bootRecord.Lock()
 	defer l.bootRecord.Unlock()
 	refused := proto.CloneOf(l.Boot)
 	refused.Refusal = proto.CloneOf(refusal)
 	refused.Refusal.SeenBoot = max(refusal.SeenBoot, l.Boot.Boot)
-	// Releases up to 0.4 ignore the recorded refusal, but the maximum boot number keeps them from starting.
+	// Set the boot number to its maximum, which makes releases up to 0.4 refuse to start on this directory. Those
+	// releases do not know the Refusal field.
 	refused.Boot = ident.MaxBoot
 	return l.save(bootKey, refused, true)
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Format is the format version of every record in the local space. Records with a higher version are refused.
+// Format is the format version of the records that a store keeps about itself. Records with a higher version are
+// refused.
 const Format = 1
 
 // The keys of the records that exist once per store.
@@ -24,8 +25,8 @@ var (
 	durabilityKey = []byte("durability")
 )
 
-// In a key, each prefix is followed by a number: a store ID after lifePrefix, a space after keptPrefix, and a
-// shard ID after the others.
+// These are the key prefixes of the records that a store has many of. A prefix is followed by a shard ID, with two
+// exceptions. lifePrefix is followed by a store ID, and keptPrefix by the number of an engine space.
 const (
 	replicaPrefix      = "replica/"
 	votePrefix         = "vote/"
@@ -42,7 +43,7 @@ func numberedKey(prefix string, number uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte(prefix), number)
 }
 
-// formatted is a record of package localpb.
+// formatted is a stored protobuf message that carries its format version.
 type formatted interface {
 	proto.Message
 	GetFormat() uint32
@@ -113,7 +114,7 @@ func parse(value []byte, m formatted) error {
 	return nil
 }
 
-// byShard reads all records under a prefix whose numbers are shard IDs.
+// byShard reads all records whose keys consist of the prefix and a shard ID, and returns them by shard.
 func byShard[T any, P interface {
 	*T
 	formatted

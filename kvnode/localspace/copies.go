@@ -16,18 +16,19 @@ import (
 
 // Copy is the data of one shard in a store's database.
 type Copy struct {
-	// State is the input from which package coverage decides whether the copy may be deleted.
+	// State holds the generation and log position that the data has reached. Package "coverage" uses it to decide
+	// whether the data may be deleted.
 	State *metapb.CopyState
 	Space engine.Space
 	Bytes uint64
-	// Kept says that the copy belongs to no replica, and waits for an administrator.
+	// Kept says that this is a kept copy: no replica uses the data, but it stays until an administrator discards it.
 	Kept bool
-	// Ended says that the copy's shard has split.
+	// Ended says that the shard has split, and so takes no more writes.
 	Ended bool
 }
 
-// Inventory lists the copies of shard data in a database that no store is running on. The replicas' copies come
-// first, followed by the copies that are kept for an administrator. Inventory writes nothing.
+// Inventory lists all shard data in a database, without writing anything. The replicas' data comes first. It is
+// followed by the kept copies (old data that no replica uses). The database must not be in use by a running store.
 func Inventory(e engine.Engine) ([]Copy, error) {
 	view, err := e.View(engine.Local)
 	if err != nil {
@@ -59,7 +60,7 @@ func Inventory(e engine.Engine) ([]Copy, error) {
 	return all, err
 }
 
-// DescribeCopy reads where a replica's data stands in the history of its shard.
+// DescribeCopy returns the size of a replica's data, and the generation and log position that the data has reached.
 func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 	view, err := l.engine.View(engine.Space(row.Space))
 	if err != nil {
@@ -76,7 +77,7 @@ func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 		return Copy{}, fmt.Errorf("shard %d: %w", row.Shard.Id, err)
 	}
 	last := state.Applied
-	if conf.End != nil { // entries after the split that ended the shard have no effect
+	if conf.End != nil { // If the shard has split, use the position of the split. Later entries have no effect.
 		c.Ended, last = true, conf.End.At
 	}
 	acknowledged, err := l.acknowledgedIndex(row, &state)
@@ -87,8 +88,11 @@ func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 	return c, err
 }
 
-// acknowledgedIndex returns the highest log index that may have been acknowledged to clients (R64). That is the
-// replica's applied index, unless the replica followed a leader that reports how far it has synced.
+// acknowledgedIndex returns the highest log index that may have been acknowledged to clients (R64). For a leader,
+// this is the applied index. For a follower, it is the index that the leader last reported as synced.
+//
+// If the shard's feature level is below level.Repair, leaders send no such reports. A follower then uses its applied
+// index too.
 func (l *Records) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uint64, error) {
 	followed := state.LastLeader.Term == state.Applied.Term && state.LastLeader.Leader.Store() != ident.PeerID(row.Peer).Store()
 	if !followed || state.Level < level.Repair {
@@ -101,18 +105,20 @@ func (l *Records) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uin
 	return record.Index, nil
 }
 
-// PutKept records that a space belongs to no replica, but must stay until an administrator discards it (R63).
+// PutKept marks a space as a kept copy: no replica uses it, but it must stay until an administrator discards it
+// (R63).
 func PutKept(b engine.Batch, r *localpb.Kept) {
 	r.Format = Format
 	put(b, numberedKey(keptPrefix, uint64(r.Space)), r)
 }
 
-// DropKept deletes the record that keeps a space for an administrator.
+// DropKept deletes the record that marks a space as a kept copy (unused data that must not be deleted).
 func DropKept(b engine.Batch, space engine.Space) {
 	b.Delete(engine.Local, numberedKey(keptPrefix, uint64(space)))
 }
 
-// Kept reads the records of the spaces that are kept for an administrator, in the order of the spaces' numbers.
+// Kept reads the records of the store's kept copies, sorted by space number. A kept copy is data that no replica
+// uses, but that stays until an administrator discards it.
 func (l *Records) Kept() (all []*localpb.Kept, err error) {
 	err = l.each(keptPrefix, func(_ uint64, value []byte) error {
 		r := &localpb.Kept{}

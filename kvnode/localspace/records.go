@@ -12,27 +12,31 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Records reads and writes the local space of one store. Open fills the exported fields.
+// Records reads and writes what a store persists about itself, such as its identity and its list of replicas. Open
+// fills the exported fields.
 type Records struct {
 	engine engine.Engine
 	view   engine.View
 
 	Identity *localpb.Identity
 	Boot     *localpb.Boot
-	// Former is the last boot that got as far as resuming the Raft logs, or nil. Boots that ended earlier do not
-	// count, because they have not recorded the damage of a power loss.
+	// Former is the latest earlier boot that finished loading the Raft logs, or nil if there is none.
+	//
+	// A boot that failed before finishing this step does not count. Such a boot has not recorded which replicas lost
+	// data in a preceding power failure. Counting it would hide that power failure from the current boot.
 	Former *localpb.Boot
-	// Found is the state in which this start found the database: the recorded boot, and the sequence number.
+	// Found describes the database as it was at startup, before this boot wrote to it. It holds the last recorded
+	// boot and the engine's sequence number, which grows with each write.
 	Found *metapb.BootMark
-	// plan is the durability plan that was saved before this start, or given to a new store. It is nil if there is
-	// none.
+	// plan holds the cluster's durability settings and any change of them that is under way. An existing store reads
+	// it from disk, and a new store gets it when it registers. It is nil if the settings have never changed.
 	plan *metapb.DurabilityPlan
-	// bootRecord orders the changes that a running store makes to its boot record.
+	// bootRecord is held while the running store updates the stored record of this boot.
 	bootRecord sync.Mutex
 }
 
-// Open reads the local space, creates an identity if there is none, and syncs a new boot
-// record before any message is sent (R1).
+// Open reads the records that a store keeps about itself, and creates an identity for a new store. It also syncs a
+// record of this boot, which must happen before the store sends any message (R1).
 func Open(e engine.Engine, start Start) (*Records, error) {
 	view, err := e.View(engine.Local)
 	if err != nil {
@@ -46,7 +50,7 @@ func Open(e engine.Engine, start Start) (*Records, error) {
 	return l, nil
 }
 
-// Close releases the local space.
+// Close releases the engine view through which the records are read.
 func (l *Records) Close() { l.view.Release() }
 
 // Admit persists the IDs that the placement driver assigned, and the cluster's settings.
@@ -64,18 +68,24 @@ func (l *Records) Admit(cluster ident.ClusterID, store ident.StoreID) error {
 	return nil
 }
 
-// SetDurability sets the durability of a new store, which Admit then persists. The plan is nil if the cluster has
-// never changed its durability. A store that has been admitted learns of changes through store.Durability.
+// SetDurability gives a new store the cluster's durability settings, which Admit then persists. "created" holds the
+// cluster's original settings. "plan" is their latest change, or nil if there was none.
+//
+// The call does nothing if the store has already joined. Such a store learns of changes through store.Durability.
 func (l *Records) SetDurability(created *metapb.Durability, plan *metapb.DurabilityPlan) {
 	if l.Identity.Store != 0 {
-		return // do not write the fields, because other goroutines are already reading them
+		return // The store has already joined, so change nothing. Other goroutines may be reading l.Identity and l.plan.
 	}
 	l.Identity.Durability = cmp.Or(plan.GetAssigned(), created).Settled()
 	l.plan = plan
 }
 
-// SetReads sets the read mode that the cluster was created with; Admit persists it. After admission only a
-// cluster-wide DurabilityPlan can change the mode, because leases depend on all stores.
+// SetReads tells a new store whether the cluster was created with read leases. The method Admit persists this setting
+// later.
+//
+// If the store has already joined, SetReads changes nothing, and fails if r differs from the persisted setting.
+// Leases are safe only if all stores honour them, so only a cluster-wide change (a DurabilityPlan) may turn them on
+// or off.
 func (l *Records) SetReads(r *metapb.Reads) error {
 	switch {
 	case l.Identity.Store == 0:
@@ -87,22 +97,23 @@ func (l *Records) SetReads(r *metapb.Reads) error {
 	return nil
 }
 
-// Leases reports whether the cluster was created with leases.
+// Leases reports whether the setting reads.lease was on when the cluster was created.
 func (l *Records) Leases() bool { return l.Identity.Reads.GetLease() }
 
-// DurabilityPlan returns the plan that the store followed when its previous boot ended.
+// DurabilityPlan returns the durability settings with which this boot started, such as raft.log and wal.sync. An
+// existing store has read them from disk, and a new store has got them from the placement driver. If the settings
+// were being changed at that time, the result describes the change too.
 func (l *Records) DurabilityPlan() *metapb.DurabilityPlan {
 	return cmp.Or(l.plan, metapb.FirstPlan(l.Identity.Durability))
 }
 
-// SaveDurabilityPlan syncs the plan that the store follows from now on. The method DurabilityPlan returns this plan
-// only after the next start.
+// SaveDurabilityPlan persists and syncs new durability settings, such as raft.log and wal.sync. It does not update
+// the copy in memory, so l.DurabilityPlan returns the old settings until the store restarts.
 func (l *Records) SaveDurabilityPlan(plan *metapb.DurabilityPlan) error {
 	return l.save(durabilityKey, &localpb.Durability{Format: Format, Plan: plan}, true)
 }
 
-// LogWasOnDisk reports whether the existing Raft log files, which the manifest lists, were written with
-// raft.log=disk.
+// LogWasOnDisk reports whether the store's existing Raft log files were written with raft.log=disk.
 func (l *Records) LogWasOnDisk() bool {
 	return cmp.Or(l.Former.GetRaftLog(), l.Identity.Durability.GetRaftLog()) == metapb.RaftLog_RAFT_LOG_DISK
 }
@@ -113,7 +124,7 @@ func (l *Records) SaveAddresses(a *localpb.Addresses) error {
 	return l.save(addressesKey, a, false)
 }
 
-// Addresses returns the last saved addresses.
+// Addresses returns the last saved addresses of the cluster's stores.
 func (l *Records) Addresses() (*localpb.Addresses, error) {
 	a := &localpb.Addresses{}
 	_, err := l.read(addressesKey, a)
@@ -126,7 +137,7 @@ func (l *Records) SaveLife(store ident.StoreID, seen *metapb.BootMark) error {
 	return l.save(numberedKey(lifePrefix, uint64(store)), life, true)
 }
 
-// Lives returns the newest known boots of other stores.
+// Lives returns the newest known boot of each other store. A life is another word for a boot.
 func (l *Records) Lives() (map[ident.StoreID]*metapb.BootMark, error) {
 	lives := map[ident.StoreID]*metapb.BootMark{}
 	err := l.each(lifePrefix, func(number uint64, value []byte) error {

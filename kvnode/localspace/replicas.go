@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Replicas reads the catalogue, which has one row for each replica of the store, in the order of shard IDs.
+// Replicas reads the store's persisted list of its replicas (the catalogue), sorted by shard ID.
 func (l *Records) Replicas() ([]*localpb.Replica, error) {
 	var rows []*localpb.Replica
 	err := l.each(replicaPrefix, func(number uint64, value []byte) error {
@@ -25,20 +25,22 @@ func (l *Records) Replicas() ([]*localpb.Replica, error) {
 	return rows, err
 }
 
-// Replica reads one row of the catalogue. The row is empty if the store has no replica of the shard.
+// Replica reads the record that describes this store's replica of a shard. The record is empty if there is no such
+// replica.
 func (l *Records) Replica(shard ident.ShardID) (*localpb.Replica, error) {
 	row := &localpb.Replica{}
 	_, err := l.read(numberedKey(replicaPrefix, uint64(shard)), row)
 	return row, err
 }
 
-// PutReplica writes a replica's row of the catalogue.
+// PutReplica adds a replica to the store's persisted list of replicas, or updates its record there.
 func PutReplica(b engine.Batch, row *localpb.Replica) {
 	row.Format = Format
 	put(b, numberedKey(replicaPrefix, row.Shard.Id), row)
 }
 
-// DropReplica deletes a replica's catalogue row and the records that belong to it.
+// DropReplica removes a replica from the store's persisted list of replicas. It also deletes the replica's vote,
+// saved log entries and acknowledged index.
 func DropReplica(b engine.Batch, shard ident.ShardID) {
 	for _, prefix := range []string{replicaPrefix, votePrefix, tailPrefix, acknowledgedPrefix} {
 		b.Delete(engine.Local, numberedKey(prefix, uint64(shard)))
@@ -62,7 +64,7 @@ func PutDamage(b engine.Batch, shard ident.ShardID, d *localpb.Damage) {
 	put(b, numberedKey(damagePrefix, uint64(shard)), d)
 }
 
-// DropDamage deletes a shard's damage record.
+// DropDamage deletes the record which says that a shard's replica may have lost data.
 func DropDamage(b engine.Batch, shard ident.ShardID) {
 	b.Delete(engine.Local, numberedKey(damagePrefix, uint64(shard)))
 }
@@ -72,18 +74,20 @@ func (l *Records) Damages() (map[ident.ShardID]*localpb.Damage, error) {
 	return byShard[localpb.Damage](l, damagePrefix)
 }
 
-// PutTail saves the unapplied end of a replica's log at a clean stop.
+// PutTail saves the tail of a replica's Raft log, which is the entries that are not yet applied. The store calls it
+// during a clean shutdown.
 func PutTail(b engine.Batch, shard ident.ShardID, t *localpb.Tail) {
 	t.Format = Format
 	put(b, numberedKey(tailPrefix, uint64(shard)), t)
 }
 
-// Tails reads the log tails that a clean stop saved.
+// Tails reads the unapplied Raft log entries that each replica saved at a clean stop.
 func (l *Records) Tails() (map[ident.ShardID]*localpb.Tail, error) {
 	return byShard[localpb.Tail](l, tailPrefix)
 }
 
-// DropTails deletes the log tails that a clean stop saved. A tail must be used only once.
+// DropTails deletes the unapplied Raft log entries that the replicas saved at a clean stop. The entries are valid
+// only for the first start after that stop.
 func (l *Records) DropTails(b engine.Batch) error {
 	return l.each(tailPrefix, func(number uint64, _ []byte) error {
 		b.Delete(engine.Local, numberedKey(tailPrefix, number))
@@ -91,24 +95,25 @@ func (l *Records) DropTails(b engine.Batch) error {
 	})
 }
 
-// PutSuspension records that a shard's copy must not serve.
+// PutSuspension records that this store's replica of a shard is suspended, and so must not serve its data.
 func PutSuspension(b engine.Batch, shard ident.ShardID, s *localpb.Suspension) {
 	s.Format = Format
 	put(b, numberedKey(suspensionPrefix, uint64(shard)), s)
 }
 
-// DropSuspension deletes a shard's suspension. Each batch that replaces or removes a copy must do so.
+// DropSuspension deletes the record that marks a shard's replica as suspended. Call it in every batch that replaces
+// or removes the replica's data.
 func DropSuspension(b engine.Batch, shard ident.ShardID) {
 	b.Delete(engine.Local, numberedKey(suspensionPrefix, uint64(shard)))
 }
 
-// Suspensions reads the records of the suspended copies.
+// Suspensions reads which of the store's replicas are suspended.
 func (l *Records) Suspensions() (map[ident.ShardID]*localpb.Suspension, error) {
 	return byShard[localpb.Suspension](l, suspensionPrefix)
 }
 
-// PutAcknowledged records the index up to which a shard's leader has synced. The leader may have acknowledged writes
-// up to that index (R64).
+// PutAcknowledged records the highest log index whose write a shard's leader may have acknowledged to a client. This
+// is the index up to which the leader has synced to disk (R64).
 func PutAcknowledged(b engine.Batch, shard ident.ShardID, a *localpb.Acknowledged) {
 	a.Format = Format
 	put(b, numberedKey(acknowledgedPrefix, uint64(shard)), a)

@@ -21,7 +21,7 @@ func DropSplit(b engine.Batch, parent ident.ShardID) {
 	b.Delete(engine.Local, numberedKey(splitPrefix, uint64(parent)))
 }
 
-// Splits reads the records of the splits, in the order of their parents.
+// Splits reads the progress records of the splits, sorted by the ID of the shard that splits.
 func (l *Records) Splits() ([]*localpb.Split, error) {
 	var all []*localpb.Split
 	err := l.each(splitPrefix, func(_ uint64, value []byte) error {
@@ -38,8 +38,8 @@ func (l *Records) Splits() ([]*localpb.Split, error) {
 	return all, err
 }
 
-// CheckSplit returns an error if a split has the wrong number of children. Records.Splits refuses to read such a
-// record.
+// CheckSplit returns an error if a shard's split has the wrong number of child shards. If such a split were saved,
+// Records.Splits would fail to load it.
 func CheckSplit(parent *metapb.Shard) error {
 	if n := len(parent.GetSplit().GetChildren()); n != fsm.Children {
 		return fmt.Errorf("a split of shard %d has %d children", parent.GetId(), n)

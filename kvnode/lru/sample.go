@@ -4,12 +4,13 @@ import "slices"
 
 const sampleSlots = 256
 
-// sample is a uniform sample of the keys that a sweep has passed. The hash of a key selects a slot, and each slot
-// keeps the key with the lowest hash, so no position in the cache is preferred. A deleted key leaves the sample after
-// two full passes over the cache (laps).
+// sample is a uniform sample of a cache's keys, collected during the search for keys to evict. The hash of a key
+// selects a slot. If several keys select the same slot, the one with the lowest hash is kept, so the order of reading
+// does not matter. A deleted key leaves the sample after two full passes over the cache (laps).
 type sample [sampleSlots]sampled
 
-// sampled is one slot of a sample. It is empty while its version is zero.
+// sampled describes one key in a sample: its hash, its version, and the pass over the cache that last saw it. A zero
+// version marks an empty slot.
 type sampled struct{ hash, version, lap uint64 }
 
 func (k *sampled) isCurrent(lap uint64) bool { return k.version != 0 && k.lap+1 >= lap }
@@ -26,8 +27,8 @@ func (s *sample) forget(hash uint64) {
 	}
 }
 
-// threshold returns the rank of the newest key that counts as cold, which means in the oldest 1/coldPart of the
-// sample. If the sample is empty, no key counts as cold.
+// threshold returns the age that separates the oldest 1/coldPart of the sampled keys from the rest. Keys at least
+// that old count as cold, and may be evicted. If the sample is empty, no key counts as cold.
 func (s *sample) threshold(table *Table, lap uint64) rank {
 	ranks := make([]rank, 0, sampleSlots)
 	for i := range s {

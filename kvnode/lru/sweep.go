@@ -12,29 +12,32 @@ import (
 const (
 	// MaxVictims bounds the number of keys that one call of Choose returns for eviction.
 	MaxVictims = 1024
-	// One call of Choose reads at least minRows, so that it ranks all keys of a small cache. It stops at maxRows or
-	// maxReadBytes, because other shards are waiting.
+	// These constants bound one search for keys to evict (Sweep.Choose). The search reads minRows keys even if it
+	// finds enough old keys sooner. A cache with fewer keys is thus read completely. The search stops at maxRows or
+	// maxReadBytes, so that it does not delay other shards.
 	minRows      = 256
 	maxRows      = 4096
 	maxReadBytes = 4 << 20
-	// A key is cold if it is in the oldest 1/coldPart of its cache.
+	// coldPart defines which keys are cold, meaning old enough to evict: the least recently used 1/coldPart of a
+	// cache's keys.
 	coldPart = 4
-	// The effort of a sweep is the number of rows that it has read, plus one for each effortBytes of their size. If
-	// the effort reaches maxEffort without a key to evict, Choose evicts the oldest 1/fallbackPart of the rows that
-	// it has just read, even if they are not cold.
+	// These constants bound the search for a key that is old enough to evict. Reading a key costs one unit of effort,
+	// plus one for every effortBytes of data. When the total reaches maxEffort, the search settles for the keys that
+	// it has just read, and evicts the oldest 1/fallbackPart of them. The cache may have older keys elsewhere.
 	effortBytes  = 4 << 10
 	maxEffort    = 4 * maxRows
 	fallbackPart = 16
 )
 
-// Row is one key of a cache.
+// Row describes one stored key that is considered for eviction.
 type Row struct {
 	Key     []byte
 	Version uint64
-	// Bytes is what evicting the key frees, and ReadBytes is what it cost to read the key.
+	// Bytes is the storage that is freed if the key is evicted. ReadBytes is how much data was read to examine the
+	// key.
 	Bytes     uint64
 	ReadBytes int
-	// Evictable is false for a key that must stay.
+	// Evictable is false if the key is locked, or if only keys with an expiry may be evicted and this key has none.
 	Evictable bool
 }
 
@@ -54,16 +57,17 @@ func (a Amount) covers(need Amount) bool {
 	return a.Keys >= MaxVictims || a.Keys >= need.Keys && a.Bytes >= need.Bytes
 }
 
-// Goal is what one call of Choose should evict. If Need is zero, the call only refreshes the sweep's ColdKeys.
+// Goal tells Sweep.Choose how much to evict from a cache. If Goal.Need is zero, nothing is evicted, and the call only
+// updates the estimated age of the cache's oldest keys.
 type Goal struct {
 	Need Amount
-	// A key that has been idle for less than MinIdleMs at the time NowMs is not evicted, because other shards have
-	// older keys.
+	// A key is evicted only if it has been unused for at least MinIdleMs at the time NowMs. The caller sets MinIdleMs
+	// so that this shard does not evict newer keys while other shards still have older ones.
 	NowMs, MinIdleMs uint64
 }
 
-// latestUse returns the latest time of last use that a key may have and still be evicted, in the unit of
-// Table.lastUse.
+// latestUse returns the cut-off time for eviction. A key must not be evicted if Table.lastUse returns a later time
+// for it.
 func (g Goal) latestUse() uint64 {
 	if g.MinIdleMs == 0 {
 		return math.MaxUint64
@@ -75,53 +79,60 @@ func (g Goal) latestUse() uint64 {
 // ready for use.
 //
 // Redis samples random keys, but an engine can only read keys in order. Neighbouring keys, such as all keys with one
-// prefix, are often equally hot. The oldest rows of one step may thus be among the newest of the cache. A sweep
-// therefore keeps a sample of all keys that it passes, and evicts only rows that are old compared with that sample.
-// In a steady state it reads about four rows for each evicted key.
+// prefix, are often equally hot. So even the oldest key of a range may be newer than most of the cache. A Sweep
+// therefore keeps a sample of all keys that it has read, and evicts only keys that are old compared with that sample.
+// In a steady state it reads about four keys for each key that it evicts.
 type Sweep struct {
-	next   []byte // the key at which the next step begins; nil means the first key
-	lap    uint64
-	sample *sample // allocated by the first step, because a cache that never fills needs no sample
-	// warm says that the sample is usable: the sweep has passed all keys once, or has reached maxEffort.
+	next []byte // next is the key at which Choose resumes reading. If it is nil, Choose starts at the cache's first key.
+	lap  uint64
+	// sample is a random sample of the cache's keys. It is allocated at the first search for keys to evict, because a
+	// cache that never fills needs no sample.
+	sample *sample
+	// warm is true once the sample has seen enough keys to represent the cache. It is set after one full pass over
+	// the cache, or earlier if the counter s.effort reaches maxEffort.
 	warm bool
-	// effort counts the rows read since a key was last chosen for eviction, plus one for each effortBytes of their
-	// size.
+	// effort measures the reading done since a key was last chosen for eviction. It grows by one for each key, and by
+	// one for every effortBytes of data.
 	effort int
 	cold   ColdKeys
 }
 
-// rank orders keys by their last use. Keys whose last use is not in the Table are ordered by their last write.
+// rank orders keys for eviction, least recently used first. Keys with no recorded use are ordered by their version,
+// that is, by their last write.
 type rank struct{ lastUse, version uint64 }
 
 func (r rank) compare(other rank) int {
 	return cmp.Or(cmp.Compare(r.lastUse, other.lastUse), cmp.Compare(r.version, other.version))
 }
 
-// candidate is an evictable row.
+// candidate is a key that may be evicted.
 type candidate struct {
 	Row
 	hash uint64
 	rank rank
 }
 
-// step is the state of one call of Choose.
+// step holds the state of one search for keys to evict, which is one call of Sweep.Choose.
 type step struct {
 	sweep *Sweep
 	table *Table
 	goal  Goal
-	// threshold is the rank of the newest key that counts as cold. It is valid only once Sweep.warm is set.
+	// threshold separates the keys that are old enough to evict from the newer keys. It is computed from a sample of
+	// the cache, and is valid only once enough keys have been sampled (Sweep.warm).
 	threshold rank
 
 	candidates      []candidate
 	keys            []byte // the buffer that holds the candidates' keys
 	cold            Amount
 	rows, readBytes int
-	stopped         bool // the step ended before it had seen every key
+	stopped         bool // reading stopped before it had covered every key of the cache
 }
 
-// Choose reads the next rows, and returns the keys among them to evict. The returned keys free at most about what the
-// goal needs, and there may be none. If any evictable key is idle enough, repeated calls find a key to evict after a
-// bounded amount of reading.
+// Choose returns keys to evict. It continues reading the cache where the last call stopped. It tries to free the
+// amount goal.Need, but one call may return too few keys or none.
+//
+// Repeated calls are guaranteed to find a key after a bounded amount of reading. This assumes that some evictable key
+// has been unused for goal.MinIdleMs.
 func (s *Sweep) Choose(table *Table, rows Rows, goal Goal) ([]Row, error) {
 	if s.sample == nil {
 		s.sample = new(sample)
@@ -186,7 +197,9 @@ func (st *step) takeVictims() (victims []Row) {
 	slices.SortFunc(st.candidates, func(a, b candidate) int { return a.rank.compare(b.rank) })
 	var evenIfHot int
 	switch {
-	case !st.stopped: // this step has seen every key, so the shard has no older keys
+	// If the whole cache was read, no older keys remain to be found. So allow any candidate to be evicted, oldest
+	// first, even a recently used (hot) one.
+	case !st.stopped:
 		evenIfHot = len(st.candidates)
 	case st.sweep.effort >= maxEffort:
 		evenIfHot = max(1, len(st.candidates)/fallbackPart)

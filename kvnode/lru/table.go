@@ -1,9 +1,9 @@
 // Package lru chooses the keys that a cache evicts: approximately those that were used least recently (R57).
 //
-// A Table remembers when keys were last used, in a fixed amount of memory. A Sweep circles the keys of
-// one cache in one shard, and picks those that the table shows to be among the oldest. It also tells how
-// old its next victims are, so that a router can compare the shards. Neither is replicated or stored.
-// A wrong choice costs a miss, and never a wrong result.
+// A Table remembers when keys were last used, in a fixed amount of memory. A Sweep cycles through the keys of one
+// cache in one shard, and picks those that the Table shows to be among the oldest. It also estimates the age of the
+// keys that it would evict next, so that a router can compare the shards. Tables and Sweeps are neither replicated
+// nor persisted, because evicting the wrong key costs only a cache miss.
 //
 // The package has no goroutine, clock or engine, and imports nothing of the project.
 package lru
@@ -24,8 +24,9 @@ const (
 	timeMask = 1<<timeBits - 1
 )
 
-// Table maps the hashes of keys to their last use. A full bucket forgets its oldest key, so the table keeps roughly
-// the most recently used keys. It is safe for concurrent use, but a race can lose the record of one use.
+// Table is a hash table of fixed size that records when keys were last used. A full bucket forgets its oldest key, so
+// the table keeps roughly the most recently used keys. It is safe for concurrent use, but a race can lose the record
+// of one use.
 type Table struct{ buckets []bucket }
 
 type bucket [bucketSlots]atomic.Uint64
@@ -53,8 +54,8 @@ func (t *Table) Touch(key []byte, nowMs uint64) {
 	b[target].Store(hash&^timeMask | (nowMs+1)&timeMask)
 }
 
-// lastUse returns a number that is higher the later the key with this hash was used. It returns zero for a key that
-// is not in the table.
+// lastUse returns when the key with this hash was last used. The result is the time in milliseconds plus one. This
+// leaves zero to mean that the key is not in the table.
 func (t *Table) lastUse(hash uint64) uint64 {
 	b := t.bucketOf(hash)
 	for i := range b {

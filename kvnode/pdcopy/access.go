@@ -10,8 +10,10 @@ import (
 const accessKey = "/miruvor/access"
 
 // AccessRevision returns the revision of the access policy in a copy of the placement driver's records, or zero if
-// the copy has no readable policy. A restarted store uses the revision to tell which routers are too outdated to
-// evict keys (R58).
+// the copy has no readable policy.
+//
+// The policy includes the size limits of caches, which routers enforce by asking stores to evict keys. A restarted
+// store needs the revision to refuse such requests from routers whose limits may be outdated (R58).
 func AccessRevision(c *pdpb.RecordsCopy) uint64 {
 	var policy pdpb.AccessPolicy
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(c.Records[accessKey], &policy); err != nil {

@@ -17,16 +17,19 @@ import (
 )
 
 const (
-	// FileName names the file in a data directory that holds the copy of the placement driver's records.
+	// FileName names the file that holds a store's copy of the placement driver's records. The file is in the data
+	// directory.
 	FileName = "pd-records"
 	// Format is the version of the file's format.
 	Format = 1
-	// maxBytes bounds what a damaged file can make a store read. It is twice the size limit of a heartbeat message.
+	// maxBytes limits how much a store reads when it loads its copy of the placement driver's records. The limit
+	// guards against a corrupt file. It is twice the maximum size of a heartbeat response, in which the records
+	// arrive.
 	maxBytes = 32 << 20
 )
 
-// file stores a pdpb.RecordsCopy in gzip format, which adds a checksum. The gzip comment holds the format version and
-// the ID of the data directory.
+// file is the on-disk copy of the placement driver's records. It is compressed with gzip, which also provides a
+// checksum. The comment field of the gzip header holds the format version and the ID of the data directory.
 type file struct{ dir, directoryID string }
 
 func (f file) path() string  { return filepath.Join(f.dir, FileName) }

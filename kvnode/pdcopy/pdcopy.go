@@ -1,9 +1,10 @@
-// Package pdcopy keeps a store's copy of the placement driver's records, from which the drivers can
-// be rebuilt (R51). The store itself reads only the revision of the access policy from them.
+// Package pdcopy keeps a copy of the placement driver's records on each store. If the drivers lose their data, they
+// can be rebuilt from these copies (R51). The store itself uses only one value in the copy: the revision of the
+// access policy.
 //
-// The copy is a file beside the database, so that saving it syncs no shard data. The heartbeat's
-// goroutine applies updates in memory, and Run writes the latest state. A hung disk therefore delays
-// instructions, but not reports.
+// The copy is a file outside the database, so saving it does not force a sync of shard data. Updates arrive in
+// heartbeat responses, and are applied in memory. Run writes the file in the background, so a hung disk does not stop
+// the heartbeats. Only the driver's instructions wait until the file is written.
 package pdcopy
 
 import (
@@ -18,24 +19,26 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Copy is a store's copy of the placement driver's records. It is safe for concurrent use. The messages that it holds
-// are replaced, never modified.
+// Copy is a store's copy of the placement driver's records. It is safe for concurrent use. An update creates a new
+// pdpb.RecordsCopy instead of modifying the old one.
 type Copy struct {
 	file file
 	log  *slog.Logger
-	// changed wakes Run.
+	// changed signals to the Run goroutine that the records have changed and must be saved.
 	changed chan struct{}
 
 	mu            sync.Mutex
 	latest, saved *pdpb.RecordsCopy
-	// settled is closed once the file on disk either matches c.latest or has been removed.
+	// settled is closed once the disk holds no outdated copy of the placement driver's records. Either c.latest has
+	// been saved, or saving has failed and the old file has been removed.
 	settled chan struct{}
-	// overdue says that Apply has timed out waiting for a write, and that the file has not changed since.
+	// overdue is true if a call of Apply has timed out while waiting for the records to be saved. The next completed
+	// save clears it.
 	overdue bool
 }
 
-// Open reads the copy of the records in a data directory. A file that is damaged or has another directory ID is
-// ignored, and the placement driver sends the records again.
+// Open loads the store's copy of the placement driver's records. It ignores a file that is corrupt or was written for
+// another data directory. The driver then sends the records again.
 func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 	c := &Copy{file: file{dataDir, directoryID}, log: log, changed: make(chan struct{}, 1), settled: make(chan struct{})}
 	stored, err := c.file.read()
@@ -50,12 +53,15 @@ func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 	return c
 }
 
-// Apply applies the update of the records that a heartbeat response carries. A driver of an older release sends nil.
-// The store may follow the response's instructions only once the file on disk is up to date or removed. Apply waits
-// for that, within the timeout, and reports whether it has happened.
+// Apply updates the copy of the placement driver's records from a heartbeat response. The update is nil if the driver
+// is of an older release.
 //
-// After one timeout, Apply does not wait for the same write again. Waiting would delay later responses, which may
-// hold leader transfers.
+// It reports whether the store may follow the instructions in that response. The store may do so once its disk holds
+// no outdated copy: either the update was saved, or saving failed and the old file was removed. Apply waits for that
+// up to the timeout.
+//
+// After one timeout, later calls do not wait for the same write again. Waiting would delay later responses, which may
+// ask for leader transfers.
 func (c *Copy) Apply(update *pdpb.RecordsCopy, timeout time.Duration) bool {
 	settled, overdue := c.apply(update)
 	if timeout == 0 || overdue {
@@ -94,8 +100,9 @@ func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue
 	return c.settled, c.overdue
 }
 
-// updated returns the result of applying an update to a copy, or the same copy if nothing changes. A heartbeat stream
-// begins with a whole copy, and its updates arrive in order.
+// updated applies an update to a copy of the placement driver's records, and returns the result. If nothing changes,
+// it returns the same copy. No earlier update can have been missed, because each heartbeat stream begins with all
+// records, and then delivers every change in order.
 func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
 	switch {
 	case update == nil && was.Version != 0 && !was.Abandoned:
@@ -111,14 +118,14 @@ func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
 	return next
 }
 
-// Latest returns the newest copy of the records, which may not be on disk yet.
+// Latest returns the newest copy of the placement driver's records, which may not be on disk yet.
 func (c *Copy) Latest() *pdpb.RecordsCopy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.latest
 }
 
-// Saved describes the copy on disk, without its records.
+// Saved returns which version of the placement driver's records is on disk. The result omits the records themselves.
 func (c *Copy) Saved() *pdpb.RecordsCopy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -128,7 +135,8 @@ func (c *Copy) Saved() *pdpb.RecordsCopy {
 // retryAfter is the pause after a failed write.
 const retryAfter = 10 * time.Second
 
-// Run saves each change to disk until ctx ends. It calls the given function after each attempt to save.
+// Run writes the placement driver's records to disk whenever they change, until ctx ends. It calls the given function
+// after each attempt.
 func (c *Copy) Run(ctx context.Context, saved func()) {
 	var retry <-chan time.Time
 	for {
@@ -147,9 +155,11 @@ func (c *Copy) Run(ctx context.Context, saved func()) {
 	}
 }
 
-// save writes the latest copy, and removes the file if the write fails. A missing file, unlike an outdated one,
-// cannot mislead a rebuild of the placement drivers. A store with a full disk can therefore go on to follow the
-// instructions that free its space.
+// save writes the latest copy of the placement driver's records. If the write fails, save removes the old file, so
+// that the drivers cannot be rebuilt from outdated records.
+//
+// The removal also unblocks the store, which follows no instructions except leader transfers while an outdated file
+// exists. A store with a full disk could otherwise never follow the instructions that free its space.
 func (c *Copy) save() error {
 	c.mu.Lock()
 	latest, settled := c.latest, c.settled

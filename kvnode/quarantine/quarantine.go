@@ -1,9 +1,9 @@
-// Package quarantine keeps copies of the files that a repair cuts or discards. A repair infers
-// what happened, and may be wrong about the only copy of a write.
+// Package quarantine saves copies of damaged files before a starting store repairs them by truncating or deleting
+// them. A repair can misjudge the damage, and would then destroy what may be the only copy of a write.
 //
-// The files of one repair form a set: a subdirectory named kind-serial-checksum, which appears
-// complete or not at all. No program reads a set. The caller must be the only process that
-// uses the directory.
+// The files of one repair form a set: a subdirectory named kind-serial-checksum, which appears complete or not at
+// all. The sets are for administrators, and no program reads them. The caller must be the only process that uses the
+// directory.
 package quarantine
 
 import (
@@ -21,10 +21,11 @@ import (
 )
 
 const (
-	// maxSets is how many sets of files are kept for each kind of repair. The limit is per kind, so that frequent
-	// repairs do not displace the files of rare ones.
+	// Before each repair, the store saves the damaged files as one set. maxSets is how many sets are kept for each
+	// kind of file, such as the Raft log. Frequent repairs of one kind thus cannot displace the sets of another kind.
 	maxSets = 3
-	// reserveBytes of the disk stay free, so that the store can still start.
+	// reserveBytes is the disk space that must remain free after damaged files are copied to the quarantine, so that
+	// the store can still start.
 	reserveBytes = 64 << 20
 
 	incompleteName = "incomplete"
@@ -38,13 +39,15 @@ type Dir struct {
 	measure func(path string) (diskspace.Space, error)
 }
 
-// In returns the quarantine of a data directory. The subdirectory is created when files are first kept.
+// In returns the subdirectory of dataDir in which files are saved before a repair changes them. The subdirectory is
+// created on first use.
 func In(dataDir string, log *slog.Logger) *Dir {
 	return &Dir{path: filepath.Join(dataDir, "quarantine"), log: log, measure: diskspace.Of}
 }
 
-// Keep makes a durable copy of the files that a repair will change. It then removes the oldest copies from repairs of
-// the same kind. If Keep returns an error, the repair must not go on.
+// Keep makes a durable copy of damaged files before the caller repairs them. "kind" names the type of files, such as
+// "raft". Only the newest maxSets copies of each kind are kept. If Keep returns an error, the caller must not change
+// the files.
 func (d *Dir) Keep(kind, cause string, files []string) error {
 	if d == nil || len(files) == 0 {
 		return nil
@@ -70,8 +73,8 @@ func (d *Dir) keep(kind, cause string, files []string) (name string, err error) 
 	if err != nil {
 		return "", err
 	}
-	// Do not save the same files twice in a row. A crash loop repeats its repair, and the duplicates would displace
-	// older sets.
+	// Copy the files only if their checksum differs from that of the newest copy. Otherwise a store in a crash loop
+	// would save the same files at each start, and the duplicates would displace older copies.
 	if len(sets) == 0 || !strings.HasSuffix(sets[len(sets)-1], sum) {
 		added := fmt.Sprintf("%s-%06d-%s", kind, serial+1, sum)
 		if err := d.add(added, cause, files, bytes); err != nil {
@@ -139,7 +142,8 @@ func (d *Dir) add(name, cause string, files []string, bytes uint64) error {
 			return err
 		}
 	}
-	// durable.WriteFile syncs the directory, which also persists the names of the copied files.
+	// Write a file that says why the repair was needed. durable.WriteFile also syncs the directory, so the files
+	// copied above survive a power failure.
 	if err := durable.WriteFile(filepath.Join(incomplete, causeName), []byte(cause+"\n"), 0o600); err != nil {
 		return err
 	}

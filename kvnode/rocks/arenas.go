@@ -1,12 +1,14 @@
 package rocks
 
-// glibc gives each thread a malloc arena, up to eight per core of the machine, whatever the CPU
-// limit of a container. Memory that is free in one arena is of no use to the others. With 80
-// threads and values of 256 KiB, an engine with a block cache of 48 MiB peaks at 330 MiB if each
-// thread has an arena, and below 200 MiB with at most 16.
+// The C code below saves memory by limiting the number of malloc arenas, which are glibc's separate heaps. By default
+// each thread gets an arena, up to eight per core of the machine, regardless of a container's CPU limit. One arena
+// cannot use the free memory of another.
 //
-// The limit is set before Go starts its threads, because glibc reads it only once. A limit in
-// the environment wins.
+// For example, take 80 threads, values of 256 KiB and a block cache of 48 MiB. The engine peaks at 330 MiB with one
+// arena per thread, but stays below 200 MiB with 16 arenas.
+//
+// The limit is set before Go starts its threads, because glibc reads it only once. A limit in an environment variable
+// takes precedence.
 
 /*
 #include <malloc.h>
@@ -35,7 +37,7 @@ import "time"
 // causes page faults afterwards.
 const trimArenasEvery = 30 * time.Second
 
-// trimArenas returns the free pages of the malloc arenas to the kernel. By itself, glibc shrinks an arena only from
-// its end, so each arena would stay as large as it ever was. Cached blocks and memtables move between the arenas with
-// the threads that allocate them, so the total would grow for hours.
+// trimArenas returns the free pages of malloc's per-thread heaps (arenas) to the kernel. By itself, glibc returns
+// only pages at the end of an arena, so each arena would stay at its peak size. The process would then grow for
+// hours, as one thread after another happens to allocate many cached blocks and memtables.
 func trimArenas() { C.trimArenas() }

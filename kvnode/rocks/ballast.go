@@ -16,17 +16,19 @@ import (
 type ballast struct {
 	config    *Config
 	fallocate func(fd int, mode uint32, offset, length int64) error
-	// breachedChecks counts the consecutive checks that found less free space than Reserve.Breached.
+	// breachedChecks counts the consecutive checks that found the disk so full that a compaction may no longer fit
+	// (Reserve.Breached).
 	breachedChecks int
-	// mustWrite is set if the file system cannot allocate space in advance, so that the file must be filled by
-	// writing. ZFS is an example: its fallocate reports success, but makes a sparse file.
+	// mustWrite is true if fallocate does not reserve disk space, so the ballast file must be filled with real
+	// writes. On ZFS, for example, fallocate reports success but makes a sparse file.
 	mustWrite bool
 }
 
 func (b *ballast) path() string { return filepath.Join(b.config.Dir, "BALLAST") }
 
-// adjust sizes the ballast file according to the size of the table files, or releases its space if the disk is nearly
-// full. It waits before a release, because a program that is still filling the disk would take that space too.
+// adjust resizes the ballast file, which holds disk space for emergencies, in proportion to the table files. If the
+// disk is nearly full for several calls in a row, adjust frees the file's space. It does not do so at once, because a
+// program that is still filling the disk would take that space too.
 func (b *ballast) adjust(tableBytes uint64) {
 	c := b.config
 	space, err := c.measure(c.Dir)
@@ -52,13 +54,15 @@ func (b *ballast) adjust(tableBytes uint64) {
 	}
 }
 
-// size returns the disk space that releasing the ballast file would free.
+// size returns how much disk space the ballast file holds for emergencies.
 func (b *ballast) size() uint64 {
 	var stat unix.Stat_t
 	if unix.Stat(b.path(), &stat) != nil {
 		return 0
 	}
-	if b.mustWrite { // ZFS counts written blocks only after some seconds
+	// If the file is filled by ordinary writes, use its length. On ZFS, the block count lags several seconds behind a
+	// write.
+	if b.mustWrite {
 		return uint64(stat.Size)
 	}
 	return uint64(min(stat.Size, stat.Blocks*512))
@@ -71,7 +75,8 @@ func (b *ballast) targetBytes(tableBytes uint64) uint64 {
 	return min(max(tableBytes/tablesPerBallastByte, minBallastBytes), uint64(b.config.reserve))
 }
 
-// grow extends the file toward the target size. If it stops short, the next check continues.
+// grow enlarges the ballast file, which reserves disk space for emergencies. One call may not reach the target, for
+// example if the file system cannot preallocate. The next call of ballast.adjust then continues.
 func (b *ballast) grow(size, target uint64) error {
 	f, err := os.OpenFile(b.path(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
@@ -90,7 +95,7 @@ func (b *ballast) grow(size, target uint64) error {
 		}
 		b.mustWrite = true
 	}
-	// Write random bytes, which the file system cannot compress.
+	// Fill the file with random bytes. A file system could compress zeros, and the file would then reserve no space.
 	if _, err := io.CopyN(f, rand.Reader, int64(min(target-size, ballastWriteBytes))); err != nil {
 		return err
 	}

@@ -10,20 +10,25 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// batch is a RocksDB batch and the column families that it writes to, each retained until the next Reset.
+// batch is a RocksDB write batch. It holds a reference to each column family that it writes to, until the next Reset.
 type batch struct {
 	engine   *Engine
 	image    *grocksdb.WriteBatch
 	families map[engine.Space]*family
-	counted  []counted // the read cache's write counters for the written keys
-	last     *family   // last is the column family of the latest write. Consecutive writes usually go to the same family.
-	err      error     // set by a write to an unknown space
-	writes   int
-	bytes    int
-	journal  journalWriter
+	// The read cache has an array of write counters (hot.writes), and each key maps to one of them. counted holds the
+	// array index for each key that this batch writes. The commit changes those counters, which invalidates the keys'
+	// cached values.
+	counted []counted
+	last    *family // last is the column family of the latest write. Consecutive writes usually go to the same family.
+	err     error   // set by a write to an unknown space
+	writes  int
+	bytes   int
+	journal journalWriter
 
-	changes  []keyChange  // the puts and deletions of data keys
-	suspects []deletedKey // a sample of the deleted data keys and nodes
+	changes []keyChange // the puts and deletions of user keys, for estimating the number of keys
+	// suspects is a sample of the keys that this batch deletes. A background loop later checks whether each key is
+	// surrounded by enough tombstones to be worth a compaction.
+	suspects []deletedKey
 }
 
 type deletedKey struct {
@@ -55,8 +60,8 @@ func (b *batch) Delete(s engine.Space, key []byte) {
 	}
 }
 
-// note remembers a write, so that the commit can update the read cache, the key count and the sample of
-// tombstones.
+// note remembers a written key for the commit. The commit then invalidates the key in the read cache, updates the
+// estimated key count, and passes some deleted keys to the loop that compacts tombstones.
 func (b *batch) note(f *family, key []byte, deleted bool) {
 	b.counted = append(b.counted, b.engine.hot.counter(f.space, key))
 	switch config := &b.engine.config; {
@@ -77,8 +82,8 @@ func (b *batch) sample(among *tombstones, key []byte) {
 	}
 }
 
-// committed runs after the batch has been committed. It updates the key count and the sample of tombstones of each
-// column family that the batch has written to.
+// committed runs after the batch has been committed. It updates the estimated key count of each column family that
+// was written to. It also passes a sample of the deleted keys to the loop that compacts tombstones.
 func (b *batch) committed() {
 	for _, f := range b.families {
 		f.reclaimed.Store(false)
@@ -99,8 +104,8 @@ func (b *batch) committed() {
 	}
 }
 
-// family returns the column family of a space, to which the batch then holds a reference. If the space does not
-// exist, the result is nil, and the commit of the batch will fail.
+// family returns the column family that stores a space. The batch keeps a reference to that family. If the space does
+// not exist, the result is nil, and committing the batch will fail.
 func (b *batch) family(s engine.Space) *family {
 	if b.last != nil && b.last.space == s {
 		return b.last

@@ -13,23 +13,24 @@ import (
 	"github.com/miruvor/miruvor/kvnode/quarantine"
 )
 
-// Config says where the store lives and what it may use. Zero fields take the
-// defaults.
+// Config sets the database's directory and its resource limits. Zero fields take the defaults.
 type Config struct {
-	// Dir is the directory of the store. It is made if it does not exist.
+	// Dir is the directory of the database. It is created if it does not exist.
 	Dir string
-	// Log receives what the engine does on its own; by default it is discarded.
+	// Log receives messages about the engine's background work. By default nothing is logged.
 	Log *slog.Logger
 	// Quarantine receives copies of the write-ahead logs that Open truncates. By default no copies are kept.
 	Quarantine *quarantine.Dir
-	// NoCompactions lets a store with a damaged table file run while its data is saved.
+	// NoCompactions turns compactions off, so that a store with a corrupt table file can keep running while an
+	// administrator rescues its data.
 	NoCompactions bool
-	// DataLower and DataUpper bound the data keys of each space except Local: DataLower <= key < DataUpper. The
-	// engine counts these keys and keeps scans of them fast. The default is all keys below 0xff.
+	// DataLower and DataUpper define which keys hold user data (data keys): DataLower <= key < DataUpper. The range
+	// applies to every space except engine.Local. The engine counts these keys and keeps scans of them fast. The
+	// default is all keys below 0xff.
 	DataLower, DataUpper []byte
-	// NodeLower and NodeUpper bound the keys that hold the nodes of collections: NodeLower <= key < NodeUpper. The
-	// engine frees the disk space of long runs of deleted nodes without waiting for further writes. By default the
-	// range is empty.
+	// NodeLower and NodeUpper bound the keys that store the parts (nodes) of collections such as Redis hashes:
+	// NodeLower <= key < NodeUpper. When many adjacent keys in this range are deleted, the engine starts a compaction
+	// to free their disk space. By default the range is empty.
 	NodeLower, NodeUpper []byte
 
 	// BlockCacheBytes is the size of the block cache that all column families share, index and filter blocks
@@ -41,25 +42,26 @@ type Config struct {
 	// DBWriteBufferBytes bounds the memtables of all column families together. RocksDB flushes when they reach this
 	// size. Zero means 128 MiB.
 	DBWriteBufferBytes uint64
-	// FamilyWriteBufferBytes bounds one memtable. Config.withShape derives the defaults of this field and of
-	// MaxTotalWALBytes.
+	// FamilyWriteBufferBytes is the maximum size of one memtable. By default, this field and MaxTotalWALBytes are
+	// derived from DBWriteBufferBytes and the size of the disk (Config.withShape).
 	FamilyWriteBufferBytes uint64
 	// MaxTotalWALBytes bounds the write-ahead log, which a restart after a crash must replay. When the log reaches
 	// this size, RocksDB flushes the column families that still need the log's oldest part.
 	MaxTotalWALBytes uint64
 
-	// MaxFamilies bounds the number of spaces besides Local. Default 256. Each is a column family and costs about 80
-	// KiB. The more families exist, the longer the creation of another blocks writes.
+	// MaxFamilies is the maximum number of spaces, not counting engine.Local. Default 256. Each space is a column
+	// family and costs about 80 KiB. Creating a family blocks writes for a time that grows with the number of
+	// families.
 	MaxFamilies int
-	// SpareFamilies is how many empty column families are kept ready for new spaces. Default 64. Missing spares are
-	// created together.
+	// SpareFamilies is how many empty column families are kept ready for new spaces. Default 64. The engine refills
+	// this pool with one call to RocksDB.
 	SpareFamilies int
 
 	// MaxOpenFiles bounds the table files held open. The default is half of the process's limit, and -1 means no
 	// bound.
 	MaxOpenFiles int
-	// BackgroundJobs is how many RocksDB jobs run at once: one flush, and otherwise compactions. The default is the
-	// number of usable cores, clamped to between 2 and 7.
+	// BackgroundJobs is how many flushes and compactions RocksDB runs at once. One of these slots is for flushes, and
+	// the rest are for compactions. The default is the number of usable cores, but at least 2 and at most 7.
 	BackgroundJobs int
 
 	// Only tests set the fields below.
@@ -68,8 +70,9 @@ type Config struct {
 	measure    func(dir string) (diskspace.Space, error)
 }
 
-// maxBackgroundJobs ensures that only one flush runs at a time, because RocksDB gives a quarter of its jobs to
-// flushes. Before RocksDB 8.7, a failed flush can delete the output of a concurrent flush.
+// maxBackgroundJobs is the largest number of background jobs with which RocksDB runs only one flush at a time.
+// RocksDB gives a quarter of its jobs, rounded down, to flushes. Concurrent flushes are unsafe before RocksDB 8.7,
+// where a failed flush can delete the output of another.
 const maxBackgroundJobs = 7
 
 func (c Config) withDefaults() Config {
@@ -87,7 +90,7 @@ func (c Config) withDefaults() Config {
 	if c.measure == nil {
 		c.measure = diskspace.Of
 	}
-	disk, _ := c.measure(c.Dir) // checkRoom reports a failure
+	disk, _ := c.measure(c.Dir) // checkRoom measures again later, and reports any error
 	return c.withShape(disk)
 }
 

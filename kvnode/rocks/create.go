@@ -17,13 +17,14 @@ import (
 	"github.com/miruvor/miruvor/kvnode/rocks/memtable"
 )
 
-// createFamilies creates column families in order. Each family is durable by itself, so after a crash or an error the
-// first few may exist. The handles of those families are returned even with an error.
+// createFamilies creates column families in order. It is not atomic: after a crash or an error, the first few
+// families may exist. Their handles are returned even with an error.
 //
 // After each call that creates families, RocksDB writes the options of all families to a file and parses that file
-// again, while writes wait. Creating many families in one call pays that cost only once.
+// again. Writes are blocked meanwhile. Creating many families in one call pays this cost only once.
 func (e *Engine) createFamilies(names []string) ([]*grocksdb.ColumnFamilyHandle, error) {
-	// Our C++ code, including create.cpp, is usable only with the RocksDB version that it was compiled for.
+	// If the loaded RocksDB is not the version that create.cpp was compiled for, that code is unusable. Fall back to
+	// creating the families one by one.
 	if !memtable.Fits() {
 		return e.createFamiliesSingly(names)
 	}

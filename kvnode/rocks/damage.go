@@ -9,12 +9,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Damage in a table file costs only the file's column family (R47). But a compaction that hits the damage stops all
-// writes of RocksDB until a restart. The engine therefore lists each family in which a read or a compaction has
-// failed. A listed family gets no manual compactions, and is opened without automatic compactions from then on. Such
-// a family is never reused, but is removed once its space is dropped.
+// The engine keeps a list of damaged column families: those in which a read or a compaction has hit a corrupt table
+// file. The other families stay usable (R47).
+//
+// A damaged family must not be compacted, because RocksDB stops all writes until a restart if a compaction reads
+// corrupt data. Manual compactions of the family stop at once, and automatic ones at the next start. When its space
+// is dropped, the family is removed instead of being reused.
 
-// RocksDB's C API returns errors only as text.
+// These patterns classify errors by their messages, because RocksDB's C API returns errors only as text.
 var (
 	// unreadable matches the errors for stored data that cannot be read. It leaves out failed writes and a lack of
 	// descriptors, which say nothing about the stored data.
@@ -22,12 +24,12 @@ var (
 	tableName  = regexp.MustCompile(`\d+\.sst`)
 )
 
-// ownFamilies is the number that stands, in the list of damaged families, for the two families with the records
-// of the store and of the engine.
+// Each column family that can hold shard data has a positive number. Two further families hold the store's and the
+// engine's own metadata. Both have the number ownFamilies, so the list of damaged families treats them as one.
 const ownFamilies = 0
 
-// readFault classifies the error of a read. If the error means damage, it adds the column family to the list of
-// damaged families.
+// readFault turns RocksDB's error from a read into an error of the engine. If stored data is corrupt or unreadable,
+// it also records the column family as damaged.
 func (f *family) readFault(doing string, cause error) error {
 	if !unreadable.MatchString(cause.Error()) {
 		return faultOf(doing, cause)
@@ -39,11 +41,12 @@ func (f *family) readFault(doing string, cause error) error {
 	return fmt.Errorf("%w: %s: %w", engine.ErrDamaged, doing, cause)
 }
 
-// writeFault classifies the error of a write. RocksDB also reports a failed compaction in this way, at the next
-// write.
+// writeFault classifies the error of a write. The error may come from an earlier compaction, because RocksDB reports
+// a failed compaction by failing the next write.
 func (e *Engine) writeFault(doing string, cause error) error {
-	// Do not treat an error in an import's staged tables as damage. Staged tables are numbered from 1, so a staged
-	// table can have the same name as a live table.
+	// The loop below finds the column family that owns an unreadable table file, and records it as damaged. Skip the
+	// loop for any other kind of error. Also skip it for a file that is still waiting to be ingested. That file may
+	// have the same name as an unrelated table file, so the loop could blame the wrong family.
 	if !unreadable.MatchString(cause.Error()) || contains(cause, e.staged()) {
 		return faultOf(doing, cause)
 	}
@@ -65,8 +68,9 @@ func (e *Engine) noteDamage(number uint32, cause error) {
 	found := damage{Table: tableName.FindString(cause.Error()), Cause: cause.Error()}
 	var readErr error
 	found.Checksum, readErr = e.damaged.checksum(found.Table)
-	// Damage to the store's own records makes the whole store unusable, so an I/O error counts as damage only if it
-	// persists.
+	// For a metadata column family, ignore an error that may be transient, because marking that family as damaged
+	// makes the whole store unusable. The error counts as permanent if RocksDB reports corruption, or if reading the
+	// file has failed again just above.
 	lasts := found.Table != "" && (readErr != nil || contains(cause, "Corruption"))
 	if number == ownFamilies && !lasts {
 		return
@@ -79,8 +83,8 @@ func (e *Engine) noteDamage(number uint32, cause error) {
 	}
 }
 
-// checkOwnFamilies fails if the records of the store or the engine are damaged. It passes with NoCompactions, which
-// lets a damaged store run while its data is saved.
+// checkOwnFamilies fails if a column family with the store's or the engine's metadata is known to be corrupt. It
+// never fails if NoCompactions is set, because that option exists for rescuing data from a damaged store.
 func (e *Engine) checkOwnFamilies() error {
 	found, known := e.damaged.of(ownFamilies)
 	if !known || e.config.NoCompactions {
@@ -94,7 +98,8 @@ func (f *family) isDamaged() bool {
 	return known
 }
 
-// mayCompact reports whether optional compactions may run in the family.
+// mayCompact reports whether the engine may compact the column family to clean it up. It may not if compactions are
+// turned off, or if the family has a corrupt file.
 func (f *family) mayCompact() bool { return !f.engine.config.NoCompactions && !f.isDamaged() }
 
 // removeDamaged removes one damaged family whose space was dropped.
@@ -104,8 +109,8 @@ func (e *Engine) removeDamaged() error {
 	return e.removeFirst((*family).isDamaged)
 }
 
-// DamagedSpaces returns the spaces of replicas that are known to be damaged, each with an error
-// that wraps engine.ErrDamaged. It never waits for the disk.
+// DamagedSpaces returns the replicas' spaces in which unreadable data has been found. Each comes with an error that
+// wraps engine.ErrDamaged. The call never waits for the disk.
 func (e *Engine) DamagedSpaces() map[engine.Space]error {
 	spaces := map[engine.Space]error{}
 	for space, found := range e.damageBySpace() {
@@ -141,5 +146,6 @@ func (e *Engine) damageBySpace() map[engine.Space]damage {
 	return all
 }
 
-// CompactionsOff reports whether the engine was opened with NoCompactions.
+// CompactionsOff reports whether Config.NoCompactions has turned compactions off, as is done to rescue data from a
+// corrupt database.
 func (e *Engine) CompactionsOff() bool { return e.config.NoCompactions }

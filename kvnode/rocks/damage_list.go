@@ -30,13 +30,15 @@ type damage struct {
 type damageList struct {
 	dir string
 
-	adding   sync.Mutex
-	families atomic.Pointer[map[uint32]damage] // replaced, never modified
+	adding sync.Mutex
+	// families maps the number of each damaged column family to its first failure. An update replaces the whole map,
+	// so readers need no lock.
+	families atomic.Pointer[map[uint32]damage]
 }
 
-// loadDamageList reads the list of damaged column families. It omits families that no longer exist, and those whose
-// damaged table was removed or repaired. An unreadable list counts as empty, because the next failure adds the family
-// again.
+// loadDamageList reads the list of column families that have a corrupt table file. It omits a family that no longer
+// exists, or whose corrupt file was removed or repaired. An unreadable list counts as empty. That is safe, because a
+// family is listed again as soon as a read of its corrupt file fails.
 func loadDamageList(dir string, families []string) *damageList {
 	d := &damageList{dir: dir}
 	var listed map[uint32]damage
@@ -67,8 +69,8 @@ func (d *damageList) add(number uint32, found damage) error {
 	defer d.adding.Unlock()
 	next := map[uint32]damage{number: found}
 	maps.Copy(next, d.all())
-	// Save the file before publishing the new list. Another writer that sees the family in the list may end the
-	// process.
+	// Update the list in memory only after saving the file. A goroutine that sees the new entry may make the process
+	// exit, and an unsaved entry would then be lost.
 	defer d.families.Store(&next)
 	text, err := json.Marshal(next)
 	if err != nil {

@@ -24,7 +24,7 @@
 //     that names a removed family, so no commit may be between its check and its
 //     write when a family goes.
 //   - the read cache (hot.go) is shared and needs no lock.
-//   - gcLoop recycles dropped families, from Open to Close. Four more loops count
+//   - gcLoop recycles dropped families, from Open to Close. Further loops count
 //     keys, compact tombstones, destroy kept iterators and watch for write stalls (upkeep.go).
 //   - after a failed write nothing is written any more, and the process should
 //     end.

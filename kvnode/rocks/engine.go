@@ -36,41 +36,55 @@ type Engine struct {
 	regressed error
 	gap       string // describes the gap that Open found in the write-ahead logs, if any
 
-	upkeep     sync.RWMutex // read-locked by a background loop while it uses a column family
-	recycleMu  sync.Mutex   // held while a family is emptied, which is slow
-	familiesMu sync.Mutex   // serializes changes to the set of families
-	gate       sync.RWMutex // read-locked to write; locked to remove a column family or to close
+	// upkeep keeps the engine from closing while a background loop uses a column family. The loops take the read
+	// lock, and closing takes the write lock.
+	upkeep sync.RWMutex
+	// recycleMu is held while the column family of a dropped space is emptied for reuse. This can take long.
+	recycleMu  sync.Mutex
+	familiesMu sync.Mutex // serializes changes to the set of families
+	// gate is held shared during each write to RocksDB, and exclusively to remove a column family or close the
+	// engine.
+	gate sync.RWMutex
 
-	mu          sync.RWMutex // never held while RocksDB is called
+	mu          sync.RWMutex // mu guards the next four fields. It is never held during a call to RocksDB.
 	spaces      map[engine.Space]*family
 	spares      []*family // empty column families, ready for CreateSpace
 	pendingDrop []*family // pendingDrop holds the column families of dropped spaces, in the order of the drops.
-	closed      bool      // set while the locks upkeep, gate and mu are all held
+	closed      bool      // set only while e.upkeep, e.gate and e.mu are all locked
 
 	emptied *family // the dropped column family that is being emptied; guarded by familiesMu
 
-	serial uint32 // the highest number of a column family or space; guarded by familiesMu
+	// Column families and spaces get their IDs from one counter. serial is the highest ID so far. familiesMu guards
+	// it.
+	serial uint32
 
 	closing chan struct{} // closed to end the background loops
 	loop    sync.WaitGroup
 
-	imports        atomic.Uint64 // numbers the directories of imports
-	runsCompacted  atomic.Uint64 // runs of tombstones that were compacted
-	compactionNeed atomic.Uint64 // bytes of the largest compactions that can run at once
+	// imports counts the calls of Import. The count gives each call a unique name for its temporary directory.
+	imports atomic.Uint64
+	// runsCompacted counts the compactions that were made to remove a long stretch (run) of tombstones.
+	runsCompacted  atomic.Uint64
+	compactionNeed atomic.Uint64 // disk space that the largest pending compactions need together
 
 	held   atomic.Int64          // views, iterators and batches not yet released
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one
 
 	snapshots atomic.Int64 // the number of snapshots that are not yet released
 
-	kept          atomic.Int64  // iterators kept for reuse, in all families
-	keptOver      atomic.Int64  // bytes written while idle iterators were kept for reuse
-	dataIterators atomic.Uint64 // counts the uses of iterators over data keys
+	kept atomic.Int64 // iterators kept for reuse, in all families
+	// keptOver counts the bytes written while idle iterators are kept for reuse. Such iterators hold old memtables in
+	// memory, so boundKept destroys them when this count gets too high.
+	keptOver atomic.Int64
+	// dataIterators counts the scans of user keys, so that checkCache can measure the block cache at intervals.
+	dataIterators atomic.Uint64
 	cacheFull     atomic.Bool
 
-	unchecked atomic.Int64 // bytes written since boundMemtables last checked
-	switching sync.Mutex   // held by the writer that starts a flush
-	delayed   atomic.Bool  // RocksDB throttled writes at the last call of Stalled
+	// unchecked counts the bytes written since boundMemtables last checked the total size of the memtables.
+	unchecked atomic.Int64
+	// switching lets only one goroutine at a time choose memtables and start their flushes (startFlushes).
+	switching sync.Mutex
+	delayed   atomic.Bool // delayed is true if the last call of Stalled found that RocksDB was throttling writes.
 }
 
 var _ engine.Engine = (*Engine)(nil)
@@ -85,7 +99,7 @@ func (e *Engine) Spaces() []engine.Space {
 	return slices.Sorted(maps.Keys(e.spaces))
 }
 
-// View pins a space for reading.
+// View returns a handle for reading a space. The caller must release it.
 func (e *Engine) View(s engine.Space) (engine.View, error) {
 	f, err := e.pin(s)
 	if err != nil {
@@ -145,7 +159,8 @@ func (e *Engine) write(image *grocksdb.WriteBatch, sync bool) error {
 	if sync {
 		o = e.options.sync
 	}
-	// A throttled write sleeps in RocksDB for 1 ms at a time, and --timer-slack would lengthen each sleep.
+	// A throttled write sleeps in RocksDB for 1 ms at a time. The flag --timer-slack lets the kernel end each sleep
+	// late, which would slow the write further. So reduce the timer slack while writes are throttled.
 	if e.delayed.Load() {
 		defer sched.SetTimerSlack(50 * time.Microsecond)()
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// These are the errors of a database. Open wraps them with the directory and the remedy. A write that fails for lack
-// of space wraps ErrDiskFull. Package engine has the errors for damage.
+// Open wraps these errors, adding the directory and the remedy. A write that fails for lack of space also wraps
+// ErrDiskFull. The errors for corrupt data are in package engine.
 var (
 	ErrLocked      = errors.New("rocks: the store is in use")
 	ErrNewerFormat = errors.New("rocks: the store was written by a newer version")
@@ -42,13 +42,14 @@ func openError(dir string, err error) error {
 	return fmt.Errorf("rocks: open %s: %w", dir, err)
 }
 
-// unusable returns the error for a database that is too damaged to use. The error names no remedy, because the node
-// then asks to be replaced, and appends the outcome of that request.
+// unusable returns the error for a database that is too damaged to use. The message gives no advice, because the node
+// adds that later, once it has asked the placement driver to replace the store.
 func unusable(dir string, cause error) error {
 	return fmt.Errorf("%w: %s: %w", engine.ErrUnusable, dir, cause)
 }
 
-// faultOf classifies the error of a read or write.
+// faultOf wraps the error of a read or write with a description of the operation. If the disk is full, the result
+// matches ErrDiskFull.
 func faultOf(doing string, err error) error {
 	if contains(err, "No space left on device") {
 		return fmt.Errorf("%w: %s: %w", ErrDiskFull, doing, err)
@@ -65,8 +66,8 @@ func contains(err error, words ...string) bool {
 	return true
 }
 
-// holder names the process that has the database open, if that process can be found. Never call this function while
-// this process holds the database's lock, because closing any descriptor of a locked file releases the lock.
+// holder names the process that has locked the database, if that process can be found. Never call it while this
+// process holds the lock. It opens and closes the LOCK file, and under POSIX that would release the lock.
 func holder(dir string) string {
 	f, err := os.Open(filepath.Join(dir, "LOCK"))
 	if err != nil {

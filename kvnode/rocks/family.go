@@ -11,23 +11,26 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// family is a reference-counted column family and the View of its space. Reads need no lock.
+// family is a reference-counted RocksDB column family, which stores one space. It implements engine.View. Reads need
+// no lock.
 type family struct {
 	engine *Engine
 	number uint32 // the number in the family's name
 	// space is the space that the column family holds. In an unused (spare) family the value is engine.Local.
-	space   engine.Space
-	handle  *grocksdb.ColumnFamilyHandle
-	refs    atomic.Int64 // includes the engine's own reference
-	dropped atomic.Bool  // the family's space was dropped, but a batch may still hold the family
+	space  engine.Space
+	handle *grocksdb.ColumnFamilyHandle
+	refs   atomic.Int64 // refs counts the references to the family, including one that the engine itself holds.
+	// dropped is set when the family's space is dropped. A batch with writes to that space then fails to commit.
+	dropped atomic.Bool
 
 	keys           keyCount
 	kept           keptIterators
-	tombstones     tombstones // tracks the deleted data keys
+	tombstones     tombstones // tracks the deleted user keys
 	nodeTombstones tombstones
 
-	// These two fields tell the reclaimer which families to compact when disk space is short. The first is true if
-	// nothing was written since the reclaimer's last visit. The second counts the deleted keys.
+	// These fields decide which column family to compact when the disk is nearly full. f.deletions counts deleted
+	// keys, and the family with the highest count goes first. f.reclaimed is true if nothing was written since the
+	// last such compaction, and the family is then skipped.
 	reclaimed atomic.Bool
 	deletions atomic.Uint64
 }
@@ -86,7 +89,8 @@ func (f *family) Iterate(lower, upper []byte) (engine.Iterator, error) {
 
 func (f *family) Export() (engine.Iterator, error) { return newExport(f), nil }
 
-// idle reports whether only the engine holds the family.
+// idle reports whether the engine has the only reference to the column family, so that no view, iterator or batch is
+// using it.
 func (f *family) idle() bool { return f.refs.Load() == 1 }
 
 // holdsKeys reports whether the column family has any key.
@@ -95,7 +99,8 @@ func (f *family) holdsKeys() (bool, error) {
 	return ok, err
 }
 
-// blank reports whether the column family holds nothing, not even a tombstone. Every spare family is blank.
+// blank reports whether the column family holds nothing, not even a tombstone. Only a blank family may be kept as a
+// spare for a future space.
 func (f *family) blank() bool {
 	return f.property("rocksdb.num-entries-active-mem-table") == 0 &&
 		f.property("rocksdb.num-entries-imm-mem-tables") == 0 &&
@@ -115,8 +120,9 @@ func (f *family) lastKey() (key []byte, ok bool, err error) {
 	return nil, false, it.Err()
 }
 
-// compact flushes a range and compacts it down to the last level, concurrently with other compactions. RocksDB's C
-// API does not report a failure here, but the next write then fails.
+// compact compacts a key range down to the last level, including any data that is still in memtables. Other
+// compactions may run at the same time. RocksDB's C API does not report a failure here, but the next write then
+// fails.
 func (f *family) compact(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCompaction) {
 	o := grocksdb.NewCompactRangeOptions()
 	defer o.Destroy()
@@ -125,8 +131,8 @@ func (f *family) compact(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCom
 	f.engine.db.CompactRangeCFOpt(f.handle, r, o)
 }
 
-// suggestCompaction has RocksDB compact the files of a range one level down, in
-// the background, and schedule whatever else is due.
+// suggestCompaction asks RocksDB to compact the files of a key range into the next level, in the background. RocksDB
+// then also schedules any other compactions that are due.
 func (f *family) suggestCompaction(r grocksdb.Range) {
 	if err := f.engine.db.SuggestCompactRangeCF(f.handle, r); err != nil {
 		f.engine.config.Log.Warn("RocksDB refused to schedule a compaction", "family", name(f.number), "cause", err)

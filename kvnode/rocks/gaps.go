@@ -22,8 +22,8 @@ func trimLogs(dir string, copies *quarantine.Dir) (gap string, err error) {
 	if _, err := os.Stat(filepath.Join(dir, "CURRENT")); errors.Is(err, os.ErrNotExist) {
 		return "", nil
 	}
-	// Scan without the database's lock first, which is enough if the logs are intact. An apparent gap may be caused
-	// by another process that is writing the logs, so it counts only if a second scan under the lock finds it too.
+	// First scan the write-ahead logs without locking the database. If they are intact, nothing needs to be done.
+	// Otherwise scan again under the lock, because writes by another process may have caused a false alarm.
 	if prefix, err := wal.Scan(dir); err == nil && prefix.Whole() {
 		return "", nil
 	}
@@ -68,8 +68,8 @@ func lockDatabase(dir string) (*os.File, error) {
 	return nil, fmt.Errorf("rocks: lock %s: %w", dir, err)
 }
 
-// recordLoss persists that synced commits are missing, before trimming removes
-// the evidence.
+// recordLoss checks whether synced commits are missing from the write-ahead logs, and if so records that on disk.
+// Call it before the logs are truncated, which would hide the loss.
 func recordLoss(dir string, prefix wal.Prefix) error {
 	m, err := openSyncMark(dir)
 	if err != nil {
@@ -85,6 +85,6 @@ func recordLoss(dir string, prefix wal.Prefix) error {
 	return nil
 }
 
-// LogGap describes the gap in the write-ahead logs at which Open ended the
-// recovery, "" if there was none.
+// LogGap describes the first place where Open found commits missing from the write-ahead logs. The commits after that
+// gap were not replayed. LogGap returns "" if there was no gap.
 func (e *Engine) LogGap() string { return e.gap }

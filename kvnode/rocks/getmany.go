@@ -9,25 +9,26 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// scratches pools the buffers for reads. Allocating a buffer would be a large part of the cost of a call with few
-// keys. Such calls are typical when a read is spread over many shards.
+// scratches pools the temporary buffers for reading keys. For a read of only a few keys, allocating a buffer would be
+// a large part of the cost. Such reads are common, because a request's keys are spread over many shards.
 var scratches = sync.Pool{New: func() any { return new([2 * usualBytes]byte) }}
 
-// GetMany reads each key from the read cache, or else from RocksDB, one key at a time. It avoids grocksdb's
-// MultiGetCF, which costs about the same, and which leaks the values of all other keys if one key fails.
+// GetMany reads the keys one at a time, from the read cache or else from RocksDB. It does not use grocksdb's
+// MultiGetCF, which is about as fast, and leaks memory if one of the keys fails.
 func (f *family) GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error {
 	r := reading{family: f}
 	return r.getAll(keys, found)
 }
 
-// GetCached reads keys without using the disk: from the read cache, the memtables and the block cache. It does not
-// return large values, which take long to copy.
+// GetCached reads keys from memory only: from the read cache, the memtables and the block cache. It returns
+// engine.ErrNotCached if a key would need the disk. It does the same for a large value, which would take long to
+// copy.
 func (f *family) GetCached(keys [][]byte, found func(i int, value []byte, ok bool)) error {
 	r := reading{family: f, cachedOnly: true}
 	return r.getAll(keys, found)
 }
 
-// reading holds the buffers that the keys of one call share.
+// reading is the state of one call of GetMany or GetCached. Its buffers are reused for each key.
 type reading struct {
 	family      *family
 	cachedOnly  bool
@@ -65,7 +66,8 @@ func (r *reading) get(i int, key []byte, found func(i int, value []byte, ok bool
 	}
 	defer pinned.Destroy()
 	value := pinned.Data()
-	// For a table that is not open, RocksDB reports that the key may exist, which looks like an empty value.
+	// In a memory-only read, report an empty or large value as not cached. A large value would take long to copy. An
+	// empty value cannot be trusted: RocksDB also returns an empty value if it would have to open a table file.
 	if r.cachedOnly && (len(value) == 0 || len(value) >= largeBytes) {
 		return engine.ErrNotCached
 	}
@@ -87,7 +89,9 @@ func (r *reading) pin(key []byte) (*grocksdb.PinnableSliceHandle, error) {
 	switch {
 	case err == nil:
 		return pinned, nil
-	case r.cachedOnly: // a real fault need not be reported here, because GetMany will get it too
+	// In a memory-only read, treat any error as a cache miss. The caller then reads the key with GetMany, which
+	// reports a real fault.
+	case r.cachedOnly:
 		return nil, engine.ErrNotCached
 	}
 	return nil, r.family.readFault("get", err)

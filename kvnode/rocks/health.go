@@ -10,12 +10,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Stalled reports whether RocksDB has stopped writes, and the rate in bytes per second to
-// which it throttles them; 0 means no limit. A commit blocks during a stop, so check before
-// proposing a write. Stalled never blocks: the store calls it at every tick.
+// Stalled reports whether RocksDB has stopped writes. It also returns the rate in bytes per second to which RocksDB
+// throttles writes, or 0 for no limit. Check it before proposing a write, because a commit blocks while writes are
+// stopped. Stalled itself never blocks, so the store can call it at every tick.
 func (e *Engine) Stalled() (stopped bool, delayedRate uint64) {
 	if !e.gate.TryRLock() {
-		return true, 0 // a family is about to be removed, and writes wait for that
+		// Another goroutine needs e.gate exclusively, for example to remove a column family. That blocks all writes,
+		// so report them as stopped.
+		return true, 0
 	}
 	defer e.gate.RUnlock()
 	if e.closed {
@@ -34,7 +36,7 @@ func (f *family) Size() engine.Size {
 	}
 }
 
-// property reads a property of the whole database; 0 if there is none.
+// property reads a numeric RocksDB property of the whole database. It returns 0 if the property does not exist.
 func (e *Engine) property(name string) uint64 {
 	value, _ := e.db.GetIntProperty(name)
 	return value

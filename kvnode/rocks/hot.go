@@ -14,29 +14,36 @@ import (
 // Only reads add entries.
 //
 // An entry is valid if no write of its key was in progress when the value was read, and no write has begun since. So
-// once a write is visible, no reader gets the older value. Keys share write counters by hash. A write therefore costs
-// only two additions, but also invalidates some unrelated entries.
+// once a write is visible, no reader gets the older value.
+//
+// To detect writes, each key is hashed to one of the counters in hot.writes. A write does not touch the entry, but
+// updates the key's counter when it begins and when it ends. This is cheap, but also invalidates the other keys that
+// share the counter.
 type hot struct {
-	// values holds the entries. Each is the key's write counter at the time of the read, followed by the value.
+	// values holds the cached values. Each key maps to a write counter in h.writes, and its value is cached together
+	// with a copy of that counter. The entry is stale once the counter differs from the copy.
 	values *fastcache.Cache
 	seed   maphash.Seed
 	writes [1 << 16]atomic.Uint64
 }
 
-// The low bits of a write counter count the writes in progress. The high bits count all writes that have begun.
+// The read cache detects stale values with write counters (hot.writes), each of which packs two numbers. The low 20
+// bits count the writes in progress, and "unfinished" is their mask. The higher bits count all writes that have
+// started, in units of "begun".
 const (
 	begun      = 1 << 20
 	unfinished = begun - 1
 )
 
-// counted is the index of a key's write counter.
+// counted identifies one of the read cache's write counters, as an index into hot.writes. A write of a key changes
+// the key's counter, which invalidates the cached value.
 type counted uint16
 
 func newHot(bytes uint64) *hot {
 	return &hot{values: fastcache.New(int(bytes)), seed: maphash.MakeSeed()}
 }
 
-// close gives the memory back.
+// close frees the memory of the read cache.
 func (h *hot) close() { h.values.Reset() }
 
 // bytes returns the size of the cache.
@@ -64,8 +71,11 @@ func (h *hot) endWrite(keys []counted) {
 	}
 }
 
-// lookup appends a key's cached entry to a buffer. The entry is the value, prefixed with a write counter. After a
-// miss, the caller should read the value from RocksDB and call insert with the returned count.
+// lookup appends a key's entry in the read cache to the buffer "to", unless the entry is missing or stale. c selects
+// the counter that changes with each write of the key. An entry is an 8-byte copy of that counter, followed by the
+// value. The entry is stale if the counter no longer equals the copy.
+//
+// After a miss, the caller should read the value from RocksDB, and call h.insert with the returned "count".
 func (h *hot) lookup(to, name []byte, c counted) (value []byte, ok bool, count uint64) {
 	from := len(to)
 	to, ok = h.values.HasGet(to, name)
@@ -76,22 +86,25 @@ func (h *hot) lookup(to, name []byte, c counted) (value []byte, ok bool, count u
 	return to[:from], false, count
 }
 
-// insert caches a value, which is already prefixed with its write counter. The argument count must come from a call
-// of lookup that was made before the value was read.
+// insert adds a value to the read cache. "count" is the key's write counter, as h.lookup returned it before the value
+// was read from RocksDB. The caller must have put this count in front of the value. If the count shows a write in
+// progress, the value may be stale and is not cached.
 func (h *hot) insert(name, value []byte, count uint64) {
 	if count&unfinished == 0 {
 		h.values.Set(name, value)
 	}
 }
 
-// countBytes is the size of the write counter that precedes each cached value.
+// Each key has a counter that changes when the key is written. The read cache stores a copy of this counter in front
+// of the key's value, to detect later writes. countBytes is the size of the copy.
 const countBytes = 8
 
 func appendCounted(to []byte, count uint64, value []byte) []byte {
 	return append(binary.LittleEndian.AppendUint64(to, count), value...)
 }
 
-// appendName appends the cache key.
+// appendName appends to b the name under which the read cache stores a key: the number of the space, followed by the
+// key.
 func appendName(b []byte, s engine.Space, key []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(b, uint32(s)), key...)
 }

@@ -18,7 +18,8 @@ import (
 // file system, so ingestion moves them without copying.
 const stagedName = "staged"
 
-// importer writes sorted table files, which a family ingests atomically.
+// importer fills a new space in bulk. It writes sorted keys to table files, which RocksDB then adds to a column
+// family atomically.
 type importer struct {
 	engine *Engine
 	dir    string
@@ -47,7 +48,7 @@ func (e *Engine) Import() (engine.Importer, error) {
 
 func (e *Engine) staged() string { return filepath.Join(e.config.Dir, stagedName) }
 
-// removeStaged removes what imports of earlier runs left behind.
+// removeStaged runs at startup, and deletes any table files that Import has written but not added to the database.
 func (e *Engine) removeStaged() error {
 	if err := os.RemoveAll(e.staged()); err != nil {
 		return fmt.Errorf("rocks: remove what former imports left: %w", err)
@@ -103,8 +104,8 @@ func (i *importer) end() error {
 	return nil
 }
 
-// Finish ingests all table files into a new space at once. RocksDB syncs the files and their directory, and then its
-// manifest. A crash before that point leaves an empty column family that nothing refers to.
+// Finish ingests all table files into a new space atomically. RocksDB syncs the files and their directory, and then
+// its MANIFEST. A crash before the MANIFEST is synced leaves at most an empty space.
 func (i *importer) Finish() (engine.Space, error) {
 	invariant.True(!i.done, "rocks: an importer finished after its end")
 	defer i.Abort()
@@ -113,8 +114,8 @@ func (i *importer) Finish() (engine.Space, error) {
 			return 0, err
 		}
 	}
-	// The ingested tables bypass the write-ahead log. So the record that assigns the column family to the space must
-	// be synced first.
+	// Sync the record that creates the space. The table files below become durable without going through the
+	// write-ahead log. Without the sync, a crash could keep the tables but lose the record.
 	s, err := i.engine.createSpace(math.MaxInt, i.engine.options.sync)
 	if err != nil || len(i.tables) == 0 {
 		return s, err
@@ -134,10 +135,13 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	o := grocksdb.NewDefaultIngestExternalFileOptions()
 	defer o.Destroy()
 	o.SetMoveFiles(true)
-	// Do not let the ingestion use up a sequence number: without a log record, that would look like a lost commit
-	// (R39a). Tables that go into an empty column family need no sequence number.
+	// Do not let the ingestion use up a RocksDB sequence number. That number would be missing from the write-ahead
+	// log, which would look like a lost commit at the next start (R39a). Tables that go into an empty column family
+	// need no sequence number.
 	o.SetAllowGlobalSeqNo(false)
-	// Snapshot consistency would use up a sequence number too, and no snapshot reads a new space.
+	// Turn snapshot consistency off. With it, RocksDB could give the ingestion a sequence number, and the resulting
+	// gap in the write-ahead log would look like a lost commit. The option is not needed, because no snapshot reads a
+	// new space.
 	o.SetSnapshotConsistency(false)
 	f.kept.beginCommit()
 	defer f.kept.endCommit()
@@ -149,7 +153,8 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	return nil
 }
 
-// Abort removes the staged tables. If that fails, the next start removes them.
+// Abort deletes the table files that the import has written so far. If that fails, they are deleted at the next
+// start.
 func (i *importer) Abort() {
 	if i.done {
 		return

@@ -11,22 +11,26 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// iterator walks one snapshot of a family. It holds the family until Close.
+// iterator reads a column family as it was at one moment. It holds a reference to the family until it is closed.
 type iterator struct {
 	family *family
 	read   *grocksdb.ReadOptions
 	walk   *grocksdb.Iterator
 	native unsafe.Pointer // the C object behind the grocksdb iterator
-	pinner runtime.Pinner // pinner pins the bounds, which RocksDB reads for as long as the iterator exists.
+	// pinner keeps the Go memory of it.lower and it.upper in place, because RocksDB holds pointers to it for as long
+	// as the iterator exists.
+	pinner runtime.Pinner
 	lower  []byte
 	upper  []byte
-	empty  bool // no key is within the bounds; RocksDB does not accept such bounds
+	empty  bool // true if lower >= upper; such bounds must not be passed to RocksDB
 	valid  bool
-	row    row // the current row
+	row    row // the key and value at the iterator's position
 
 	// The fields below decide whether the iterator can be reused (see keptIterators).
-	commits   uint64 // the family's commit count just before the iterator was opened
-	readBytes int    // bytes of values read since the iterator was last opened
+	// commits is the column family's commit count from just before the iterator was opened. The iterator is outdated
+	// once that count changes.
+	commits   uint64
+	readBytes int // bytes of values read since the iterator was last opened
 }
 
 var _ engine.Iterator = (*iterator)(nil)
@@ -37,7 +41,7 @@ func newIterator(f *family, lower, upper []byte) *iterator {
 	return it.open()
 }
 
-// newExport returns an iterator over a whole family that bypasses the block cache.
+// newExport returns an iterator over a whole column family. The iterator does not fill the block cache.
 func newExport(f *family) *iterator {
 	it := unopened(f)
 	it.read.SetFillCache(false)
@@ -49,8 +53,9 @@ func unopened(f *family) *iterator {
 	f.Retain()
 	it := &iterator{family: f, read: grocksdb.NewDefaultReadOptions()}
 	it.read.SetBackgroundPurgeOnIteratorCleanup(true) // so that a reader never has to delete obsolete files itself
-	// Ignore range deletions. Otherwise an iterator of RocksDB 7.8.3 silently skips a level whose next file it cannot
-	// read. This is safe, because purgeRangeDeletions ensures that no space holds a range deletion.
+	// Make the iterator ignore range deletions. No space holds any, because purgeRangeDeletions removes them at
+	// startup. The option avoids a bug in RocksDB 7.8.3, whose iterator otherwise silently skips a level if it cannot
+	// read that level's next file.
 	it.read.SetIgnoreRangeDeletions(true)
 	return it
 }
@@ -76,7 +81,8 @@ func (it *iterator) bound(lower, upper []byte) {
 	}
 }
 
-// reopen gives new bounds to an iterator that was kept for reuse. RocksDB reads the bounds again at each seek.
+// reopen gives new bounds to an iterator that was kept for reuse. The bounds take effect at the next seek, so the
+// RocksDB iterator need not be recreated.
 func (it *iterator) reopen(lower, upper []byte) {
 	it.valid, it.row, it.readBytes = false, row{}, 0
 	if len(lower) > cap(it.lower) || len(upper) > cap(it.upper) {
@@ -84,7 +90,8 @@ func (it *iterator) reopen(lower, upper []byte) {
 		it.bound(lower, upper)
 		return
 	}
-	// RocksDB reads the bounds from our buffers, so it must be told only if a length changes.
+	// Overwrite the bounds in place. RocksDB holds pointers to these buffers and sees the new bytes, so a bound must
+	// be set again only if its length changes.
 	if len(lower) != len(it.lower) {
 		it.read.SetIterateLowerBound(it.lower[:len(lower)])
 	}
@@ -117,7 +124,8 @@ func (it *iterator) SeekLT(key []byte) bool {
 	return it.valid
 }
 
-// Next and Prev do not move an iterator that is not valid: RocksDB would abort.
+// Next moves to the next key. If the iterator is not at a key, Next returns false without calling RocksDB. Such a
+// call would abort the process. Prev makes the same check.
 func (it *iterator) Next() bool { return it.valid && it.move(toNext, nil) }
 
 func (it *iterator) Prev() bool { return it.valid && it.move(toPrev, nil) }

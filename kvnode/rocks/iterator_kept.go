@@ -5,18 +5,23 @@ import (
 	"sync/atomic"
 )
 
-// keptIterators is a column family's pool of closed iterators over data keys, which later scans reuse. A short scan
-// seeks once in every shard, and a new iterator costs more than that seek.
+// keptIterators is a column family's pool of idle iterators over user data. Later scans reuse them. This speeds up
+// short scans: they seek only once in each shard, and creating an iterator costs more than a seek.
 //
-// An iterator shows the family as of the moment when the iterator was opened. So it is reused only if no commit to
-// the family was in progress at that moment, and none has begun since.
+// An iterator sees the data as it was when the iterator was opened. So it is reused only if no commit to the family
+// was in progress at that moment, and none has begun since.
 //
-// A pooled iterator pins memtables, table files and a block of each level. To limit that memory, expireKept (every
-// keepFor) and boundKept destroy all pooled iterators, their number is bounded, and none is pooled while the block
-// cache is full. Pooled iterators do not count as references to the family.
+// A pooled iterator prevents RocksDB from freeing memtables, table files and one cached block per level. These rules
+// limit the cost:
+//   - expireKept empties the pools at intervals of keepFor.
+//   - boundKept empties them after a certain amount of writes.
+//   - The pools have a maximum size, and accept no iterator while the block cache is full.
+//
+// Pooled iterators do not count as references to the family.
 type keptIterators struct {
-	// commits counts the commits that have begun and those in progress, in the same layout as a write counter in
-	// hot.go.
+	// commits changes whenever a commit to the column family begins or ends, and so shows whether an iterator is
+	// outdated. The low 20 bits count the commits in progress. The higher bits count all commits that have begun. The
+	// constants for this layout are in hot.go.
 	commits atomic.Uint64
 
 	mu   sync.Mutex
@@ -39,7 +44,7 @@ func (l *lentIterator) Close() {
 	f.Release()
 }
 
-// iterateData returns an iterator over data keys. It reuses a pooled iterator if it can.
+// iterateData returns an iterator over user keys. It reuses a pooled iterator if it can.
 func (f *family) iterateData(lower, upper []byte) *iterator {
 	f.engine.checkCache()
 	commits := f.kept.commits.Load()
@@ -71,7 +76,8 @@ func (f *family) takeKept() *iterator {
 	return it
 }
 
-// keep adds an iterator that is being closed to the pool, if the iterator is reusable and the pool has room.
+// keep is called when an iterator is closed, and tries to keep it for reuse by a later scan. It returns false if the
+// iterator is not reusable, or if too many are kept already.
 func (f *family) keep(it *iterator) bool {
 	e, k := f.engine, &f.kept
 	current := it.commits&unfinished == 0 && it.commits == k.commits.Load()
@@ -88,7 +94,7 @@ func (f *family) keep(it *iterator) bool {
 	return true
 }
 
-// destroyKept destroys the family's pooled iterators.
+// destroyKept destroys the idle iterators that the column family has kept for reuse.
 func (f *family) destroyKept() {
 	f.kept.mu.Lock()
 	idle := f.kept.idle
@@ -100,16 +106,17 @@ func (f *family) destroyKept() {
 	}
 }
 
-// expireKept destroys the pooled iterators of all families. It runs at intervals of keepFor.
+// expireKept destroys the idle iterators that are kept for reuse, in all column families. It runs at intervals of
+// keepFor.
 func (e *Engine) expireKept() {
 	if e.kept.Load() > 0 {
 		e.eachSpace((*family).destroyKept)
 	}
 }
 
-// boundKept is called before each write. It destroys the pooled iterators whenever an eighth of the memtables' budget
-// has been written. The iterators pin memtables even after a flush, and this bounds the extra memory. The caller
-// holds e.gate.
+// boundKept destroys the idle iterators that are kept for reuse, each time an eighth of Config.DBWriteBufferBytes has
+// been written. Otherwise these iterators would hold too many flushed memtables in memory. It is called before each
+// write, with e.gate held.
 func (e *Engine) boundKept(bytes int64) {
 	if e.kept.Load() == 0 || e.keptOver.Add(bytes) < int64(e.config.DBWriteBufferBytes/8) {
 		return
@@ -118,8 +125,8 @@ func (e *Engine) boundKept(bytes int64) {
 	e.eachSpaceUnderGate((*family).destroyKept)
 }
 
-// beginCommit marks the pooled iterators as outdated. Call it before a write to RocksDB or an ingestion, and call
-// endCommit afterwards, even after a failure.
+// beginCommit prevents the reuse of the column family's existing iterators, which would not see the coming write.
+// Call it before writing to RocksDB or ingesting files. Call endCommit afterwards, even after a failure.
 func (k *keptIterators) beginCommit() { k.commits.Add(begun + 1) }
 
 func (k *keptIterators) endCommit() { k.commits.Add(^uint64(0)) }
@@ -136,13 +143,13 @@ func (b *batch) endCommit() {
 	}
 }
 
-// CacheFull reports whether more than half of the block cache was pinned at the last check. Iterators pin blocks, and
-// the indexes and filters of level 0 are pinned too. The cache cannot evict pinned blocks, so more of them could make
-// it outgrow its size.
+// CacheFull reports whether, at the last check, more than half of the block cache was pinned, meaning that it cannot
+// be evicted. The indexes and filters of level 0 are pinned, and so are the blocks that open iterators use. Opening
+// more iterators could then push the cache over its size limit.
 func (e *Engine) CacheFull() bool { return e.cacheFull.Load() }
 
-// checkCache refreshes the result of CacheFull once in checkCacheEvery calls, or at every call while the cache is
-// full.
+// checkCache updates the flag that CacheFull returns. Normally only one in checkCacheEvery calls measures the block
+// cache. While the flag is set, every call does.
 func (e *Engine) checkCache() {
 	if e.dataIterators.Add(1)%checkCacheEvery == 0 || e.CacheFull() {
 		e.cacheFull.Store(e.options.cache.GetPinnedUsage() > e.config.BlockCacheBytes/2)

@@ -61,8 +61,8 @@ type row struct {
 	valid, failed bool
 }
 
-// moveIterator moves an iterator and reads its row in one call into C. Through grocksdb this takes
-// four calls and several allocations.
+// moveIterator moves an iterator and returns the key and value at the new position, all in one cgo call. Through
+// grocksdb this would take four calls and several allocations.
 func moveIterator(native unsafe.Pointer, how movement, key []byte) row {
 	r := C.moveIterator((*C.rocksdb_iterator_t)(native), how, (*C.char)(unsafe.Pointer(unsafe.SliceData(key))), C.size_t(len(key)))
 	return row{

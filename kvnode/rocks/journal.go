@@ -15,13 +15,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// journalWriter is the part of a batch that writes records of the journal.
+// journalWriter holds the state that a write batch needs for adding journal records.
 type journalWriter struct {
 	end          int    // end is the offset in the encoded batch at which the last journal record ends.
 	record, blob []byte // reusable buffers
 }
 
-// Journal adds a record that reaches the write-ahead log, but no memtable and no table file.
+// Journal adds a journal record to the batch. RocksDB writes the record only to the write-ahead log, never to a
+// memtable or a table file.
 func (b *batch) Journal(key engine.JournalKey, parts [][]byte) {
 	j := &b.journal
 	j.record = j.record[:0]
@@ -36,14 +37,15 @@ func (b *batch) Journal(key engine.JournalKey, parts [][]byte) {
 	}
 }
 
-// journalIndex finds journal records in the write-ahead logs, live or archived. Only a recovery reads the journal,
-// and a recovery needs the newest records. Writes therefore maintain no index. Instead, a read scans the logs from
-// the newest backwards until it finds its record. The positions found on the way are remembered for the reads of
-// other shards.
+// journalIndex finds journal records in the write-ahead logs, both live and archived.
+//
+// The index is built on demand, because only the recovery of a shard reads the journal. A recovery needs recent
+// records, so a read scans the logs from newest to oldest until it finds its record. The index remembers the records
+// seen on the way, which speeds up the reads for other shards.
 type journalIndex struct {
 	dir string
 
-	mu       sync.Mutex // serializes the reads of the journal, and blocks nothing else
+	mu       sync.Mutex // mu allows one read of the journal at a time. Writes never take this lock.
 	logs     map[string]*logIndex
 	lastRead time.Time
 }
@@ -54,13 +56,16 @@ type logIndex struct {
 	spans   map[engine.JournalStream][]journalSpan
 }
 
-// journalSpan is a byte range of a write-ahead log in which one JournalStream has records with consecutive indexes.
+// journalSpan locates journal records of one shard and generation. The records cover the Raft indexes "first" to
+// "last" without a gap, and lie between the offsets "from" and "to" of a write-ahead log.
 type journalSpan struct {
 	first, last uint64
 	from, to    int64
 }
 
-// ReadJournal implements engine.Journal. A log that cannot be read does not hide the others.
+// ReadJournal implements engine.Journal. It searches the write-ahead logs for the journal record that contains the
+// given Raft index, and may return the following records too. If one log file is unreadable, the search continues
+// with the others.
 func (x *journalIndex) ReadJournal(s engine.JournalStream, index uint64) ([][]byte, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -70,7 +75,7 @@ func (x *journalIndex) ReadJournal(s engine.JournalStream, index uint64) ([][]by
 	var failure error
 	for _, l := range logs {
 		records, err := x.logs[l.name].read(l, s, index)
-		if errors.Is(err, os.ErrNotExist) { // the log has just been archived or deleted
+		if errors.Is(err, os.ErrNotExist) { // If the log is gone, RocksDB may just have moved it to the archive.
 			l.path = filepath.Join(x.dir, archiveDir, l.name)
 			records, err = x.logs[l.name].read(l, s, index)
 		}
@@ -84,7 +89,8 @@ func (x *journalIndex) ReadJournal(s engine.JournalStream, index uint64) ([][]by
 	return nil, failure
 }
 
-// keepOnly drops the indexes of logs that are gone, and adds an empty index for each new log.
+// keepOnly makes x.logs match the given list of write-ahead logs. It forgets the logs that are gone, and adds an
+// empty logIndex for each new log.
 func (x *journalIndex) keepOnly(logs []walFile) {
 	next := make(map[string]*logIndex, len(logs))
 	for _, l := range logs {
@@ -93,7 +99,8 @@ func (x *journalIndex) keepOnly(logs []walFile) {
 	x.logs = next
 }
 
-// expire frees the index if the journal has not been read for journalIndexLife.
+// expire frees the in-memory index of journal records if the journal has not been read for journalIndexLife. The next
+// read rebuilds the index.
 func (x *journalIndex) expire() {
 	if !x.mu.TryLock() {
 		return
@@ -104,8 +111,11 @@ func (x *journalIndex) expire() {
 	}
 }
 
-// read returns a stream's records from the given index on. It reads them from the newest journalSpan that contains
-// that index.
+// read returns consecutive journal records of one shard and generation from the write-ahead log l. The first record
+// is the one that holds the given Raft index.
+//
+// The log is indexed in sections (spans), and one call reads only one span. If several spans hold the Raft index, the
+// newest is used.
 func (x *logIndex) read(l walFile, s engine.JournalStream, index uint64) (records [][]byte, err error) {
 	if x.scanned < int64(l.bytes) {
 		x.scanned, err = wal.ScanJournal(l.path, x.scanned, math.MaxInt64, x.add)

@@ -16,19 +16,21 @@ import (
 // archiveDir is where RocksDB moves the write-ahead logs that it no longer needs.
 const archiveDir = "archive"
 
-// archive deletes archived write-ahead logs once the journal in them is of no more use (R62). RocksDB may archive a
-// log after any flush, and archives all logs when it opens.
+// archive manages RocksDB's archive, the directory of write-ahead logs that RocksDB itself no longer needs. It
+// deletes a log once the journal records in it are no longer useful (R62). RocksDB may archive a log after any flush,
+// and archives all logs when it opens.
 //
-// The logs that existed before the database was opened are called inherited. A recovery may read them long after the
-// start, while other shards write new logs. Inherited logs therefore have a size limit of their own, and do not age
-// while the store keeps calling HoldJournal.
+// The logs that existed before the database was opened are called inherited. The recovery of a shard may read them
+// long after startup, while other shards write new logs. So that new logs do not displace them, inherited logs have a
+// separate size limit. They also do not expire while the store keeps calling HoldJournal.
 type archive struct {
 	config *Config
 	held   atomic.Bool
 
 	// Only the loop that calls archive.prune uses the fields below.
 	inherited map[string]bool
-	// since holds, for each archived log, the time from which the log's age is counted.
+	// since maps each archived write-ahead log to the start of its retention period. That is when the log was first
+	// seen in the archive, unless HoldJournal has restarted the period.
 	since map[string]time.Time
 }
 
@@ -53,16 +55,21 @@ func listWALs(dir string) (logs []walFile) {
 			}
 		}
 	}
-	slices.Reverse(logs) // so that a log that was seen both live and archived counts as archived
+	// Sort the logs and remove duplicates. A log appears twice if RocksDB archived it between the two directory
+	// reads. Reversing the list puts its archived path first, which is the one that CompactFunc keeps.
+	slices.Reverse(logs)
 	slices.SortStableFunc(logs, func(a, b walFile) int {
 		return cmp.Or(cmp.Compare(len(b.name), len(a.name)), cmp.Compare(b.name, a.name))
 	})
 	return slices.CompactFunc(logs, func(a, b walFile) bool { return a.name == b.name })
 }
 
-// inherit records and syncs the existing write-ahead logs before the database is opened. After a crash of the
-// process, opening the database makes the effects of unsynced batches durable. The journal records of those batches
-// must be durable first.
+// inherit runs before the database is opened. It marks the existing write-ahead logs as inherited from an earlier
+// process, which gives them their own retention limits. It also syncs them.
+//
+// After a process crash, the logs may hold unsynced batches. Opening the database makes the keys of those batches
+// durable in table files, but their journal records stay only in the logs. Without the sync, a power failure could
+// keep the keys and lose the records.
 func (a *archive) inherit(c *Config) {
 	a.config, a.inherited = c, map[string]bool{}
 	for _, l := range listWALs(c.Dir) {
@@ -75,26 +82,28 @@ func (a *archive) inherit(c *Config) {
 	}
 }
 
-// HoldJournal implements engine.Journal.
+// HoldJournal postpones the deletion of the write-ahead logs from before the last restart, because the recovery of a
+// shard may still need their journal records. It implements engine.Journal.
 func (a *archive) HoldJournal() { a.held.Store(true) }
 
 // retention limits the age and the total size of archived write-ahead logs.
 type retention struct {
 	age time.Duration
-	// bytes is the total size of the newest logs to keep. Logs are kept whole, so the total can exceed this size by a
-	// part of the oldest log.
+	// bytes limits the total size of the logs. The newest logs are kept until they reach this size. The log that
+	// crosses the limit is still kept whole.
 	bytes uint64
 }
 
-// retentions returns the limits for the logs that this process has written, and for the logs that existed before it
-// started. The limits shrink as the disk fills.
+// retentions returns the age and size limits for archived write-ahead logs. "own" applies to the logs that this
+// process has written, and "inherited" to older logs. The limits shrink as the disk fills.
 func (a *archive) retentions() (own, inherited retention) {
 	c := a.config
 	space, err := c.measure(c.Dir)
 	switch {
 	case err == nil && space.Below(c.reserve.Floor()):
 		return retention{}, retention{}
-	case err == nil && space.Below(c.reserve.Breached()): // a compaction may need the room
+	// If the disk is so full that a compaction may not fit, keep only the archived logs from before the last restart.
+	case err == nil && space.Below(c.reserve.Breached()):
 		return retention{}, retention{tightInheritedAge, c.MaxTotalWALBytes}
 	case err == nil && space.Below(c.reserve.Tight()):
 		return retention{tightArchiveAge, c.MaxTotalWALBytes / 2}, retention{tightInheritedAge, c.MaxTotalWALBytes}
@@ -102,8 +111,8 @@ func (a *archive) retentions() (own, inherited retention) {
 	return retention{archiveAge, c.MaxTotalWALBytes}, retention{inheritedAge, c.MaxTotalWALBytes}
 }
 
-// prune deletes the archived logs that exceed the limits on age or size. It makes the file names of the remaining
-// logs durable.
+// prune deletes the archived write-ahead logs that exceed the limits on age or size. It also syncs the archive
+// directory if logs were added to it.
 func (a *archive) prune(now time.Time) {
 	own, inherited := a.retentions()
 	held, arrived := a.held.Swap(false), false
@@ -133,18 +142,20 @@ func (a *archive) prune(now time.Time) {
 	}
 }
 
-// warn logs an error of the archive. The store goes on, because no data depends on the archive.
+// warn logs a failure to maintain the archived write-ahead logs. The store keeps running, because no data depends on
+// those logs.
 func (a *archive) warn(err error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		a.config.Log.Warn("cannot maintain the archive of write-ahead logs; check the disk", "cause", err)
 	}
 }
 
-// releaseArchive deletes the oldest archived logs until enough is free to open the database.
+// releaseArchive makes room for opening the database. It deletes archived write-ahead logs, oldest first, until the
+// disk has neededBytes free.
 func releaseArchive(c *Config, neededBytes uint64) {
 	for _, l := range slices.Backward(listWALs(c.Dir)) {
 		if space, err := c.measure(c.Dir); err == nil && space.Below(neededBytes) && l.archived {
-			_ = os.Remove(l.path) // the caller reports the lack of room
+			_ = os.Remove(l.path) // Ignore an error. If the disk stays too full, the caller reports that.
 		}
 	}
 }

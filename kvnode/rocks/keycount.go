@@ -7,19 +7,21 @@ import (
 	"github.com/twmb/murmur3"
 )
 
-// keyCount estimates the number of live data keys in a column family. An exact count would cost each put a read, and
-// RocksDB's own estimate counts writes instead of keys.
+// keyCount estimates the number of live user keys in a column family. An exact count would need a read before each
+// put, and RocksDB's own estimate counts writes instead of keys.
 //
-// The estimate comes from a sample: the hashes of the live keys whose hash begins with n zero bits, where n is
-// sample.shift. Each sampled hash stands for 2^n keys. A put adds its key's hash, a deletion removes that hash, and
-// an overwrite changes nothing. When the sample is full, n grows by one.
+// The estimate comes from a sample of key hashes. A hash is sampled if it begins with n zero bits, where n is
+// sample.shift. Each sampled hash thus stands for 2^n keys. A put adds its key's hash, a deletion removes that hash,
+// and an overwrite changes nothing. When the sample is full, n grows by one.
 //
-// The sample is not stored. A key scan rebuilds the sample after a start, and when deletions have made the sample too
-// small. The zero value counts an empty family.
+// The sample is not persisted. A background scan of the keys rebuilds it after a start, and when deletions have made
+// it too small. The zero value describes an empty family.
 type keyCount struct {
 	mu     sync.Mutex
 	sample keySample
-	scan   *keyScan // the scan that is rebuilding the sample; nil while the sample is complete
+	// The key count is estimated from k.sample, which must sometimes be rebuilt by reading all keys. scan holds the
+	// progress of that rebuild, or is nil if none is under way.
+	scan *keyScan
 }
 
 type keySample struct {
@@ -27,7 +29,8 @@ type keySample struct {
 	shift  uint
 }
 
-// keyHash has no seed, so that the replicas of a shard sample the same keys.
+// keyHash returns the hash that decides whether a key is sampled for estimating the key count. It uses no random
+// seed, so all replicas of a shard sample the same keys.
 func keyHash(key []byte) uint64 { return murmur3.Sum64(key) }
 
 func (s *keySample) covers(hash uint64) bool { return hash>>(64-s.shift) == 0 }
@@ -48,14 +51,15 @@ func (s *keySample) add(hash uint64) {
 
 func (s *keySample) keys() uint64 { return uint64(len(s.hashes)) << s.shift }
 
-// keyChange is a put or a deletion of a data key.
+// keyChange is a put or a deletion of a user key. It serves to update the estimated number of keys.
 type keyChange struct {
 	family  *family
 	hash    uint64
 	deleted bool
 }
 
-// apply updates the sample with committed puts and deletions, in order. It reports whether any change is a deletion.
+// apply updates the estimated key count with committed puts and deletions, in order. It reports whether any change is
+// a deletion.
 func (k *keyCount) apply(changes []keyChange) (deleted bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -75,7 +79,8 @@ func (k *keyCount) apply(changes []keyChange) (deleted bool) {
 	return deleted
 }
 
-// reset replaces the sample. If a keyScan is given, the sample is incomplete until that scan has finished.
+// reset replaces the sample of keys from which the count is estimated. If scan is not nil, the sample is incomplete
+// until that scan has finished.
 func (k *keyCount) reset(s keySample, scan *keyScan) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -9,17 +9,18 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// keyScan rebuilds the sample of a keyCount. It reads all data keys of a column family in short steps, concurrently
-// with writes. It also finds runs of tombstones that are older than this process.
+// keyScan rebuilds the sample of keys from which keyCount estimates the number of keys. It reads all user keys of a
+// column family in short steps, concurrently with writes. As a side effect, it finds long stretches of tombstones
+// from before the last restart, so that they can be compacted.
 type keyScan struct {
 	// keyCount.mu guards the next two fields.
 	guess uint64 // the key count to report until the scan has finished
-	// deleted has the hashes of the keys that were deleted during the current step. The step's iterator still sees
-	// these keys.
+	// deleted has the hashes of the keys that were deleted since the scan began to read its current batch of keys.
+	// The iterator for that batch still sees these keys, but they must not be counted.
 	deleted map[uint64]bool
 
 	// The background loop that counts keys owns the remaining fields.
-	first, next []byte // the keys read so far are first <= key < next
+	first, next []byte // The scan has so far read the key range [first, next).
 	keys        uint64 // the number of keys read so far
 	retryAt     time.Time
 }
@@ -33,7 +34,8 @@ func (e *Engine) beginKeyScans() {
 	}
 }
 
-// countKeys advances the key scans of all spaces in turn, as far as the given time budget allows.
+// countKeys continues the background scans that count each space's keys. The spaces take turns until the scans are
+// done or the time budget b is used up.
 func (e *Engine) countKeys(b *budget) {
 	for more := true; more; {
 		more = false
@@ -50,7 +52,9 @@ func (e *Engine) countKeys(b *budget) {
 	}
 }
 
-// beginStep starts the next step of the key scan, and returns the scan. It returns nil if no step is due.
+// The key count is estimated from a sample, which a background scan rebuilds step by step. beginStep prepares the
+// next step, and returns the scan. If the sample has become too small, it first starts a new scan. It returns nil if
+// no step is due.
 func (k *keyCount) beginStep() *keyScan {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -65,10 +69,10 @@ func (k *keyCount) beginStep() *keyScan {
 	return k.scan
 }
 
-// keyScanStep is what one step has read.
+// keyScanStep is the result of reading one batch of keys during a scan that counts a column family's keys.
 type keyScanStep struct {
 	hashes []uint64
-	guess  uint64 // a new estimate of the number of keys, or 0
+	guess  uint64 // guess is a new estimate of the family's total number of keys, or 0 if this step gave no estimate.
 	last   bool
 }
 
@@ -105,8 +109,8 @@ func (scan *keyScan) read(f *family) (step keyScanStep) {
 	return step
 }
 
-// extrapolate estimates the total number of keys from the keys read so far and the fraction of the table files that
-// they occupy.
+// extrapolate estimates the column family's total number of keys before the scan has finished. For example, if the
+// keys read so far take a tenth of the bytes on disk, the estimate is ten times their number.
 func (scan *keyScan) extrapolate(f *family) uint64 {
 	sizes, err := f.engine.db.GetApproximateSizesCF(f.handle, []grocksdb.Range{
 		{Start: scan.first, Limit: scan.next}, {Start: scan.first, Limit: f.engine.config.DataUpper},

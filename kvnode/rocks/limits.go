@@ -2,51 +2,54 @@ package rocks
 
 import "time"
 
-// For ballast.go.
+// Limits of the ballast file, which holds disk space for emergencies (ballast.go).
 const (
-	// A store has a ballast file once its table files reach ballastFromBytes.
+	// The ballast file holds disk space for emergencies. A store creates it once the table files total
+	// ballastFromBytes. Its size is that total divided by tablesPerBallastByte, subject to a minimum and a maximum.
 	ballastFromBytes, tablesPerBallastByte = 32 << 20, 4
-	// minBallastBytes is the smallest size of the ballast file, which reserves disk space for emergencies. This much
-	// space is enough to open a small store and to run one compaction of Config.pieceBytes.
+	// minBallastBytes is the smallest size of the ballast file, which holds disk space for emergencies. This much
+	// space is enough to open a small store and to run one compaction (see Config.pieceBytes).
 	minBallastBytes = 96 << 20
-	// ballastWriteBytes is how much the ballast file grows each second on a file system that cannot preallocate. It
-	// is too little to delay syncs.
+	// ballastWriteBytes is how much is written each second to grow the ballast file, which holds disk space for
+	// emergencies. It applies only if the file system cannot preallocate. The rate is low enough not to delay syncs.
 	ballastWriteBytes = 4 << 20
-	// ballastReleaseChecks is how many consecutive checks, a second apart, must find less free space than
-	// Reserve.Breached before the ballast file is released.
+	// ballastReleaseChecks says when the engine frees the emergency disk space that the ballast file holds. It does
+	// so after this many consecutive checks, a second apart, have found the disk nearly full (Reserve.Breached).
 	ballastReleaseChecks = 5
 )
 
-// For batch.go.
+// Limits of write batches (batch.go).
 const (
-	// maxReusedBytes is the size of the largest batch whose memory is reused. Clearing a RocksDB batch frees no
-	// memory.
+	// maxReusedBytes is the size of the largest write batch that is cleared for reuse. A larger batch is destroyed,
+	// because clearing it would not free its memory.
 	maxReusedBytes = 8 << 20
 )
 
-// For getmany.go.
+// Sizes for reads of single keys (getmany.go).
 const (
 	// usualBytes is a buffer size that fits most keys and values.
 	usualBytes = 256
-	// largeBytes is the size from which a value is too large for the read cache.
+	// largeBytes limits the values in the read cache. A value of this size or more is not cached.
 	largeBytes = 64 << 10
 )
 
-// For iterator.go.
+// Sizes for iterators (iterator.go).
 const (
-	// exportReadahead is what one read of an export fetches.
+	// exportReadahead is how many bytes RocksDB reads ahead when Export iterates over a whole space.
 	exportReadahead = 2 << 20
 )
 
-// For iterator_counting.go.
+// Constants of the iterator that counts tombstones (iterator_counting.go).
 const (
-	// windowKeys is how many live keys a countingIterator reads before it checks how many tombstones it has skipped.
+	// To find key ranges with many tombstones, a countingIterator reads live keys in groups (windows). It counts the
+	// tombstones that it skips in each window. windowKeys is the number of live keys in a window.
 	windowKeys = 32
-	// deletesSkipped is rocksdb_internal_delete_skipped_count, which grocksdb does not name.
+	// deletesSkipped is the ID of RocksDB's counter of skipped tombstones, rocksdb_internal_delete_skipped_count.
+	// grocksdb has no constant for it.
 	deletesSkipped = 11
 )
 
-// For iterator_kept.go.
+// Limits of the pools of reusable iterators (iterator_kept.go).
 const (
 	keepFor = time.Second
 	// These bound the idle iterators that are kept for reuse, per column family and in total. An iterator takes about
@@ -55,178 +58,195 @@ const (
 	maxKept         = 1024
 	// An iterator that has read more than maxKeptReadBytes is not reused, because its read-ahead buffers have grown.
 	maxKeptReadBytes = 32 << 10
-	// checkCacheEvery is the number of iterator uses between two checks of the block cache's pinned memory. A check
-	// is expensive, because it locks each shard of that cache.
+	// Open iterators keep blocks from being evicted from RocksDB's block cache. The engine measures the memory of
+	// such blocks once in every checkCacheEvery uses of an iterator. Measuring is expensive, because it takes each of
+	// the cache's locks.
 	checkCacheEvery = 64
 )
 
-// For keycount.go.
+// Limits for estimating the number of keys (keycount.go).
 const (
-	// These bound the size of the sample from which keys are counted. The standard error of the count is
-	// 1/sqrt(size), which is 1.6 % to 3.1 %.
+	// The number of keys is estimated from a sample of between minSample and maxSample keys. The standard error of
+	// the estimate is 1/sqrt(sample size), which is 1.6 % to 3.1 %.
 	maxSample, minSample = 4096, 1024
 )
 
-// For keycount_scan.go.
+// Limits of the background scans that count keys (keycount_scan.go).
 const (
-	// A step of a key scan ends after so many keys or so much time.
+	// A scan that counts keys works in steps. A step ends after keyScanStepKeys keys or after keyScanStepTime.
 	keyScanStepKeys, keyScanStepTime = 4096, 10 * time.Millisecond
-	// keyScanBurst is how long key scans may run before they are throttled. It is enough to count a store's first
-	// million keys at once.
+	// keyScanBurst is how long the background scans that count keys may run before they are throttled. It is enough
+	// to count about a million keys without a pause.
 	keyScanBurst = time.Second
-	// keyScanRetry is the pause after a read error.
+	// keyScanRetry is how long a scan that counts keys pauses after a read error.
 	keyScanRetry = 10 * time.Minute
 )
 
-// For memtables.go.
+// Constants for limiting the memory of memtables (memtables.go).
 const (
-	// memtableCheckBytes is how much is written between two checks of the memtables' size. Each check queries every
-	// column family. If the memtables' budget is small, the checks are more frequent, so that the budget is not
-	// overshot: there are checksPerBudget checks while the budget fills.
+	// These constants say how often the engine checks the total size of the memtables. A check queries every column
+	// family, which is too expensive for every write. So it runs once per memtableCheckBytes written. If the memory
+	// limit Config.DBWriteBufferBytes is small, that interval could overshoot it. The interval is therefore at most
+	// 1/checksPerBudget of the limit.
 	memtableCheckBytes, checksPerBudget = 1 << 20, 32
-	// entryOverheadBytes is about what a memtable and its index need beside key and value.
+	// entryOverheadBytes estimates the memory that a memtable and its index use per entry, in addition to the key and
+	// the value.
 	entryOverheadBytes = 48
-	// maxFlushWait bounds how long a write waits for a flush. If the flush has failed, the write then proceeds and
-	// reports the error.
+	// maxFlushWait bounds how long a write waits for a flush to free memory. The write then goes on to RocksDB, which
+	// returns an error if the flush has failed.
 	maxFlushWait = time.Second
-	// flushPollInterval is needed because RocksDB's C API does not signal the end of a flush.
+	// flushPollInterval is how often the engine checks whether a flush has ended. RocksDB's C API offers no
+	// notification.
 	flushPollInterval = 2 * time.Millisecond
-	// crowdedLevel0 is the number of level 0 files from which the engine starts no flush of a column family. It is a
-	// little below the 20 files at which RocksDB slows writes down.
+	// crowdedLevel0 is the number of level-0 files at which the engine stops starting flushes of a column family.
+	// Each flush adds a file, and at 20 files RocksDB slows writes down.
 	crowdedLevel0 = 16
 )
 
-// For rangedeletions.go.
+// Limits for removing range deletions at startup (rangedeletions.go).
 const (
-	// purgeAttempts bounds the manual compactions that remove range deletions. One compaction may not be enough,
-	// because an automatic compaction can meanwhile move a file down a level unchanged. The limit therefore allows
-	// one attempt for each level.
+	// purgeAttempts is how many times a column family is compacted, at most, to remove its range deletions. An
+	// attempt can miss a file that RocksDB moves to the next level at the same time. That can happen once per level,
+	// so the limit is the number of levels.
 	purgeAttempts = 7
 )
 
-// For reclaim.go.
+// Intervals for the compactions that free space on a nearly full disk (reclaim.go).
 const (
-	// roomCheckEvery is how often the free disk space is checked during a manual compaction. A compaction writes a
-	// few MiB in that time.
+	// roomCheckEvery is how often the free disk space is checked during a manual compaction. The interval is so short
+	// that a compaction writes only a few MiB between two checks.
 	roomCheckEvery = 10 * time.Millisecond
-	// maxReclaimRest bounds the reclaimer's pause between two passes, and so how long deleted data waits to be
-	// compacted on a nearly full disk.
+	// maxReclaimRest is the longest pause between two passes of the compactions that free space on a nearly full
+	// disk. The limit ensures that the space of newly deleted data is freed soon.
 	maxReclaimRest = 10 * time.Second
 )
 
-// For recycle.go.
+// Limits for reusing the column families of dropped spaces (recycle.go).
 const (
-	// Creating or removing a column family blocks all writes, and for longer the more families exist. CreateSpace and
-	// DropSpace therefore avoid both. The family of a dropped space waits in Engine.pendingDrop until gcLoop empties
-	// it and keeps it as a spare for a later space. This happens even with enough spares, to free the disk space.
-	// Families that are too large, too many or damaged are removed instead, rarely enough to delay few writes.
+	// When a space is dropped, gcLoop either empties its column family for reuse, or removes the family. It prefers
+	// emptying, because creating or removing a family blocks all writes. The more families there are, the longer
+	// writes are blocked.
 	//
-	// recycleEvery is how often gcLoop empties a family. blockEvery is how often gcLoop does work that blocks writes:
-	// creating spares or removing a family.
+	// recycleEvery is how often gcLoop empties a family. blockEvery is how often it does work that blocks writes. It
+	// then creates families for future spaces, or removes a family that is still waiting, such as one too large to
+	// empty. A family is removed sooner if it is damaged, or if too many are waiting in Engine.pendingDrop.
 	recycleEvery = time.Second
 	blockEvery   = time.Minute
-	// maxPendingDrops bounds the column families of dropped spaces that wait to be emptied. Beyond this number,
-	// DropSpace removes a family at once.
+	// When a space is dropped, its column family waits to be emptied for reuse. If more than maxPendingDrops families
+	// are waiting, DropSpace removes one at once.
 	maxPendingDrops = 64
 )
 
-// For room.go.
+// Constants for the checks of free disk space (room.go).
 const (
 	// manifestRoomBytes is enough disk space for the MANIFEST and OPTIONS files of 256 column families.
 	manifestRoomBytes = 16 << 20
-	// The engine measures its pending compactions only while the free disk space per concurrent compaction is below
-	// this multiple of the reserve. With more free space, RocksDB stops writes before level 0 can outgrow that space.
+	// The engine estimates the disk space for pending compactions only when free space is getting short.
+	// measureBelowReserves sets the threshold, as a multiple of Config.reserve (the space that a store keeps free).
+	// It applies per compaction: with 3 concurrent compactions, the threshold is 3*16 reserves.
+	//
+	// Above the threshold every compaction fits, because RocksDB limits the size of level 0 by stopping writes.
 	measureBelowReserves = 16
 )
 
-// For shape.go.
+// Constants for sizing the write-ahead log, memtables and levels (shape.go).
 const (
-	// These are the sizes of the write-ahead log and of one memtable in the smallest store. Every store's reserve
-	// of disk space covers them.
+	// The default sizes of the write-ahead log and of one memtable depend on the store's memory and disk. These
+	// constants are their lower bounds. Both fit into the disk space that every store keeps free.
 	smallWALBytes, smallMemtableBytes = 64 << 20, 32 << 20
-	// usualFamilies is the number of column families whose memtables together can use the whole memtable budget.
-	// Larger memtables would help a store with fewer families, but would slow scans down.
+	// usualFamilies is the number of column families that the default memtable size is designed for. Memtables are
+	// half full on average, so that size is 2*Config.DBWriteBufferBytes/usualFamilies. Larger memtables would help a
+	// store with fewer families, but would slow scans down.
 	usualFamilies = 16
-	// level0Files is the number of files in level 0 that starts a compaction. Each file costs a scan one seek, and
-	// a get one check of a filter.
+	// level0Files is the number of files in RocksDB's level 0 that triggers a compaction. More files slow reads down:
+	// a scan must seek in each file, and a point read must check each file's Bloom filter.
 	level0Files = 8
-	// capacityPerWALByte is the minimum ratio of the disk's size to the write-ahead log's size. It keeps level 0 of
-	// all families within an eighth of the disk.
+	// capacityPerWALByte limits the write-ahead log to 1/capacityPerWALByte of the disk. The level-0 files of all
+	// column families can grow to level0Files times the size of the log. This limit therefore keeps those files
+	// within an eighth of the disk.
 	capacityPerWALByte = 8 * level0Files
-	// These ratios make a table file 4 to 32 MiB, and the input of a compaction about a quarter of the disk reserve.
-	// RocksDB can take up to twice that input.
+	// These ratios make a compaction fit into the reserve, the disk space that a store keeps free. The size of a
+	// table file is the reserve divided by tablesPerReserve, which gives 4 to 32 MiB. One compaction (a piece) is
+	// limited to tablesPerPiece input files, about a quarter of the reserve. RocksDB may read up to twice that limit.
 	tablesPerReserve, tablesPerPiece = 32, 8
 )
 
-// For stall.go.
+// Intervals for detecting write stalls (stall.go).
 const (
-	// stallCheckEvery bounds how long writes stay stopped while RocksDB is idle.
+	// stallCheckEvery is how often the engine checks whether RocksDB is stuck, with writes stopped but no flush or
+	// compaction running. The engine then triggers compactions, so RocksDB stays stuck for at most this long.
 	stallCheckEvery = 5 * time.Second
 )
 
-// For tombstones.go.
+// Limits for compacting tombstones (tombstones.go).
 const (
-	// A deleted key leaves a tombstone that each scan steps over until a compaction removes it, and RocksDB compacts
-	// only when enough is written. So commits record a sample of their deleted keys, called suspects. A background
-	// loop scans around each suspect, and compacts the runs of tombstones that it finds. Deletions that are scattered
-	// among live keys cause no compaction.
+	// A deleted key leaves a tombstone, which slows scans down until a compaction removes it. RocksDB compacts only
+	// after many writes, so the engine starts compactions itself. Each commit records a sample of its deleted keys. A
+	// background loop looks for a long stretch of tombstones (a run) around each sampled key, and compacts the run.
+	// Scattered deletions cause no compaction.
 	//
-	// No scan reads the nodes of collections, but deleted nodes also occupy disk space until a compaction. Their runs
-	// are compacted only after a pause in the sampled deletions, because a busy queue writes enough for RocksDB's own
-	// compactions.
+	// Collections, such as Redis lists, store their parts under separate keys. No scan reads those keys, but the loop
+	// compacts their tombstones too, to free disk space. It first waits until the deletions pause, because a busy
+	// collection writes enough to trigger RocksDB's own compactions.
 	//
-	// longRun is how many tombstones among windowKeys live keys are worth a compaction. They cost a scan about a
-	// millisecond.
+	// A range is compacted if a scan must skip longRun tombstones to read windowKeys live keys. Skipping that many
+	// takes about a millisecond.
 	longRun = 1000
-	// One in suspectEvery deleted keys is sampled. The chance of missing a run of longRun tombstones is then 1 in
-	// 2,500.
+	// One in every suspectEvery deleted keys is remembered as a "suspect": a place where the engine later looks for
+	// tombstones to compact. The chance that this sampling misses a stretch of longRun tombstones is 1 in 2,500.
 	suspectEvery = 128
 	maxSuspects  = 256
 
-	// These are how long the compaction of tombstones may run beyond its share of time, in a space where deletions go
-	// on and in a space where they have ended. The second gets far more, because only then does a compaction help for
-	// long.
+	// These constants say how long the loop that compacts tombstones may work without a pause. busyBurst applies to a
+	// space in which keys are still being deleted. It is short, because new tombstones soon undo the benefit.
+	// quietBurst applies once the deletions have ended.
 	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
 )
 
-// For upkeep.go.
+// Limits of the background loops (upkeep.go).
 const (
-	// budgetShare limits a background loop to working a twentieth of the time, including its waits for the disk.
+	// budgetShare throttles the background loops that count keys and compact tombstones. Each may work for only
+	// 1/budgetShare of the time. Waiting for the disk counts as work.
 	budgetShare = 20
 )
 
-// For journal.go and journal_archive.go.
+// Limits for reading and retaining the journal (journal.go, journal_archive.go).
 const (
-	// journalSpanBytes is the part of a log that one read of the journal scans. The index takes 32 bytes
-	// for each shard that has written to such a part: at most 16 MiB for 256 shards and 1 GiB of logs.
+	// journalSpanBytes is the size of the sections (spans) in which a write-ahead log is indexed. To find a journal
+	// record, the engine looks up its span in memory, and scans that span. The index takes 32 bytes per span and
+	// shard: at most 16 MiB for 256 shards and 1 GiB of logs.
 	journalSpanBytes = 512 << 10
 	journalIndexLife = 30 * time.Second
 	// maxJournalScratchBytes is the size of the largest journal record whose buffer is reused for the next record.
 	maxJournalScratchBytes = 2 << 20
-	// archiveAge is how long an archived write-ahead log is kept. It exceeds the 30 s after which Linux writes back a
-	// replica's unsynced data. tightArchiveAge applies when disk space is short, and still exceeds the 2 s by which
-	// the syncs of a majority may lag (R52).
+	// archiveAge is how long a write-ahead log is kept after RocksDB has finished with it. If other replicas lose
+	// unsynced writes, a recovery restores them from the journal records in this log. So the log must be kept for as
+	// long as a write can stay unsynced elsewhere, which on Linux is 30 s.
+	//
+	// tightArchiveAge applies instead when disk space is short. It is still longer than the 2 s within which a
+	// majority syncs an acknowledged write (R52).
 	archiveAge, tightArchiveAge = time.Minute, 3 * time.Second
-	// inheritedAge is how long the write-ahead logs from before this start are kept. It is long enough for a shard
-	// member whose machine starts later than the others. tightInheritedAge applies when disk space is short.
+	// inheritedAge is how long the write-ahead logs from before the last restart are kept. After an outage, a replica
+	// on a machine that starts late may need their journal records to catch up. tightInheritedAge applies instead
+	// when disk space is short.
 	inheritedAge, tightInheritedAge = 10 * time.Minute, 15 * time.Second
 )
 
-// For walsize.go.
+// Constants for limiting the size of the write-ahead log (walsize.go).
 const (
-	// walCheckEvery is how often the write-ahead log's size is compared with the free disk space. In this time the
-	// log cannot outgrow even the smallest disk reserve.
+	// walCheckEvery is how often the write-ahead log's size is compared with the free disk space. The interval is so
+	// short that the log cannot use up the store's reserve of disk space between two checks.
 	walCheckEvery = 250 * time.Millisecond
-	// freePerWALByte is the minimum ratio of free disk space to the size of the write-ahead log. The engine keeps
-	// this ratio as the disk fills, which leaves nearly all of the disk reserve to compactions.
+	// freePerWALByte limits the write-ahead log to 1/freePerWALByte of the free disk space. The log thus shrinks as
+	// the disk fills, and leaves nearly all of the remaining space to compactions.
 	freePerWALByte = 16
 	// maxClosingFlushWait bounds how long Close waits for flushes. The next start replays what was not flushed.
 	maxClosingFlushWait = 10 * time.Second
 )
 
-// For manifest.go.
+// Intervals for checksumming RocksDB's MANIFEST (manifest.go).
 const (
-	// recordManifestEvery is how often the MANIFEST's length and checksum are saved. The loss of MANIFEST records
-	// that are newer than the last save cannot be detected.
+	// recordManifestEvery is how often the engine saves the length and checksum of RocksDB's MANIFEST file. The next
+	// start uses them to detect corruption. What RocksDB has appended since the last save is not protected.
 	recordManifestEvery = 250 * time.Millisecond
 )

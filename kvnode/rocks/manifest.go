@@ -14,23 +14,25 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// If a MANIFEST was truncated, or has a flipped bit in the length of a late record, RocksDB assumes a torn last
-// write. It then opens without the newest tables and deletes them, which silently loses data. The engine therefore
-// records the length and checksum of the MANIFEST's durable part. Open verifies them before RocksDB changes anything
-// (R47).
+// RocksDB can mistake a corrupt MANIFEST for one whose last write was interrupted. This happens if the file was
+// truncated, or if a record near its end has a flipped bit in the length field. RocksDB then opens without the newest
+// tables and deletes them, which silently loses data. The engine therefore saves the length and checksum of the
+// MANIFEST's synced part. Open verifies both before RocksDB changes anything (R47).
 
-// checksumName is the file that records the durable part of the MANIFEST: length, checksum and name of the
-// MANIFEST, and a checksum of these.
+// checksumName is the name of the file that Open uses to verify RocksDB's MANIFEST. The file holds the length and
+// checksum of the MANIFEST's synced part, and the MANIFEST's name. A second checksum at the end protects the file
+// itself.
 const checksumName = "CHECKSUM"
 
-// manifestPrefix describes the beginning of a MANIFEST.
+// manifestPrefix holds the checksum of the first "length" bytes of the named RocksDB MANIFEST file. Open uses it to
+// detect corruption.
 type manifestPrefix struct {
 	name   string
 	length int64
 	sum    uint32
 }
 
-// Write adds the next bytes of the MANIFEST to the prefix's length and checksum.
+// Write updates p's length and checksum with the next bytes of the MANIFEST. It implements io.Writer.
 func (p *manifestPrefix) Write(data []byte) (int, error) {
 	p.length += int64(len(data))
 	p.sum = crc32.Update(p.sum, crc32.IEEETable, data)
@@ -44,8 +46,8 @@ func (p *manifestPrefix) encode() []byte {
 	return binary.LittleEndian.AppendUint32(record, crc32.ChecksumIEEE(record))
 }
 
-// recordedPrefix reads the saved length and checksum of the MANIFEST. It returns false if their file is missing or
-// damaged.
+// recordedPrefix reads the CHECKSUM file, in which the engine saves the length and checksum of RocksDB's MANIFEST. It
+// returns false if the CHECKSUM file is missing or corrupt.
 func recordedPrefix(dir string) (manifestPrefix, bool) {
 	record, err := os.ReadFile(filepath.Join(dir, checksumName))
 	end := len(record) - crc32.Size
@@ -78,7 +80,7 @@ func checkManifest(dir string) error {
 	defer f.Close()
 	found := manifestPrefix{name: filepath.Base(f.Name())}
 	if found.name != want.name {
-		return nil // RocksDB has since begun a new MANIFEST
+		return nil // RocksDB has begun a new MANIFEST, to which the saved checksum does not apply
 	}
 	if _, err := io.Copy(&found, io.LimitReader(f, want.length)); err != nil {
 		return unusable(dir, err)
@@ -89,7 +91,8 @@ func checkManifest(dir string) error {
 	return nil
 }
 
-// manifestRecorder keeps the saved length and checksum of the MANIFEST up to date.
+// manifestRecorder saves the length and checksum of RocksDB's MANIFEST to a separate file as the MANIFEST grows. The
+// next start uses them to detect corruption.
 type manifestRecorder struct {
 	mu       sync.Mutex
 	recorded manifestPrefix

@@ -16,27 +16,32 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// After damage to its WAL, RocksDB can open without an error although synced data is missing (R39). Each Sync
-// therefore records the sequence number that it covered in a file beside the database. Open compares the recorded
-// number with the database's sequence number.
+// If the write-ahead log is corrupt, RocksDB can open without an error although synced data is missing (R39). To
+// detect this, the engine keeps a file beside the database. Each Sync writes the last synced sequence number to that
+// file. Open checks that the database has reached this number.
 
-// syncMark is the file with the last synced sequence number. Writes alternate between two slots, so one survives
-// a torn write.
+// syncMark is a file that records RocksDB's last synced sequence number, so that Open can detect a loss of synced
+// data. The file has two slots for the number. They are written alternately, so one stays intact if a write is torn.
 type syncMark struct {
-	mu      sync.Mutex // serializes writes
-	file    *os.File
-	version uint64 // the version in the newest slot, which grows with each write
-	noted   uint64 // the sequence number in the newest slot
+	mu   sync.Mutex // serializes writes
+	file *os.File
+	// version counts the writes to the file. The writes alternate between two slots, and each stores its version, so
+	// that a reader can tell which slot is newer.
+	version uint64
+	noted   uint64 // the sequence number that was last written to the file
 
 	// highest is the highest sequence number that this process has synced.
 	highest atomic.Uint64
 }
 
-// lostInGap is stored in the syncMark in place of a sequence number when synced commits were lost in a gap of the
-// write-ahead logs. No database reaches this number, so every Open reports the loss.
+// Open reports a loss of data if the database has not reached the last synced sequence number, which a separate file
+// holds. If a gap in the write-ahead logs has lost synced commits, lostInGap is written to that file. No database
+// reaches this number, so Open is sure to report the loss.
 const lostInGap = math.MaxUint64
 
-// A slot holds version, sequence number and checksum. The slots are in different sectors.
+// These constants give the layout of the file that records the last synced sequence number (syncMark). Writes
+// alternate between two slots in different disk sectors, so that a torn write leaves one slot intact. A slot holds a
+// version, a sequence number and a checksum.
 const (
 	slotBytes  = 20
 	slotStride = 4096
@@ -44,7 +49,8 @@ const (
 
 func markPath(dir string) string { return dir + ".synced" }
 
-// openSyncMark opens the file with the last synced sequence number of the database in dir, or creates an empty one.
+// openSyncMark opens and reads the file that records the database's last synced sequence number. It creates the file
+// if necessary. dir is the database's directory.
 func openSyncMark(dir string) (*syncMark, error) {
 	f, err := os.OpenFile(markPath(dir), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -68,11 +74,13 @@ func openSyncMark(dir string) (*syncMark, error) {
 	return m, nil
 }
 
-// note records that all commits up to the sequence number are synced.
+// note durably saves the given sequence number in m's file. All commits up to that number must already be synced.
 func (m *syncMark) note(sequence uint64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if sequence == m.noted || sequence < m.highest.Load() { // concurrent syncs end in any order
+	// Write nothing if this sequence number or a higher one is already recorded. That can happen because concurrent
+	// syncs finish in any order.
+	if sequence == m.noted || sequence < m.highest.Load() {
 		return nil
 	}
 	var slot [slotBytes]byte
@@ -112,14 +120,15 @@ func (e *Engine) checkSyncMark() error {
 // Sequence returns RocksDB's latest sequence number.
 func (e *Engine) Sequence() uint64 { return e.db.GetLatestSequenceNumber() }
 
-// SyncedSequence returns the sequence number that the last Sync of this process has covered.
+// SyncedSequence returns the RocksDB sequence number up to which this process has synced all commits.
 func (e *Engine) SyncedSequence() uint64 { return e.mark.highest.Load() }
 
-// ErrRegressed is wrapped by the error that Regressed returns.
+// ErrRegressed means that the database has lost data that was already synced. Engine.Regressed returns an error that
+// wraps it.
 var ErrRegressed = errors.New("rocks: the store has lost what was synced")
 
-// Regressed returns an error if data that a Sync had covered is missing. Every Open reports
-// the loss again until the next Sync.
+// Regressed returns an error if Open found that synced data is missing. Reopening the database reports the loss
+// again, until a Sync has succeeded.
 func (e *Engine) Regressed() error {
 	if e.regressed == nil {
 		return nil

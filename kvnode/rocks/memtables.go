@@ -12,12 +12,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// boundMemtables starts a flush when the memtables exceed Config.DBWriteBufferBytes by a quarter, and delays a write
-// while they exceed that budget by half. Both limits count the entries and their index. The caller holds e.gate.
+// boundMemtables limits the total memory of the memtables, and runs before the batch b is written. It starts a flush
+// when the memtables reach 125 % of Config.DBWriteBufferBytes. Above 150 % it also delays the batch. The caller holds
+// e.gate.
 //
-// RocksDB itself starts flushes at the budget, but does not count the index, which doubles the size of small entries.
-// RocksDB also stops writes only per column family. With many families and a slow disk, the memtables would grow to
-// several times the budget.
+// RocksDB itself starts flushes at 100 %, but that is not enough, for two reasons:
+//   - RocksDB does not count a memtable's index, which doubles the size of small entries.
+//   - RocksDB stops writes only when a single column family is over its limit. With many families and a slow disk,
+//     the total would grow to several times the configured size.
 func (e *Engine) boundMemtables(b *batch) {
 	interval := int64(min(memtableCheckBytes, e.config.DBWriteBufferBytes/checksPerBudget))
 	bytes := int64(b.bytes + b.writes*entryOverheadBytes)
@@ -27,13 +29,13 @@ func (e *Engine) boundMemtables(b *batch) {
 	}
 	e.startFlushes()
 	for end := time.Now().Add(maxFlushWait); e.flushesLag() && time.Now().Before(end); {
-		time.Sleep(flushPollInterval) // RocksDB's C API signals no end of a flush
+		time.Sleep(flushPollInterval) // poll, because RocksDB's C API does not signal when a flush ends
 	}
 	e.unchecked.Store(0)
 }
 
-// startFlushes flushes the largest memtables until the remaining ones exceed Config.DBWriteBufferBytes by at most a
-// quarter.
+// startFlushes starts flushes if the memtables together exceed 125 % of Config.DBWriteBufferBytes. It picks the
+// largest memtables first, and stops once the remaining ones fit within that limit.
 func (e *Engine) startFlushes() {
 	if !e.switching.TryLock() {
 		return
@@ -59,8 +61,8 @@ func (e *Engine) startFlushes() {
 	}
 }
 
-// startFlush starts a flush without waiting for it. It skips a family that is close to a write stall, because
-// RocksDB would block the call until that risk has passed.
+// startFlush starts flushing the column family's memtable, and does not wait for the result. It does nothing if
+// another flush might cause a write stall. In that situation RocksDB would block the call.
 func (f *family) startFlush() {
 	files, _ := strconv.Atoi(f.engine.db.GetPropertyCF("rocksdb.num-files-at-level0", f.handle))
 	if files >= crowdedLevel0 || f.property("rocksdb.num-immutable-mem-table") > 0 {

@@ -23,17 +23,22 @@ const (
 	namePrefix = "s-"
 )
 
-// The keys of the records in the engine's own column family. In format 1, a space had the same number as its family,
-// and the records under takenPrefix had no value.
+// The engine keeps its metadata under these keys, in a separate column family. formatKey holds the format version,
+// which is currently 2.
+//
+// In a database of format 1, each space has the same number as its column family. The records under takenPrefix then
+// need not name the space, and have empty values.
 const (
-	formatKey   = "format"
-	format      = 2
-	serialKey   = "serial" // the number of the newest space
-	takenPrefix = "taken/" // takenPrefix plus a column family's name is the key of that family's familyMark.
+	formatKey = "format"
+	format    = 2
+	serialKey = "serial" // the number of the newest space
+	// takenPrefix, followed by a column family's name, is the key of the record that says which space the family
+	// holds.
+	takenPrefix = "taken/"
 )
 
-// Open opens the store in c.Dir, and makes it if there is none. Its errors name
-// the directory, the cause and the remedy.
+// Open opens the database in c.Dir, or creates one if there is none. Its errors name the directory, the cause and the
+// remedy.
 func Open(c Config) (*Engine, error) {
 	e, err := openWithoutLoops(c)
 	if err != nil {
@@ -42,11 +47,11 @@ func Open(c Config) (*Engine, error) {
 	e.startUpkeep()
 	if e.regressed == nil {
 		e.loop.Go(e.gcLoop)
-	} // No recycling after a loss of synced data: a column family that seems dropped may still hold a space.
+	} // gcLoop erases dropped spaces. After a loss of synced data it stays off, because the records of drops may be wrong.
 	return e, nil
 }
 
-// openWithoutLoops opens a store and starts no background loop.
+// openWithoutLoops opens the database, but starts no background loop.
 func openWithoutLoops(c Config) (*Engine, error) {
 	if err := c.Check(); err != nil {
 		return nil, fmt.Errorf("rocks: %w", err)
@@ -54,7 +59,8 @@ func openWithoutLoops(c Config) (*Engine, error) {
 	if err := durable.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, openError(c.Dir, err)
 	}
-	c = c.withDefaults() // the defaults depend on the directory's disk
+	// Apply the defaults only now that the directory exists, because they depend on the size of its disk.
+	c = c.withDefaults()
 	if err := checkRoom(c); err != nil {
 		return nil, err
 	}
@@ -85,8 +91,8 @@ func openWithoutLoops(c Config) (*Engine, error) {
 	return e, nil
 }
 
-// listFamilies returns the names of the database's column families. The first two are always the family of the Local
-// space and the engine's own family, even if these do not exist yet.
+// listFamilies returns the names of the database's column families. The first two are always the families for
+// engine.Local and for the engine's metadata, even if these do not exist yet.
 func listFamilies(dir string) ([]string, error) {
 	names := []string{localName, ownName}
 	if _, err := os.Stat(filepath.Join(dir, "CURRENT")); errors.Is(err, os.ErrNotExist) {
@@ -113,8 +119,8 @@ func listFamilies(dir string) ([]string, error) {
 	return names, nil
 }
 
-// checkEmptyDir refuses a directory that has database files but has lost its CURRENT file. RocksDB would create a new
-// database over those files.
+// checkEmptyDir is called for a directory without RocksDB's CURRENT file, and fails if the directory has other
+// database files. RocksDB would otherwise create a new database over those files.
 func checkEmptyDir(dir string) error {
 	for _, remains := range []string{"*.sst", "*.log"} {
 		found, err := filepath.Glob(filepath.Join(dir, remains))
@@ -128,8 +134,8 @@ func checkEmptyDir(dir string) error {
 	return nil
 }
 
-// open opens the database and its column families. They count as spare until Engine.start has read which of them hold
-// a space.
+// open opens the database and its column families. At first it lists all families as unused (e.spares), except the
+// two for metadata. Engine.start later finds out which of them hold a space.
 func (e *Engine) open(names []string) error {
 	if err := e.checkOwnFamilies(); err != nil {
 		return err
@@ -148,8 +154,8 @@ func (e *Engine) open(names []string) error {
 		return openError(e.config.Dir, err)
 	}
 	e.db = db
-	// RocksDB has moved the write-ahead logs to the archive without syncing their new names. The call below syncs the
-	// names.
+	// Call prune because it syncs the archive directory. RocksDB has just moved the old write-ahead logs there
+	// without a sync.
 	e.archive.prune(time.Now())
 	e.spaces[engine.Local] = newFamily(e, 0, handles[0])
 	e.own = newFamily(e, 0, handles[1])
@@ -162,7 +168,8 @@ func (e *Engine) open(names []string) error {
 	return nil
 }
 
-// start reads the engine's own records, and creates the spare column families that are missing.
+// start checks and loads the engine's metadata. It then creates empty column families in advance, so that they are
+// ready for new spaces.
 func (e *Engine) start() error {
 	if err := e.checkSyncMark(); err != nil {
 		return err
@@ -206,8 +213,9 @@ func (e *Engine) checkFormat() error {
 	return nil
 }
 
-// writeFormat records the format version before the first column family is created. It flushes the record to a table
-// file, so a used database without this record must be damaged.
+// writeFormat records the format version. It flushes the record to a table file, where a crash cannot lose it. This
+// happens before any column family is created for a space. So if Open later finds such families but no format record,
+// the database must be corrupt.
 func (e *Engine) writeFormat() error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, []byte(formatKey), strconv.AppendInt(nil, format, 10)); err != nil {
 		return e.fail("write the format", err)
@@ -218,15 +226,15 @@ func (e *Engine) writeFormat() error {
 	return nil
 }
 
-// flushOwnRecords writes the engine's records to a table file, if any have changed.
+// flushOwnRecords flushes the column family that holds the engine's metadata.
 func (e *Engine) flushOwnRecords() error {
 	o := grocksdb.NewDefaultFlushOptions()
 	defer o.Destroy()
 	return e.db.FlushCF(e.own.handle, o)
 }
 
-// classifyFamilies sorts the column families into those that hold a space, those of dropped spaces, and spares. It
-// deletes the familyMark records of families that no longer exist.
+// classifyFamilies sorts the column families into three groups: those that hold a space, those whose space was
+// dropped, and unused spares. It also deletes the engine's records about families that no longer exist.
 func (e *Engine) classifyFamilies() error {
 	marks, err := e.marks()
 	if err != nil {
@@ -236,13 +244,17 @@ func (e *Engine) classifyFamilies() error {
 	for _, f := range e.spares {
 		mark, marked := marks[f.number]
 		delete(marks, f.number)
-		if !marked || mark.taken { // Skip the family of a dropped space. No client reads such a family, and it may be damaged.
+		// Remove any range deletions by compacting the family. The engine's iterators ignore range deletions, and
+		// would otherwise return deleted keys. Skip the family if its stored record (mark) says that its space was
+		// dropped. No client reads such a family, and it may be corrupt.
+		if !marked || mark.taken {
 			if err := f.purgeRangeDeletions(); err != nil {
 				return err
 			}
 		}
 		if !marked {
-			// After a crash, a damaged disk may have lost the familyMark record but kept the family's keys.
+			// No record assigns this family to a space, so it should be empty. If it has keys, a faulty disk may have
+			// lost the record in a crash. In that case, assume that the family holds a space.
 			if mark.taken, err = f.holdsKeys(); err != nil && !f.isDamaged() {
 				return err
 			}
@@ -253,7 +265,9 @@ func (e *Engine) classifyFamilies() error {
 		case mark.taken:
 			f.space = mark.space
 			e.spaces[f.space] = f
-		case marked || !f.blank(): // releases up to 0.2 leave tombstones in spare families
+		// Queue the family to be emptied for reuse if its space was dropped, or if it is unused but still holds
+		// tombstones. Releases up to 0.2 leave such tombstones behind.
+		case marked || !f.blank():
 			f.dropped.Store(true)
 			e.pendingDrop = append(e.pendingDrop, f)
 		default:
@@ -269,13 +283,15 @@ func (e *Engine) classifyFamilies() error {
 	return nil
 }
 
-// familyMark is the stored record that says whether a column family holds a space, or awaits recycling.
+// familyMark is the stored state of a column family. Either the family holds a space, or its space was dropped and
+// the family is waiting to be emptied for reuse.
 type familyMark struct {
 	taken bool // true if the family holds a space, false if the space was dropped
 	space engine.Space
 }
 
-// marks reads each familyMark, by family number. It also reads the stored number of the newest space.
+// marks reads the records that say which space each column family holds, and returns them by family number. It also
+// raises e.serial to the highest space number used so far.
 func (e *Engine) marks() (map[uint32]familyMark, error) {
 	it, err := e.own.Iterate([]byte(takenPrefix), []byte(takenPrefix+"\xff"))
 	if err != nil {
@@ -322,7 +338,8 @@ func name(number uint32) string { return namePrefix + strconv.FormatUint(uint64(
 
 func markOf(number uint32) []byte { return []byte(takenPrefix + name(number)) }
 
-// parseFamilyName reads the number off the name of a family.
+// parseFamilyName returns the number in a column family's name. It returns false unless the name is namePrefix
+// followed by a positive number.
 func parseFamilyName(name string) (uint32, bool) {
 	digits, ok := strings.CutPrefix(name, namePrefix)
 	n, err := strconv.ParseUint(digits, 10, 32)

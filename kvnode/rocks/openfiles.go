@@ -4,7 +4,8 @@ import "golang.org/x/sys/unix"
 
 // openFilesWithin returns how many table files to keep open: half of the process's limit on open files. The other
 // half is for connections, logs and snapshots. Open tables make reads faster, because a read of a closed table must
-// first open the file and load its index. The upper bound is enough for some terabytes.
+// first open the file and load its index. The result is capped at a number that suffices for several terabytes of
+// tables.
 func openFilesWithin(limit uint64) int {
 	const least, most = 64, 1 << 17
 	return int(min(max(limit/2, least), most))

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/rocks/memtable"
 )
 
-// options are the RocksDB objects that the database reads as long as it lives.
+// options holds RocksDB's option objects and its block cache. They must not be destroyed while the database is open.
 type options struct {
 	db     *grocksdb.Options // the options of the database and of every column family
 	tables *grocksdb.BlockBasedTableOptions
@@ -38,9 +38,9 @@ func newOptions(c Config) *options {
 	return o
 }
 
-// newDBOptions returns the base options of the database. It turns preallocation off on a small disk. With
-// preallocation, each write-ahead log file takes the size of a full memtable, and a flush of several families would
-// use up the disk reserve.
+// newDBOptions returns the base options of the database. On a small disk, it turns off RocksDB's preallocation of
+// files. Each flush starts a new write-ahead log file, which RocksDB would preallocate at the size of a full
+// memtable. A few flushes could then use up the disk space that the store keeps free.
 func newDBOptions(c Config) *grocksdb.Options {
 	base := memtable.NewOptions()
 	if uint64(c.reserve) >= usualFamilies*smallMemtableBytes {
@@ -53,23 +53,27 @@ func newDBOptions(c Config) *grocksdb.Options {
 }
 
 // durability sets the options that decide what survives a crash. Every commit is in the page cache when it returns,
-// and so survives a process crash. After a machine crash, trimLogs and RocksDB recover a prefix of the commits.
+// and so survives a process crash. After a machine crash, the database has all commits up to some point and none
+// after it (see trimLogs).
 func (o *options) durability(c Config) {
 	o.db.SetCreateIfMissing(true)
 	o.db.SetCreateIfMissingColumnFamilies(true)
 	o.db.SetManualWALFlush(false)
 	o.db.SetWALRecoveryMode(grocksdb.PointInTimeRecovery)
 	o.db.SetMaxTotalWalSize(c.MaxTotalWALBytes)
-	o.db.SetWALTtlSeconds(math.MaxInt64) // RocksDB only moves old logs to the archive; archive.prune deletes them
+	// With an endless TTL, RocksDB moves old write-ahead logs to its archive directory and never deletes them. The
+	// engine deletes them itself, in archive.prune.
+	o.db.SetWALTtlSeconds(math.MaxInt64)
 	o.db.SetDbWriteBufferSize(c.DBWriteBufferBytes)
 }
 
 func (o *options) families(c Config) {
 	o.db.SetWriteBufferSize(c.FamilyWriteBufferBytes)
-	o.db.SetMaxWriteBufferNumber(4) // with only two memtables, writes would stop during a flush
-	// The memtable of each column family that is written to holds at least one arena block. With the default of 1
-	// MiB, a few dozen nearly empty memtables would use up the memtable budget. With this size, 256 families take an
-	// eighth of the smallest memtable budget.
+	// Allow four memtables per column family. With only two, writes would stop during a flush.
+	o.db.SetMaxWriteBufferNumber(4)
+	// Make memtables allocate their memory in small blocks, because even a nearly empty memtable takes one block.
+	// With the default of 1 MiB, a few dozen column families would use up Config.DBWriteBufferBytes. With 16 KiB, 256
+	// families take at most an eighth of that limit, even on the smallest store.
 	o.db.SetArenaBlockSize(16 << 10)
 	o.db.SetCompression(grocksdb.LZ4Compression)
 	o.db.SetLevelCompactionDynamicLevelBytes(true)
@@ -79,13 +83,14 @@ func (o *options) families(c Config) {
 	o.db.SetLevel0FileNumCompactionTrigger(level0Files)
 
 	o.tables.SetBlockCache(o.cache)
-	// Index and filters count against the cache, or their memory would be unbounded.
+	// Keep indexes and filters in the block cache. Otherwise nothing would limit their memory.
 	o.tables.SetCacheIndexAndFilterBlocks(true)
 	o.tables.SetCacheIndexAndFilterBlocksWithHighPriority(true)
 	o.tables.SetPinL0FilterAndIndexBlocksInCache(true)
 	o.tables.SetFilterPolicy(grocksdb.NewBloomFilterFull(10))
 	o.tables.SetFormatVersion(5)
-	o.tables.SetChecksum(checksumXXH3) // Debian's RocksDB computes CRC32C without hardware support
+	// Use XXH3 checksums. CRC32C is slow in Debian's RocksDB, which computes it without hardware support.
+	o.tables.SetChecksum(checksumXXH3)
 	// Partition the indexes and filters. Unpartitioned ones would save 2 to 6 us per get while they fit the cache.
 	// But once they outgrow the cache, each get would read hundreds of KiB.
 	o.tables.SetIndexType(grocksdb.KTwoLevelIndexSearchIndexType)
@@ -93,16 +98,18 @@ func (o *options) families(c Config) {
 	o.db.SetBlockBasedTableFactory(o.tables)
 }
 
-// checksumXXH3 is rocksdb::ChecksumType::kXXH3, for which there is no name in C.
+// checksumXXH3 is the value of the C++ constant rocksdb::ChecksumType::kXXH3, which RocksDB's C API does not export.
 const checksumXXH3 = 4
 
 func (o *options) upkeep(c Config) {
-	o.db.SetDisableAutoCompactions(c.NoCompactions) // This also turns off the write stalls that wait for compactions.
+	// Turn automatic compactions off if the config asks for that. Writes keep working, because RocksDB then no longer
+	// stalls them when table files pile up.
+	o.db.SetDisableAutoCompactions(c.NoCompactions)
 	o.db.SetMaxOpenFiles(c.MaxOpenFiles)
 	o.db.SetMaxBackgroundJobs(c.BackgroundJobs)
 	o.db.SetBytesPerSync(1 << 20)         // avoids a burst of dirty pages after a compaction
-	o.db.SetSkipStatsUpdateOnDBOpen(true) // a start reads no table it does not need
-	o.db.SetMaxManifestFileSize(64 << 20) // creating and dropping families grows the MANIFEST
+	o.db.SetSkipStatsUpdateOnDBOpen(true) // do not read table files at startup just for statistics
+	o.db.SetMaxManifestFileSize(64 << 20) // limit the MANIFEST, which grows with each created or dropped family
 	o.db.SetKeepLogFileNum(4)
 	o.db.SetMaxLogFileSize(min(16<<20, uint64(c.reserve)/64))
 	o.db.SetStatsDumpPeriodSec(0) // no statistics dumps, whose size grows with the number of families

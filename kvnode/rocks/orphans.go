@@ -8,8 +8,9 @@ import "C"
 
 import "unsafe"
 
-// deleteOrphans deletes the output of cancelled compactions, which RocksDB would keep for six hours.
-// It spares files that are newer than a running flush or compaction, so one call may not suffice.
+// deleteOrphans deletes the output files of cancelled compactions, which RocksDB would otherwise keep for six hours.
+// Some may remain for a later call, because RocksDB deletes no file that is newer than the start of a running flush
+// or compaction.
 func (e *Engine) deleteOrphans() {
 	var message *C.char
 	C.miruvor_delete_orphans(*wrapped(e.db), &message)

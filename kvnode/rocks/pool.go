@@ -10,17 +10,18 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// CreateSpace assigns a spare column family to a new space, and records that in the family's familyMark. If no spare
-// is left, CreateSpace first creates all missing spares, which blocks the writes of the store.
+// CreateSpace assigns a spare (empty) column family to a new space, and writes a record of the assignment. If no
+// spare is left, CreateSpace first refills the pool of spares, which blocks the store's writes.
 //
-// The familyMark needs no sync of its own. It precedes every batch that writes to the space or records the space's
-// number, and the write-ahead log is recovered in order (R39a).
+// The record needs no sync. In the write-ahead log it precedes every batch that writes to the space or stores the
+// space's number. The log is recovered in order, so no such batch survives a crash without the record (R39a).
 func (e *Engine) CreateSpace() (engine.Space, error) {
 	return e.createSpace(e.config.MaxFamilies, e.options.write)
 }
 
-// createSpace is like CreateSpace, but takes the maximum number of spaces, and the options for writing the
-// familyMark.
+// createSpace creates a space, and assigns an empty column family to it. It fails if the number of spaces has reached
+// the limit "most". It saves the assignment in the database, and the options "marking" say whether that write is
+// synced.
 func (e *Engine) createSpace(most int, marking *grocksdb.WriteOptions) (engine.Space, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -33,8 +34,8 @@ func (e *Engine) createSpace(most int, marking *grocksdb.WriteOptions) (engine.S
 		return 0, fmt.Errorf("%w: %s has %d, as many as max-replicas allows", engine.ErrSpaceLimit, e.config.Dir, most)
 	}
 	if len(e.spares) == 0 {
-		// Make at least one spare family. With MaxFamilies spaces, targetSpares returns zero, but an import may
-		// exceed that limit.
+		// No empty column family is ready, so create at least one. targetSpares alone is not enough: it returns zero
+		// once MaxFamilies is reached, but Engine.Import may create a space beyond that limit.
 		if err := e.makeSpares(max(1, e.targetSpares())); err != nil {
 			return 0, err
 		}
@@ -51,7 +52,8 @@ func (e *Engine) createSpace(most int, marking *grocksdb.WriteOptions) (engine.S
 	return f.space, nil
 }
 
-// markTaken records which space a family holds, and that the space's number is used.
+// markTaken persists which space the column family holds. It also saves the space's number as the highest so far, so
+// that the number is never reused.
 func (e *Engine) markTaken(f *family, o *grocksdb.WriteOptions) error {
 	space := strconv.AppendUint(nil, uint64(f.space), 10)
 	b := grocksdb.NewWriteBatch()
@@ -64,7 +66,8 @@ func (e *Engine) markTaken(f *family, o *grocksdb.WriteOptions) error {
 	return nil
 }
 
-// refill creates the spare column families that are missing, and returns their number.
+// refill tops up the pool of spares, the empty column families that are kept ready for new spaces. It returns how
+// many it has created.
 func (e *Engine) refill() (int, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -83,8 +86,9 @@ func (e *Engine) refill() (int, error) {
 	return missing, nil
 }
 
-// makeSpares creates spare column families in one call, which blocks all writes about as long as creating a single
-// family would. Spares need no record: at a start, each empty family without a familyMark counts as a spare.
+// makeSpares creates spares, which are empty column families for future spaces. It creates them all in one call to
+// RocksDB, because each call blocks writes for about the same time, however many families it creates. The spares are
+// not recorded anywhere: at startup, every empty family without a space counts as a spare.
 func (e *Engine) makeSpares(count int) error {
 	if err := e.needManifestRoom(); err != nil {
 		return err
@@ -113,8 +117,8 @@ func (e *Engine) addSpare(f *family) {
 // The functions below need not lock e.mu. Their callers hold e.familiesMu, as does all code that changes the set of
 // families.
 
-// nextSerial returns a number that no column family and no space has had. A family's number is stored in the family's
-// name, and a space's number in the familyMark record.
+// nextSerial returns a number that no column family and no space has had. It saves nothing itself. The number is
+// later stored in a new family's name, or in the record that assigns a family to a new space.
 func (e *Engine) nextSerial() uint32 {
 	e.serial++
 	invariant.True(e.serial != 0, "rocks: out of serial numbers")

@@ -8,12 +8,12 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// purgeRangeDeletions compacts the column family if it holds a range deletion. Iterators ignore range deletions, and
-// would show the deleted keys.
+// purgeRangeDeletions compacts the column family until it holds no range deletion. The engine's iterators ignore
+// range deletions, and would otherwise return the deleted keys.
 //
-// A range deletion is written only to empty a family for reuse. Earlier releases reuse a family even if its emptying
-// was interrupted, and such a release may have run since the last start. So each start checks the table files. The
-// memtables need no check, because RocksDB flushes what it recovers from its log.
+// Only older releases leave a range deletion in a live space. They write one to empty a family, and reuse the family
+// even if the emptying was interrupted. The function runs at every start, because the previous boot may have run such
+// a release. It examines only the table files, because RocksDB flushes the memtables when it opens.
 func (f *family) purgeRangeDeletions() error {
 	c := &f.engine.config
 	for attempt := 0; ; attempt++ {
@@ -48,9 +48,10 @@ func (f *family) rangeDeletions() (int, error) {
 	return n, nil
 }
 
-// explainMissingProperties reads the table files to find out why their properties are missing, which RocksDB does not
-// report. It returns nil if the cause is damage, because damage affects only this column family. Any other cause,
-// such as a denied permission, fails the start.
+// explainMissingProperties is called when RocksDB returns no table properties for the column family. RocksDB gives no
+// reason, so this function reads the table files to find one. If a file is corrupt, it returns nil, because the store
+// can run without this family. For any other cause, such as a denied permission, it returns an error that stops the
+// store from starting.
 func (f *family) explainMissingProperties(missing error) error {
 	var cause error
 	if !f.isDamaged() {

@@ -8,19 +8,21 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// reclaimer frees the space of deleted and overwritten values while the disk is nearly full. RocksDB would not do so
-// by itself: it compacts only when much is written, and a full store accepts little but deletions.
+// reclaimer frees the disk space of deleted and overwritten values while the disk is nearly full. RocksDB would not
+// do so by itself. It compacts only after many writes, and a full store refuses most writes other than deletions.
 //
-// The reclaimer compacts whole column families. RocksDB does that in pieces of Config.pieceBytes, and deletes the
-// input of each piece before it starts the next. A family may therefore be far larger than the free space. Files of
-// the last level are rewritten only where newer files overlap them.
+// The reclaimer compacts whole column families. This works even if a family is far larger than the free space,
+// because RocksDB compacts Config.pieceBytes at a time, and deletes the old files after each step. Files of the last
+// level are rewritten only where newer files overlap them.
 type reclaimer struct {
 	engine *Engine
-	// restUntil is the end of a pause, which keeps the loop from compacting more than half of the time.
+	// restUntil is when the reclaimer may next compact column families to free disk space. After each pass over the
+	// families, it rests for as long as the pass took, up to maxReclaimRest.
 	restUntil time.Time
 }
 
-// step compacts each column family that was written to since the reclaimer last visited it.
+// step makes one pass to free disk space. While the disk is nearly full, it compacts one column family after another.
+// It skips families that have had no write since an earlier pass compacted them.
 func (r *reclaimer) step() {
 	e, began := r.engine, time.Now()
 	if began.Before(r.restUntil) {
@@ -30,8 +32,9 @@ func (r *reclaimer) step() {
 		e.ifOpen(e.deleteOrphans)
 	}
 	visited := map[engine.Space]bool{}
-	// Do not compact while a snapshot exists, because the snapshot keeps old values alive. The store releases its
-	// snapshots when the disk is low.
+	// Compact one column family after another while disk space is short. Stop if a RocksDB snapshot exists, because a
+	// compaction could not free the values that the snapshot sees. This only delays the work: the store releases its
+	// snapshots before the disk is full.
 	for e.freeBelow(e.DiskReserve().Tight()) && e.snapshots.Load() == 0 {
 		s, found := r.next(visited)
 		if !found {
@@ -43,8 +46,8 @@ func (r *reclaimer) step() {
 	r.restUntil = time.Now().Add(min(time.Since(began), maxReclaimRest))
 }
 
-// next returns the space with the most deletions. It skips spaces that this pass has visited, and spaces that have
-// had no write since they were last reclaimed.
+// next returns the space that should be compacted next to free disk space: the one with the most deletions. It skips
+// the spaces in "visited", and those that have had no write since their last such compaction.
 func (r *reclaimer) next(visited map[engine.Space]bool) (best engine.Space, found bool) {
 	var most uint64
 	r.engine.eachSpace(func(f *family) {
@@ -72,14 +75,15 @@ func (f *family) hasRoomToCompact() bool {
 	return !f.engine.freeBelow(f.engine.config.reserve.Floor() + f.property("rocksdb.cur-size-all-mem-tables"))
 }
 
-// compactWithinRoom is like family.compact, but gives up and returns false before the disk is full. The pieces of the
-// compaction that have finished stay in effect.
+// compactWithinRoom is like family.compact, but cancels the compaction and returns false if the disk is about to fill
+// up. RocksDB compacts a range in several steps, and the finished steps stay in effect.
 //
-// The function watches the disk, because the space needed cannot be predicted. The output of a piece can be anything
-// up to the size of its input, and an open iterator keeps the input on the disk.
+// The function polls the free space, because the space needed cannot be predicted. A step can write anything up to
+// the size of its input files, and an open iterator keeps those files from being deleted.
 //
-// The function also returns false while another call of it runs. Cancelling one manual compaction cancels all of
-// them, and RocksDB's C API does not report that. The other call would thus count its work as done.
+// Only one call runs at a time, and a concurrent call returns false at once. Otherwise, cancelling one call's
+// compaction would cancel the other's too. RocksDB's C API does not report a cancellation, so the other call would
+// wrongly report success.
 func (f *family) compactWithinRoom(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCompaction) bool {
 	if !f.hasRoomToCompact() {
 		return false

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// droppedMark is the value of the familyMark record of a column family whose space was dropped.
+// For each column family in use, the engine stores a record with the number of the family's space. When the space is
+// dropped, droppedMark replaces that number.
 const droppedMark = "dropped"
 
 // DropSpace removes a space permanently, by syncing a record that marks its column family as dropped. gcLoop frees
@@ -44,7 +45,8 @@ func (e *Engine) dropSpace(s engine.Space) error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, markOf(f.number), []byte(droppedMark)); err != nil {
 		return e.fail("mark a space as dropped", err)
 	}
-	// This runs after the family is marked as dropped, when no more iterators can be added to its pool.
+	// Destroy the idle iterators that the family keeps for reuse. Defer this until f.dropped is set, because until
+	// then further iterators could be added.
 	defer f.destroyKept()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -77,8 +79,9 @@ func (e *Engine) recycle() (bool, error) {
 	}
 }
 
-// nextToEmpty returns the column family of a dropped space that has no readers and has not been tried yet, or nil. It
-// sets e.emptied, which protects the family from removal.
+// nextToEmpty chooses the column family of a dropped space, to be emptied for reuse. It skips families that still
+// have readers or are listed in "tried", and returns nil if none is left. It sets e.emptied to the chosen family, so
+// that the family is not removed while it is being emptied.
 func (e *Engine) nextToEmpty(tried []*family) (*family, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -101,7 +104,8 @@ func (e *Engine) clearEmptied() {
 	e.emptied = nil
 }
 
-// reuse makes a column family that has been emptied available for a new space.
+// reuse is called once the column family of a dropped space has been emptied. It adds the family to e.spares, where a
+// new space can take it.
 func (e *Engine) reuse(f *family) error {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -115,14 +119,19 @@ func (e *Engine) reuse(f *family) error {
 	return nil
 }
 
-// empty deletes all data and tombstones of a column family without blocking writes. Files of the deeper levels are
-// deleted unread. It gives up if the remaining data exceeds maxRecycledBytes or must not be compacted.
+// empty deletes all data and tombstones of a column family without blocking writes, and reports whether it succeeded.
+// It deletes the table files of level 1 and deeper directly. The data in level 0 and in the memtables needs a
+// compaction. The function gives up if that data exceeds maxRecycledBytes, if the family has a corrupt file, or if
+// compactions are turned off.
 func (e *Engine) empty(f *family) (bool, error) {
-	if f.isDamaged() { // a damaged family may have been opened with compactions turned off
+	// Never reuse a family that has had a corrupt file. The engine opens such a family with compactions turned off,
+	// and a new space would inherit that setting.
+	if f.isDamaged() {
 		return false, nil
 	}
-	// First flush the record that marks the space as dropped. If damage to the write-ahead log destroyed that record,
-	// the space would reappear, either empty or with the data of the family's next space (R47).
+	// Before deleting data, flush the engine's metadata to a table file. The metadata records that the space was
+	// dropped, and a corrupt write-ahead log could otherwise lose that record. The dropped space would then reappear,
+	// either empty or with the data of the family's next space (R47).
 	if err := e.flushOwnRecords(); err != nil {
 		return false, err
 	}
@@ -149,16 +158,20 @@ func (e *Engine) empty(f *family) (bool, error) {
 		return false, err
 	}
 	f.compact(grocksdb.Range{}, grocksdb.KForce)
-	// The compaction may have moved a file down with its tombstones.
+	// Delete any table files that remain. The compaction may have moved a file of tombstones to a deeper level
+	// instead of deleting it.
 	err = e.db.DeleteFileInRangeCF(f.handle, grocksdb.Range{})
 	return f.blank(), err
 }
 
-// removeOne removes the column family whose space was dropped first, skipping a family that is being emptied. The
-// removal waits for the commits under way, and blocks further writes. On a full disk nothing is removed.
+// removeOne removes the column family of one dropped space from RocksDB. It takes the family that has waited longest,
+// unless that family is being emptied for reuse. The removal waits for the commits under way, and blocks further
+// writes. On a full disk nothing is removed.
 func (e *Engine) removeOne() error { return e.removeFirst(func(*family) bool { return true }) }
 
-// removeFirst is like removeOne, but considers only the families that the given function selects.
+// removeFirst removes the column family of one dropped space from RocksDB. It takes the first family in e.pendingDrop
+// for which "matches" returns true, skipping the one that is being emptied for reuse. On a full disk it removes
+// nothing.
 func (e *Engine) removeFirst(matches func(*family) bool) error {
 	at := slices.IndexFunc(e.pendingDrop, func(f *family) bool { return f != e.emptied && matches(f) })
 	if at < 0 || e.needManifestRoom() != nil {
@@ -169,7 +182,8 @@ func (e *Engine) removeFirst(matches func(*family) bool) error {
 		return err
 	}
 	f.unref()
-	// If a crash leaves the family's familyMark record behind, the next start deletes the record.
+	// Delete the engine's record about the removed family. If a crash prevents this, the record is deleted at the
+	// next start.
 	e.gate.RLock()
 	defer e.gate.RUnlock()
 	return e.unmark(f.number)
@@ -195,7 +209,8 @@ func (e *Engine) removePendingDrop(i int) {
 	e.pendingDrop = slices.Delete(e.pendingDrop, i, i+1)
 }
 
-// unmark deletes a column family's familyMark record. The family is empty or gone, so no sync is needed.
+// unmark deletes a column family's mark, the stored record of whether the family holds a space. The deletion is not
+// synced. The family is already empty or gone, so it does no harm if a crash brings the mark back.
 func (e *Engine) unmark(number uint32) error {
 	if err := e.db.DeleteCF(e.options.write, e.own.handle, markOf(number)); err != nil {
 		return e.fail("forget a dropped space", err)
@@ -203,8 +218,8 @@ func (e *Engine) unmark(number uint32) error {
 	return nil
 }
 
-// refillOrRemove creates the spare column families that are missing. If it creates none, it removes the family of one
-// dropped space that has not been emptied.
+// refillOrRemove tops up the pool of empty column families for future spaces. If the pool needs none, it removes the
+// family of one dropped space instead. It never does both in one call, because each action blocks writes.
 func (e *Engine) refillOrRemove() error {
 	made, err := e.refill()
 	if err != nil && !errors.Is(err, ErrDiskFull) || made > 0 {
@@ -215,8 +230,8 @@ func (e *Engine) refillOrRemove() error {
 	return e.removeOne()
 }
 
-// gcLoop recycles or removes the column families of dropped spaces, until the engine closes or fails. The store's
-// next write reports a failure.
+// gcLoop empties the column families of dropped spaces for reuse, or removes them. It runs until the engine closes or
+// an error occurs. The loop need not report the error, because the store's next write fails too.
 func (e *Engine) gcLoop() {
 	often, seldom := time.NewTicker(recycleEvery), time.NewTicker(blockEvery)
 	defer often.Stop()

@@ -13,9 +13,9 @@ func (e *Engine) DiskReserve() diskspace.Reserve {
 	return max(e.config.reserve, diskspace.Reserve(e.compactionNeed.Load()*3/2))
 }
 
-// measureCompactions records the total size of the largest compactions that can run at once, so that DiskReserve
-// covers them. RocksDB's automatic compactions cannot be cancelled, and they outgrow the usual reserve when writes
-// are faster than compactions.
+// measureCompactions estimates the disk space that the largest pending compactions need if they run concurrently.
+// DiskReserve uses the estimate to decide how much space the store keeps free. A fixed amount would not do: automatic
+// compactions grow when they fall behind the writes, and cannot be cancelled when the disk fills.
 func (e *Engine) measureCompactions() {
 	atOnce := max(1, e.config.BackgroundJobs-1)
 	var sizes []uint64
@@ -30,21 +30,25 @@ func (e *Engine) measureCompactions() {
 	e.compactionNeed.Store(sum)
 }
 
-// nextCompactions returns the sizes of the family's next compactions: the compaction of level 0, which cannot be
-// divided, and the first pending compactions of the deeper levels.
+// nextCompactions estimates the sizes in bytes of the column family's pending compactions. The first element of the
+// slice is for level 0, which is compacted as a whole. Deeper levels are compacted in pieces of limited size. The
+// slice has one further element for each piece, up to maxPieces.
 func (f *family) nextCompactions(maxPieces int) []uint64 {
 	level0 := f.level0CompactionBytes()
 	due := max(level0, f.property("rocksdb.estimate-pending-compaction-bytes")) - level0
 	sizes := []uint64{level0}
 	for due > 0 && len(sizes) <= maxPieces {
-		piece := min(due, 2*f.engine.config.pieceBytes()) // RocksDB can take up to twice the configured input
+		// Assume the worst case. pieceBytes limits the input of one compaction, but RocksDB may read up to twice as
+		// much.
+		piece := min(due, 2*f.engine.config.pieceBytes())
 		sizes = append(sizes, piece)
 		due -= piece
 	}
 	return sizes
 }
 
-// level0CompactionBytes is the size of level 0 and of the level into which it is compacted.
+// level0CompactionBytes estimates how much data a compaction of level 0 reads. This is the size of level 0 plus the
+// size of the target level.
 func (f *family) level0CompactionBytes() (bytes uint64) {
 	base := f.property("rocksdb.base-level")
 	for line := range strings.Lines(f.engine.db.GetPropertyCF("rocksdb.levelstats", f.handle)) {
@@ -56,13 +60,15 @@ func (f *family) level0CompactionBytes() (bytes uint64) {
 	return bytes
 }
 
-// checkRoom fails if the disk lacks the space to flush the write-ahead log, which opening the database does. Without
-// this check, Debian's RocksDB would abort in an assertion when its first write fails, with a message that names no
-// remedy.
+// checkRoom fails if the disk is too full to open the database. Opening needs space, because it flushes the content
+// of the write-ahead log to table files. Without this check, Debian's RocksDB would abort in an assertion when its
+// first write fails, with a message that names no remedy.
 func checkRoom(c Config) error {
 	logBytes := walBytesIn(c.Dir)
 	space, err := c.measure(c.Dir)
-	// The extra space is needed because a torn log is first copied to the quarantine directory.
+	// Opening the database needs logBytes of disk space to flush the write-ahead logs. It may need another
+	// smallWALBytes to save a copy of a torn log before the repair. If less is free, delete the ballast file, which
+	// reserves space for emergencies. Then delete archived logs as needed.
 	if err == nil && space.Below(logBytes+smallWALBytes) {
 		(&ballast{config: &c}).release()
 		releaseArchive(&c, logBytes+smallWALBytes)

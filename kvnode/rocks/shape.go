@@ -6,20 +6,24 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// withShape derives the sizes of the write-ahead log, the memtables and the levels from the budget for all memtables.
+// withShape derives the sizes of the write-ahead log, the memtables and the levels from DBWriteBufferBytes, the
+// memory limit for all memtables.
 //
-// Keys are hashed, so all column families fill at the same pace and are flushed in turn. The average memtable is then
-// half full, and flushing every family once writes almost twice the budget. The write-ahead log must hold that much,
-// or else it forces smaller flushes.
+// Keys are spread by hash, so all column families fill at the same pace and are flushed in turn. At any moment the
+// memtables are half full on average. Their full sizes can therefore add up to almost twice the memory limit. That
+// much is written until every family has been flushed once. A smaller write-ahead log would force flushes before the
+// memtables are full.
 //
-// A compaction of level 0 rewrites the family's base level, so the two levels must be of similar size. With many
-// families, level 0 collects level0Files small flushes. With few families, RocksDB compacts level 0 when it reaches
-// the size limit of the base level. More families write more in this step, but each family is smaller and has fewer
-// levels below. The bytes written therefore depend on the ratio of data to budget, and hardly on the number of
-// families. BenchmarkOverwrites measures those bytes.
+// Level 0 is compacted into what RocksDB calls the base level. This rewrites the base level, so the two levels must
+// be of similar size. With many families, the compaction starts after level0Files small flushes. With few families,
+// it starts when level 0 reaches the size limit of the base level.
 //
-// No size depends on the families or their data, because changing an option of an open database blocks all writes,
-// once for each family.
+// More families make the compactions of level 0 write more. But each family is then smaller, and has fewer deep
+// levels to compact. The two effects nearly cancel out, so the total bytes written depend mainly on the ratio of data
+// to memory. BenchmarkOverwrites measures that total.
+//
+// The sizes do not adapt to the number of families or to their data. Changing an option of an open database would
+// block all writes, once for each family.
 func (c Config) withShape(disk diskspace.Space) Config {
 	round := 2 * c.DBWriteBufferBytes
 	if disk.CapacityBytes > 0 {
@@ -27,21 +31,26 @@ func (c Config) withShape(disk diskspace.Space) Config {
 	}
 	c.MaxTotalWALBytes = cmp.Or(c.MaxTotalWALBytes, max(round, smallWALBytes))
 	c.FamilyWriteBufferBytes = cmp.Or(c.FamilyWriteBufferBytes, max(round/usualFamilies, smallMemtableBytes))
-	// The reserve must be at least the size of the write-ahead log, because that size bounds the output of a flush of
-	// all families, or of a compaction of level 0.
+	// The disk space that is kept free (the reserve) must be at least the size of the write-ahead log. A flush of all
+	// column families, or a compaction of level 0, can write up to that much.
 	c.reserve = cmp.Or(c.reserve, max(diskspace.ReserveOf(disk), diskspace.Reserve(c.MaxTotalWALBytes)))
 	c.tableBytes = cmp.Or(c.tableBytes, uint64(diskspace.ReserveOf(disk))/tablesPerReserve)
 	return c
 }
 
-// pieceBytes bounds the input of a compaction below level 0, so that its output fits the reserve.
-// RocksDB also ends a table file before it overlaps more than that in the next level. Otherwise
-// one small file of tombstones would span a whole family.
+// RocksDB compacts level 1 and deeper levels in pieces. pieceBytes limits the input of one piece, so that the output
+// fits into the disk space that the store keeps free.
+//
+// RocksDB uses the same limit when it writes a table file. It ends the file before the file's key range covers more
+// than pieceBytes of data in the next level. Otherwise, compacting one small file of tombstones could mean rewriting
+// a whole column family.
 func (c *Config) pieceBytes() uint64 { return uint64(c.reserve) / tablesPerReserve * tablesPerPiece }
 
-// baseLevelBytes bounds level 0 of a family, and the level into which it is compacted.
+// baseLevelBytes is the size limit for each of two levels of a column family: level 0, and the level into which level
+// 0 is compacted.
 func (c *Config) baseLevelBytes() uint64 { return c.MaxTotalWALBytes / 4 }
 
-// maxRecycledBytes is the most data that is worth compacting to empty a column family for reuse. The limit covers a
-// full level 0 and a memtable. It is this generous because the alternative, removing the family, blocks all writes.
+// maxRecycledBytes limits the work of emptying a dropped space's column family for reuse. If more data than this
+// would have to be compacted, the family is removed instead. Removal blocks all writes, so the limit is generous: a
+// full level 0 plus one memtable.
 func (c *Config) maxRecycledBytes() uint64 { return c.baseLevelBytes() + c.FamilyWriteBufferBytes }

@@ -9,9 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// snapshot reads one column family at a fixed sequence number. It pins no memtable and no file. Instead, flushes and
-// compactions of all families preserve the versions that it can see. It does hold a reference to its family, which
-// therefore is not emptied after a drop.
+// snapshot reads one column family as it was at one moment, using a RocksDB snapshot. Unlike an iterator, it lets
+// RocksDB free old memtables and files. But while it exists, flushes and compactions in all families must preserve
+// the values of that moment.
+//
+// It holds a reference to its family, so the data stays readable even if the space is dropped.
 type snapshot struct {
 	family  *family
 	at      *grocksdb.Snapshot
@@ -30,7 +32,8 @@ func (e *Engine) Snapshot(space engine.Space) (engine.Snapshot, error) {
 	return s, nil
 }
 
-// Iterate bypasses the block cache, because a backup reads each block once.
+// Iterate returns an iterator over a key range of the snapshot. It does not fill the block cache, because snapshots
+// serve backups, which read each block only once.
 func (s *snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	it := unopened(s.family)
 	it.read.SetSnapshot(s.at)

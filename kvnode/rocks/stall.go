@@ -4,23 +4,23 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// endIdleStall makes RocksDB look for compactions if RocksDB has stopped writes and runs nothing that would end the
-// stall. Before version 8.7, RocksDB can miss a compaction that is due. It would look again only after a flush, and
-// without writes there is no flush.
+// endIdleStall gets RocksDB going again if it has stopped writes but is running no flush or compaction. Before
+// version 8.7, RocksDB can fail to schedule a compaction that is due. It would check again only after a flush, and
+// without writes there is no flush. So endIdleStall forces that check.
 func (e *Engine) endIdleStall() {
 	if !e.stalledIdle() {
 		return
 	}
 	e.config.Log.Warn("RocksDB has stopped writes and runs no flush or compaction; scheduling compactions",
 		"remedy", "if this repeats, look for an error in "+e.config.Dir+"/LOG and restart the store")
-	// Suggesting a compaction makes RocksDB recompute which compactions are due. No shard has this key, so the
-	// suggestion itself adds no work.
+	// Suggesting a compaction makes RocksDB recompute which compactions are due. The suggested range holds no key of
+	// any shard, so the suggestion itself adds no work.
 	nothing := grocksdb.Range{Start: []byte{0xff}, Limit: []byte{0xff}}
 	e.eachSpace(func(f *family) { f.suggestCompaction(nothing) })
 }
 
-// stalledIdle reports whether RocksDB has stopped writes while it runs nothing that would end the stall. It does not
-// take e.gate, which a stall can block.
+// stalledIdle reports whether RocksDB has stopped writes but is running no flush or compaction, so that the stall
+// would never end. It avoids the lock e.gate, because stalled writes hold that lock.
 func (e *Engine) stalledIdle() bool {
 	e.upkeep.RLock()
 	defer e.upkeep.RUnlock()

@@ -11,23 +11,29 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// tombstones tracks the deleted keys in one key range of a column family.
+// tombstones remembers where keys were deleted within one key range of a column family. A background loop uses this
+// to find long stretches of tombstones and compact them.
 type tombstones struct {
 	within   grocksdb.Range
 	deleting atomic.Bool // keys were deleted since compactTombstones last ran
 
-	mu       sync.Mutex
-	suspects [][]byte // a uniform sample of the keys that may lie in a run of tombstones
+	mu sync.Mutex
+	// suspects is a uniform sample of deleted keys. A background loop checks whether each lies in a long stretch of
+	// tombstones that is worth compacting.
+	suspects [][]byte
 	offered  int
 
-	// The loop that calls compactTombstones owns the remaining fields. If deletions continue during a compaction,
-	// they leave further tombstones. The loop compacts those when the deletions end, however few they are.
+	// wasDeleting is true if keys have been deleted, and a final cleanup is still due. A range that was compacted
+	// during a mass deletion may collect further tombstones. So once the deletions end, the background loop compacts
+	// that range again, even for only a few tombstones. Only that loop uses this field and the next.
 	wasDeleting bool
-	unfinished  [][]byte // one key from each run of tombstones that was compacted while deletions went on
+	// unfinished holds one key from each range whose tombstones were recently compacted. Clients may still be
+	// deleting keys there. Once they stop, each range is compacted one more time.
+	unfinished [][]byte
 }
 
-// suspect records a key that may lie in a run of tombstones. It keeps the key's slice, which the caller must not
-// change.
+// suspect adds a key to the random sample t.suspects. A background loop later checks whether the sampled keys are
+// surrounded by many tombstones. The key is not copied, so the caller must not change it.
 func (t *tombstones) suspect(key []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -50,7 +56,9 @@ func (t *tombstones) takeSuspects() [][]byte {
 // compactTombstones is one iteration of the background loop that compacts long runs of tombstones.
 func (e *Engine) compactTombstones(b *budget) {
 	if e.snapshots.Load() > 0 {
-		return // A compaction cannot drop tombstones that are newer than a snapshot, in any family. Try again later.
+		// Try again later. While a RocksDB snapshot exists, no column family can drop tombstones that are newer than
+		// the snapshot.
+		return
 	}
 	e.eachSpace(func(f *family) {
 		f.compactData(b)
@@ -75,8 +83,9 @@ func (f *family) compactData(b *budget) {
 	f.compactRuns(t, t.takeSuspects(), longRun, b, quietBurst)
 }
 
-// compactRuns compacts the run of tombstones around each of the keys. Runs shorter than the argument atLeast are
-// skipped. If the time budget or the disk space runs out, the remaining keys are kept for a later attempt.
+// compactRuns compacts the stretch of tombstones (a run) around each of the keys. It skips a run with fewer than
+// "atLeast" tombstones. If the time budget or the disk space is used up, the remaining keys are kept for a later
+// attempt.
 func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *budget, burst time.Duration) {
 	if len(keys) == 0 {
 		return
@@ -102,9 +111,11 @@ func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *bu
 	}
 }
 
-// runAround returns the range of the run of tombstones around a key, and their number. The range starts at the
-// preceding live key, and ends with the first group of windowKeys live keys that has no long run of tombstones. The
-// number is zero if the range is unreadable.
+// runAround finds the run around a key. A run is a key range with many tombstones and few live keys. The function
+// returns the range and its number of tombstones, or zero after a read error.
+//
+// The run starts at the last live key before the given key. To find the end, runAround reads forward from the given
+// key, windowKeys live keys at a time. It stops after a step that has skipped fewer than longRun tombstones.
 func (f *family) runAround(key []byte, within grocksdb.Range) (run grocksdb.Range, n uint64) {
 	s := newCountingIterator(f, within)
 	defer s.Close()
@@ -132,9 +143,9 @@ func (f *family) compactRun(t *tombstones, key []byte, run grocksdb.Range, n uin
 		return
 	}
 	f.engine.runsCompacted.Add(1)
-	// The compaction ends at the deepest level that has a key of the range. If a file in a deeper level merely spans
-	// the range, the tombstones survive. So have RocksDB move the tombstones one level down, and check the key again
-	// later.
+	// The compaction above may have left tombstones. It stops at the deepest level that has a key in the range. If a
+	// file in a still deeper level spans a tombstone's key, RocksDB keeps that tombstone. So ask RocksDB to compact
+	// one level further down, and schedule another check of this range.
 	f.suggestCompaction(run)
 	t.suspect(key)
 	if n >= longRun {

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// startUpkeep starts the background loops that look after the spaces. Each has
-// its own goroutine, because a compaction may wait for a write stall to end.
+// startUpkeep starts the engine's background maintenance loops. Each has its own goroutine, so that a compaction that
+// waits for a write stall to end does not hold up the other loops.
 func (e *Engine) startUpkeep() {
 	var counting, compacting budget
 	e.every(time.Second, func() { e.countKeys(&counting) })
@@ -53,8 +53,9 @@ func (e *Engine) every(period time.Duration, step func()) {
 	})
 }
 
-// eachSpace calls the function for each space, in a varying order so that no space starves. Engine.Close waits only
-// for the call in progress.
+// eachSpace calls the given function for each space. The order varies, so that a loop with limited time does not
+// always miss the same spaces. If the engine is closed meanwhile, the call in progress finishes, and the remaining
+// spaces are skipped.
 func (e *Engine) eachSpace(visit func(*family)) {
 	e.mu.RLock()
 	spaces := slices.Collect(maps.Keys(e.spaces))
@@ -90,15 +91,16 @@ func (e *Engine) ifOpen(call func()) {
 	}
 }
 
-// budget limits the share of time for which a background loop works. Work moves the field paidAt into the future, and
-// the loop pauses while that time is too far ahead.
+// budget throttles a background loop to 1/budgetShare of the time. Each second of work moves paidAt forward by
+// budgetShare seconds. The loop pauses while paidAt is too far in the future.
 type budget struct{ paidAt time.Time }
 
-// allows reports whether the loop may do more work. The argument is how much working time the loop may use beyond its
-// share.
+// allows reports whether a throttled background loop may work now. On average the loop may work 1/budgetShare of the
+// time. After being idle, it may work for about the duration "burst" without a pause.
 func (b *budget) allows(burst time.Duration) bool { return time.Until(b.paidAt) < budgetShare*burst }
 
-// spend charges the time that has passed since the work began.
+// spend charges the time since "began" to a background loop's time budget. The more time the loop has used, the
+// longer it must pause later.
 func (b *budget) spend(began time.Time) {
 	if b.paidAt.Before(began) {
 		b.paidAt = began

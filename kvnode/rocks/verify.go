@@ -21,15 +21,17 @@ import (
 	"github.com/miruvor/miruvor/kvnode/rocks/memtable"
 )
 
-// CheckFiles implements engine.View.
+// CheckFiles verifies the checksums of the table files whose first key is within the bounds. It implements
+// engine.View.
 func (f *family) CheckFiles(lower, upper []byte) error {
-	// Our C++ code, including verify.cpp, is usable only with the RocksDB version that it was compiled for.
+	// Fail if the loaded RocksDB is not the version that verify.cpp was compiled for, because that code is then
+	// unusable.
 	if !memtable.Fits() {
 		return errors.New("the store was built for another version of RocksDB, and cannot check table files: install that version")
 	}
 	for _, path := range f.tablesBeginningIn(lower, upper) {
 		err := checkTable(path)
-		// A compaction may have removed the file meanwhile.
+		// Ignore the error if a compaction has removed the file meanwhile.
 		if err != nil && slices.Contains(f.tablesBeginningIn(lower, upper), path) {
 			return f.readFault("check a table file", fmt.Errorf("%w (%s)", err, path))
 		}

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// fitWALToDisk shortens the write-ahead log as the disk fills. A small reserve of disk space is then enough to flush
-// the memtables, and to copy and replay the log after a crash, even in a store with much memory.
+// fitWALToDisk shortens the write-ahead log as the disk fills, by flushing memtables. The longer the log, the more
+// free disk space the store needs. The log's data must be written to table files, and a torn log must be copied
+// before its repair. This matters most on stores with a lot of memory, because they allow the longest logs.
 func (e *Engine) fitWALToDisk() {
 	space, err := e.config.measure(e.config.Dir)
 	if err == nil && space.Below(freePerWALByte*e.config.MaxTotalWALBytes) && !e.flushing() {
@@ -27,12 +28,13 @@ func (e *Engine) shortenReplay() {
 		return
 	}
 	for end := time.Now().Add(maxClosingFlushWait); e.flushing() && time.Now().Before(end); {
-		time.Sleep(flushPollInterval) // RocksDB's C API signals no end of a flush
+		time.Sleep(flushPollInterval) // poll, because RocksDB's C API does not signal when a flush ends
 	}
 }
 
-// releaseWALAbove starts to flush all column families if the write-ahead log exceeds the given size, and reports
-// whether it did. It starts no flush that the disk has no room for, because a failed flush stops the store.
+// releaseWALAbove shortens the write-ahead log if it exceeds the given size. It starts to flush all column families,
+// after which RocksDB no longer needs the old log files. It reports whether it has started the flushes. If the disk
+// has no room for them, it does nothing, because a failed flush stops the store.
 func (e *Engine) releaseWALAbove(limit uint64) bool {
 	if e.config.MaxTotalWALBytes <= limit || walBytesIn(e.config.Dir) <= limit {
 		return false
@@ -65,8 +67,8 @@ func (e *Engine) writtenFamilies() []*family {
 	return slices.Concat([]*family{e.own}, e.pendingDrop, slices.Collect(maps.Values(e.spaces)))
 }
 
-// walBytesIn returns the size of the write-ahead logs in a directory. It skips a file that it cannot read:
-// RocksDB reports that error itself, or has just deleted the file.
+// walBytesIn returns the total size of the write-ahead logs in a directory. It ignores errors. Either RocksDB has
+// just deleted the file, or RocksDB will hit the same error and report it.
 func walBytesIn(dir string) (total uint64) {
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {

@@ -15,12 +15,12 @@ type Owner struct {
 	Cluster   ident.ClusterID
 	Store     ident.StoreID
 	Directory [16]byte // the data directory's ID, drawn at random when the directory is created
-	// OSBoot is the boot ID of the operating system (see the function OSBoot), at most 64 bytes. Files in memory do
-	// not survive a change of this ID.
+	// OSBoot identifies the current boot of the operating system, in at most 64 bytes. An in-memory log is rejected
+	// if it was written under another ID, that is, before the machine rebooted.
 	OSBoot string
 }
 
-// Options set the location and size limits of the files.
+// Options set the location and size limits of a store's Raft log files.
 type Options struct {
 	Path    string // the directory of the files; created with mode 0700 if missing
 	Owner   Owner
@@ -28,24 +28,31 @@ type Options struct {
 	Workers int        // each worker writes its own series of files
 	// Disk means that records count as written only after an fsync, and so survive a power failure (R31).
 	Disk bool
-	// FormerPath is where the previous boot kept its files. It is set only if the log is moving between memory and
-	// disk, and may equal Path. Recover and Quarantine read there, and the caller removes those files later.
+	// FormerPath is the directory of the previous boot's files. It is set only if the log is moving between memory
+	// and disk, and may equal Path. Dir.Recover and Dir.Quarantine then read the old files from this directory. The
+	// caller must remove those files later.
 	FormerPath string
-	// Copies says what to do if the files of a log on disk turn out to be copies. A copy of a log in memory is always
-	// invalid.
+	// Copies says what to do with Raft log files on disk that were copied, for example from a backup, and so may lack
+	// the latest entries. If the log is kept in memory, copied files are always rejected.
 	Copies CopyPolicy
-	// Quarantine is where the method Dir.Quarantine copies the files. By default no copies are kept.
+	// Quarantine receives copies of the Raft log files, for inspection, when some logs cannot be recovered. By
+	// default no copies are kept.
 	Quarantine *quarantine.Dir
 
-	// BudgetBytes bounds all log files of the store, and is split evenly among the workers. Writer.Write returns
-	// ErrFull when a worker's share is used up. A worker's retained entries should stay below half of that share, or
-	// else writes wait for compaction. The daemon passes memory.LogFiles. Zero means 256 MiB.
+	// BudgetBytes limits the total size of the store's Raft log files. Zero means 256 MiB. The daemon sets it from
+	// memory.LogFiles.
+	//
+	// Each worker gets an equal share, and Writer.Write returns ErrFull when the share is used up. A share should be
+	// more than twice the size of the entries that the worker's replicas still need. Otherwise writes wait for log
+	// compaction.
 	BudgetBytes int64
-	// CrowdedBytes is the total size of a worker's files above which the worker frees its oldest file, by compacting
-	// or rewriting the logs in that file. The default is half of the worker's share of BudgetBytes.
+	// CrowdedBytes says when a worker starts to free space. If the worker's files together exceed this size, it
+	// compacts or rewrites the Raft logs in its oldest file. That file can then be deleted. The default is half of
+	// the worker's share of BudgetBytes.
 	CrowdedBytes int64
-	// FileBytes is the size at which a file is rotated. Default 16 MiB, or an eighth of a worker's
-	// share if that is less, because space is freed in whole files.
+	// FileBytes is the size at which a worker starts a new file. The default is 16 MiB, or an eighth of the worker's
+	// share of BudgetBytes if that is less. A share must hold several files, because space is freed only by deleting
+	// whole files.
 	FileBytes int64
 }
 
@@ -56,7 +63,8 @@ const (
 	filesPerShare      = 8
 )
 
-// MaxWorkers is how many workers can share a budget with the default FileBytes.
+// MaxWorkers returns how many workers can share budgetBytes of space for Raft log files. Each worker needs room for
+// several files of a minimum size. The result assumes the default Options.FileBytes.
 func MaxWorkers(budgetBytes int64) int { return int(budgetBytes / filesPerShare / headerBytes) }
 
 func (o Options) withDefaults() Options {

@@ -5,18 +5,21 @@ import (
 	"slices"
 )
 
-// CopyPolicy says what a start does if the files of a log on disk are intact, but are copies of the original files
-// (R31a). A copy that was made while the store ran lacks entries and votes that the store has promised to keep. Only
-// an administrator knows when the copy was made.
+// CopyPolicy says what a store does at startup if its Raft log files on disk are intact, but are copies of the
+// original files (R31a). If the copies were made while the store was running, they may lack entries and votes that
+// the store has acknowledged. Only an administrator can know whether that is the case.
 type CopyPolicy int
 
 const (
-	// RefuseCopies reports the logs as lost, and also lists them in Recovery.Copied. The store can then stop before
-	// it discards any entries.
+	// RefuseCopies does not trust Raft log files that were copied, for example from a backup, because they may be
+	// outdated. The replicas do not get these logs back. Recovery.Copied shows what the logs contain, so that the
+	// store can refuse to start instead of discarding entries.
 	RefuseCopies CopyPolicy = iota
-	// UseCopies treats the files as the originals, and fails if they are incomplete.
+	// UseCopies trusts Raft log files even if they were copied, for example from a backup. Dir.Recover fails if the
+	// copied files are incomplete.
 	UseCopies
-	// DiscardCopies reports the logs as lost.
+	// DiscardCopies ignores Raft log files that were copied, for example from a backup, because they may be outdated.
+	// Their logs count as lost.
 	DiscardCopies
 )
 
@@ -24,7 +27,7 @@ var copyPolicyNames = []string{RefuseCopies: "refuse", UseCopies: "use", Discard
 
 var errCopied = damaged("it is a copy of the file that was written")
 
-// String returns the policy as --copied-raft-log takes it.
+// String returns the policy's name, which is a valid value of the flag --copied-raft-log.
 func (p CopyPolicy) String() string { return copyPolicyNames[p] }
 
 // Set implements pflag.Value.
@@ -40,8 +43,9 @@ func (p *CopyPolicy) Set(name string) error {
 // Type implements pflag.Value.
 func (CopyPolicy) Type() string { return "string" }
 
-// addCopied records the replicas found in one worker's files, if those files are intact but are copies of the
-// originals.
+// addCopied handles a worker whose log files turn out to be copies, for example from a backup. The files are intact,
+// but may be outdated. Under the policy UseCopies, their Raft logs are added to r as recovered. Otherwise the logs
+// count as lost.
 func (r *Recovery) addCopied(sequence int, found *replay, policy CopyPolicy) {
 	r.add(found)
 	if policy == UseCopies {

@@ -5,8 +5,8 @@ import (
 	"os"
 )
 
-// CutPower simulates a power failure for a log on disk, in tests. Unsynced bytes survive, vanish or are corrupted.
-// The given function must return a random number below n. The writers must have stopped.
+// CutPower simulates a power failure for a Raft log on disk, in tests. Unsynced bytes randomly survive, vanish or are
+// corrupted. The call draw(n) must return a random number in [0, n). All Writers must have stopped.
 func CutPower(path string, draw func(n int) int) error {
 	d := Dir{options: Options{Path: path}}
 	names, err := d.list()
@@ -39,8 +39,12 @@ func cutPower(path string, draw func(n int) int) error {
 	if loose := len(data) - promised; loose > 0 && draw(2) == 0 {
 		data[promised+draw(loose)] ^= 0x55
 	}
-	if draw(2) == 0 { // The published length in the header is persisted only by the next sync.
+	// Sometimes also reset the header field that holds the length of the valid records. A power failure can lose an
+	// update of that field, because it is written after one sync and becomes durable only with the next.
+	if draw(2) == 0 {
 		binary.LittleEndian.PutUint64(data[publishedAt:], published(0, sum))
 	}
-	return os.WriteFile(path, data, 0o600) // in place, because a new file would have another inode
+	// Overwrite the file in place, to keep its inode. Recovery distrusts a file whose inode has changed, because it
+	// may be an outdated copy.
+	return os.WriteFile(path, data, 0o600)
 }

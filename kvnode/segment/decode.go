@@ -65,7 +65,7 @@ func (r *record) decode(payload []byte) error {
 	return nil
 }
 
-// parser decodes a payload. After malformed input, the field bad is set and all methods return zero.
+// parser decodes the payload of a record. After malformed input, p.bad is true and all methods return zero.
 type parser struct {
 	rest []byte
 	bad  bool
@@ -150,7 +150,8 @@ func (p *parser) uint32() uint32 {
 	return uint32(v)
 }
 
-// bytes returns the next n bytes without copying; nil if n is 0, as in raft.
+// bytes returns the next n bytes without copying them. It returns nil if n is 0, because the Raft library uses nil
+// for an entry without data.
 func (p *parser) bytes(n uint64) []byte {
 	if n > uint64(len(p.rest)) {
 		p.fail()

@@ -20,7 +20,8 @@ import (
 // process can open it.
 type Dir struct {
 	options Options
-	// restoring guards the lock field while the writers run, because any writer may have to recreate the directory.
+	// restoring guards d.lock, the handle through which the directory is locked. Any Writer may replace the handle
+	// when it recreates a directory that was removed.
 	restoring sync.Mutex
 	lock      *os.File
 }
@@ -36,7 +37,9 @@ func Open(o Options) (*Dir, error) {
 		return nil, err
 	}
 	if o.FormerPath != "" {
-		if err := makePrivate(o.FormerPath); err != nil { // a reboot removes a directory on a tmpfs
+		// Make sure that the previous boot's log directory exists, because Recover will list its files. If the
+		// directory was on a tmpfs, a reboot has removed it.
+		if err := makePrivate(o.FormerPath); err != nil {
 			return nil, err
 		}
 	}
@@ -91,10 +94,12 @@ func lockDir(path string) (*os.File, error) {
 	return nil, fmt.Errorf("lock %s: %w", path, err)
 }
 
-// Disk reports whether records must be synced before they are published.
+// Disk reports whether the Raft log is on a disk rather than in memory. If so, records count as written only once
+// they are synced.
 func (d *Dir) Disk() bool { return d.options.Disk }
 
-// former returns the directory as the previous boot used it, for reading.
+// former returns a Dir for reading the previous boot's files. This is d itself, unless the log is moving between
+// memory and disk.
 func (d *Dir) former() *Dir {
 	if d.options.FormerPath == "" {
 		return d
@@ -104,8 +109,8 @@ func (d *Dir) former() *Dir {
 	return &Dir{options: o}
 }
 
-// Quarantine keeps a copy of all segment files that the start has found. Call it before Sweep or SweepAborted removes
-// logs that could not be used.
+// Quarantine saves a copy of all segment files that existed at startup, for later inspection. If some logs could not
+// be recovered, call it before Sweep or SweepAborted removes their files.
 func (d *Dir) Quarantine(cause string) error { return d.former().quarantine(cause) }
 
 func (d *Dir) quarantine(cause string) error {
@@ -120,27 +125,29 @@ func (d *Dir) quarantine(cause string) error {
 	return d.options.Quarantine.Keep("raft", cause, paths)
 }
 
-// HasLaterFiles reports whether any file has this boot's number or a higher one. Before Begin, such a file shows that
-// another data directory has used the log, or that this data directory was restored from an old copy.
+// HasLaterFiles reports whether any segment file carries the current boot number or a higher one. Call it before
+// Begin creates this boot's files, when no such file should exist. If one does, either a store with another data
+// directory has written here, or this store's data directory was restored from an old copy.
 func (d *Dir) HasLaterFiles() (bool, error) {
 	names, err := d.list()
 	return slices.ContainsFunc(names, func(n fileName) bool { return n.boot >= d.options.Boot }), err
 }
 
-// SweepAborted removes all files except those of the boot that the manifest names. Call it before Begin. Otherwise
-// the files of failed starts would fill the file system, and files with a later boot number could have names that
-// this boot needs.
+// SweepAborted removes the segment files that failed starts have left behind. It keeps only the files of v.Boot, the
+// boot that wrote the valid log. Call it before Dir.Begin creates new files, because the leftovers take up space and
+// could have the same names.
 func (d *Dir) SweepAborted(v Manifest) error {
 	return d.remove(func(n fileName) bool { return n.boot != v.Boot })
 }
 
-// Sweep removes the files of earlier boots. Call it after syncing a manifest that lists only
-// this boot's files.
+// Sweep removes the segment files of earlier boots. Call it once the stored list of valid files (the Manifest) names
+// only this boot's files and has been synced.
 func (d *Dir) Sweep() error {
 	return d.remove(func(n fileName) bool { return n.boot != d.options.Boot })
 }
 
-// RemoveFiles removes the log of a store that will never run again.
+// RemoveFiles removes all segment files in a directory. Use it only for a Raft log that will not be read again, such
+// as the old files after a move between memory and disk.
 func RemoveFiles(path string) error {
 	lock, err := lockDir(path)
 	if err != nil {
@@ -177,8 +184,8 @@ func (d *Dir) remove(goes func(fileName) bool) error {
 	return errors.Join(errs...)
 }
 
-// removeFile removes a file that may be gone already. The removal is not synced. The manifest no longer lists the
-// file, so a file that reappears after a crash does no harm.
+// removeFile removes a file that may be gone already. The removal is not synced. If the file reappears after a crash,
+// it is ignored, because the stored list of valid files no longer has it.
 func removeFile(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove a segment file that is no longer needed: %w", err)

@@ -27,7 +27,7 @@ func (n fileName) String() string {
 	return fmt.Sprintf("%08d-%03d-%08d.segment", n.boot, n.sequence, n.number)
 }
 
-// parseName reads a name as String writes it.
+// parseName parses the name of a segment file. It is the inverse of fileName.String.
 func parseName(s string) (n fileName, ok bool) {
 	_, err := fmt.Sscanf(s, "%d-%d-%d.segment", &n.boot, &n.sequence, &n.number)
 	return n, err == nil && n.String() == s
@@ -64,7 +64,8 @@ func createFile(dir string, h header) (*file, error) {
 	return f, nil
 }
 
-// format writes the header page, which allocates its storage, and then maps that page.
+// format writes the header page of a new file, and then memory-maps the page for later updates. The first write must
+// not go through the mapping. On a full file system, that would raise SIGBUS instead of returning an error.
 func (f *file) format(h header) error {
 	info, err := f.data.Stat()
 	if err != nil {
@@ -86,8 +87,8 @@ func (f *file) format(h header) error {
 func (f *file) write(records []byte) error {
 	end := headerBytes + int64(f.length)
 	if _, err := f.data.WriteAt(records, end); err != nil {
-		// Free the space of the partial write. A failure is harmless: the header does not declare these bytes valid,
-		// and the next write overwrites them.
+		// Truncate the partial write to free its space. Ignore a failure to truncate, because the next write starts
+		// at the same offset anyway.
 		_ = f.data.Truncate(end)
 		return err
 	}
@@ -95,10 +96,11 @@ func (f *file) write(records []byte) error {
 	return nil
 }
 
-// publish writes n to the file's header, which makes the first n bytes of records valid for a recovery. It reports
-// whether that write succeeded. The write can raise SIGBUS on a full copy-on-write file system, which needs a new
-// block for the mapped page after each writeback. A log on disk can ignore the failure, because its published length
-// may lag.
+// publish declares the first n bytes of records valid, by writing n to the file's memory-mapped header.
+//
+// It returns false if the write raises SIGBUS. That can happen on a full copy-on-write file system, where even an
+// overwrite needs a new block. For a log on disk the failure is harmless, because a restart also accepts intact
+// records beyond the length in the header.
 func (f *file) publish(n uint32) (ok bool) {
 	f.published = n
 	word := (*uint64)(unsafe.Pointer(&f.page[publishedAt]))
@@ -119,8 +121,8 @@ func (f *file) close() {
 // size returns the size of the file in bytes.
 func (f *file) size() int64 { return headerBytes + int64(f.length) }
 
-// littleEndian returns the number that, stored in this machine's byte order, has the little-endian encoding of
-// v.
+// littleEndian converts v so that writing the result to memory yields the little-endian bytes of v. On a
+// little-endian machine it returns v unchanged.
 func littleEndian(v uint64) uint64 {
 	var b [8]byte
 	binary.LittleEndian.PutUint64(b[:], v)

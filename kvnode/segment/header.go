@@ -9,21 +9,21 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// The first page of a file. It is written whole when the file is made; then
-// only the published word changes.
+// This is the layout of the header, the first page of a segment file, by byte offset. The header is written when the
+// file is created. Afterwards only the field at offset 256 changes.
 //
 //	  0  magic
 //	  8  format             u32
-//	 12  1 if records count when they are synced, else 0   u32
+//	 12  1 for a log on disk, else 0     u32
 //	 16  cluster, store     u64 each
-//	 32  directory          16 bytes
-//	 48  boot, sequence, number, inode   u64 each
+//	 32  data directory ID  16 bytes
+//	 48  boot, worker, file number, inode   u64 each
 //	 80  boot id of the operating system, zero padded
 //	248  checksum of the above           u32
-//	256  published          u64, on a cache line of its own
+//	256  length of the valid records, with its checksum   u64, on a cache line of its own
 //
-// Every format to come keeps magic, format and checksum in their places, so
-// that a newer file is told from a damaged one.
+// Every future format must keep magic, format and checksum at these offsets, so that a reader can distinguish a newer
+// file from a corrupt one.
 const (
 	headerBytes    = 4096
 	formatAt       = 8
@@ -39,18 +39,19 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// header is the decoded first page, which identifies a file and its owner.
+// header is the decoded header of a segment file. It identifies the file and the store that wrote it.
 type header struct {
 	owner    Owner
 	boot     ident.Boot
 	sequence uint64
 	number   uint64
 	disk     bool
-	// inode distinguishes the original file from any copy.
+	// inode is the inode number with which the file was created. A mismatch shows that the file is a copy, and so may
+	// be outdated.
 	inode uint64
 }
 
-// encode returns the first page, and the checksum in it.
+// encode returns the header as the first page of a segment file. It also returns the header's checksum.
 func (h *header) encode() ([]byte, uint32) {
 	page := make([]byte, headerBytes)
 	le := binary.LittleEndian
@@ -117,7 +118,9 @@ func (h *header) differs(want *header) error {
 		return damaged("it was written before the machine rebooted")
 	case h.boot != want.boot || h.sequence != want.sequence || h.number != want.number:
 		return damaged("it is file %s under another name", fileName{h.boot, h.sequence, h.number})
-	case h.inode != want.inode && !h.disk: // for a log on disk, the CopyPolicy decides about copied files
+	// A different inode means that the file is a copy. That is an error for a log in memory. For a log on disk,
+	// Options.Copies decides later.
+	case h.inode != want.inode && !h.disk:
 		return errCopied
 	}
 	return nil
@@ -126,7 +129,8 @@ func (h *header) differs(want *header) error {
 // published encodes the length of a file's valid records for the header. The lower half of the result is the length,
 // and the upper half is its checksum. Without the checksum, a flipped bit could silently shorten the log.
 func published(length, headerSum uint32) uint64 {
-	// Compute the CRC inline, because crc32.Update would allocate the four bytes on the heap in every turn.
+	// Compute the CRC of the length by hand. crc32.Update takes a byte slice, which would cause a heap allocation in
+	// every turn.
 	sum := ^headerSum
 	for rest, i := length, 0; i < 4; i++ {
 		sum = castagnoli[byte(sum)^byte(rest)] ^ sum>>8

@@ -14,12 +14,13 @@ type Holder struct {
 	Last uint64
 }
 
-// maxHolders bounds the replicas that Holders returns, and so the logs that one turn compacts or rewrites.
+// maxHolders is the most replicas that Writer.Holders returns. It limits how many Raft logs a worker compacts or
+// rewrites in one turn to free its oldest file.
 const maxHolders = 8
 
-// Holders returns up to maxHolders replicas that still need the oldest file, if that file should be freed. The caller
-// frees the file by compacting each replica's log up to Holder.Last, or by writing the whole log again as an image.
-// The result is valid until the next call.
+// Holders returns up to maxHolders replicas whose logs prevent the deletion of the worker's oldest segment file. It
+// returns nil if that file need not be deleted yet. For each replica, the caller should either compact the log up to
+// Holder.Last, or write the whole log again to the current file. The result is valid until the next call.
 func (w *Writer) Holders() []Holder {
 	if !w.oldestIsMissing() && !w.crowded() {
 		return nil
@@ -34,14 +35,15 @@ func (w *Writer) Holders() []Holder {
 	return w.holders[:min(len(w.holders), maxHolders)]
 }
 
-// oldestIsMissing reports whether files have disappeared so that the oldest needed file is unusable, while the
-// current file is intact. The logs can then be written again to the current file.
+// oldestIsMissing reports whether a file that is still needed has disappeared, and the Writer has since moved on to a
+// newer file. The affected logs can then be written again to that newer file.
 func (w *Writer) oldestIsMissing() bool {
 	return w.abandoned(w.oldestNeeded) && !w.abandoned(w.current.name.number)
 }
 
-// crowded reports whether the files exceed CrowdedBytes. It returns false while most of the data is still needed,
-// because rewriting the logs would then free nothing.
+// crowded reports whether the worker should rewrite Raft logs to free its oldest file. The worker's files must
+// together exceed CrowdedBytes. They must also hold enough obsolete data, because rewriting would otherwise free
+// nothing.
 func (w *Writer) crowded() bool {
 	total := w.total - w.obsoleteBytes()
 	if w.oldestNeeded == w.current.name.number || total <= w.dir.options.CrowdedBytes {
@@ -51,7 +53,8 @@ func (w *Writer) crowded() bool {
 	for _, t := range w.tracks {
 		needed += t.bytes()
 	}
-	// Up to one file's worth of obsolete data is in the current file, where rewriting the logs cannot free it.
+	// Rewriting the logs is worthwhile only if it frees at least one whole file. The current file cannot be deleted,
+	// and may itself be full of obsolete data. So require enough obsolete data to fill two files.
 	return total-needed >= 2*w.dir.options.FileBytes
 }
 
@@ -61,7 +64,8 @@ func (w *Writer) Holds(p ident.PeerID) bool {
 	return t != nil && t.heldFile == w.oldestNeeded
 }
 
-// obsoleteBytes is the size of the files that await removal from the manifest.
+// obsoleteBytes returns the total size of the files that no replica needs any more, but that have not been deleted
+// yet.
 func (w *Writer) obsoleteBytes() int64 {
 	bytes := int64(0)
 	for i := 0; w.files[i].number < w.oldestNeeded; i++ {

@@ -8,19 +8,21 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Manifest is the list of valid log files, stored in RocksDB's local space. Nothing else decides which files are
-// valid (R29a). The zero Manifest lists no files, so the store quarantines and removes all files that it finds.
+// Manifest is the list of valid Raft log files. It is stored in RocksDB with the store's metadata, and nothing else
+// decides which files are valid (R29a). If the Manifest is empty, no file is valid. The store then moves any existing
+// files to a directory where an administrator can inspect them.
 type Manifest struct {
-	Boot      ident.Boot // the boot that wrote the files
-	Sequences []Span     // the range of files of each worker
+	Boot ident.Boot // the boot that wrote the files
+	// Sequences has one element for each worker, which says which of that worker's numbered files are valid.
+	Sequences []Span
 }
 
-// Span is the range of one worker's file numbers, both ends included. It also records how far the files had been
-// written. The zero Span names no files.
+// Span says which of one worker's segment files are valid: those numbered from Oldest to Newest, inclusive. It also
+// records the worker's write position. The zero Span includes no files.
 type Span struct {
 	Oldest, Newest uint64
-	// Reached is a position up to which the files held valid records when the span was recorded. Files that end
-	// before this position are an older copy.
+	// Reached is the worker's write position at the time when this Span was saved. If the files end before this
+	// position at the next start, they have been replaced by outdated copies.
 	Reached Mark
 }
 
@@ -36,7 +38,7 @@ const manifestFormat = 1
 // None reports whether the manifest lists no file.
 func (v Manifest) None() bool { return v.Boot == 0 }
 
-// Append appends the encoded record to b.
+// Append encodes the manifest and appends it to b.
 func (v Manifest) Append(b []byte) []byte {
 	b = append(b, manifestFormat)
 	b = binary.AppendUvarint(b, uint64(v.Boot))

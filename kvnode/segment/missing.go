@@ -11,11 +11,15 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// Files can disappear under a running store: logind removes a user's shared memory at logout (RemoveIPC), and an
-// administrator may delete files by mistake. The logs are still in the replicas' memory, so the Writer frees a
-// missing file like any old file (R29b). The Writer rotates until the current file is newer than all missing files.
-// Holders then names the replicas whose whole logs must be written again. All files of the worker are invalid while
-// the manifest lists a missing file, so a start never uses a part of a log.
+// Segment files can disappear while the store runs. For example, systemd-logind removes a user's shared memory at
+// logout (RemoveIPC), or an administrator deletes files by mistake. The replicas still have their logs in memory, so
+// the logs can be written again (R29b).
+//
+// The Writer first switches to a file that is newer than all missing files. Writer.Holders then returns the replicas
+// whose whole logs must be written again.
+//
+// If the store restarts before that is done, there is no risk of loading a partial log. The stored list of valid
+// files still includes a missing file, so the store rejects all of the worker's files.
 
 // Check looks for files that were removed or replaced. Call it periodically, and call Missing for the result. An
 // error means that the check itself failed.
@@ -39,10 +43,11 @@ func (w *Writer) Check() error {
 // Missing reports whether the log depends on a file that is known to be gone.
 func (w *Writer) Missing() bool { return w.abandoned(w.files[0].number) }
 
-// abandoned reports whether a file is missing, or is useless because a later one is missing.
+// abandoned reports whether the segment file with this number has become useless, because it or a later file has
+// disappeared. A restart can replay only a series of files without gaps, so the files before a gap are useless too.
 func (w *Writer) abandoned(number uint64) bool { return number <= w.newestMissing }
 
-// restore makes and locks the directory again if it was removed or replaced.
+// restore recreates and locks the Raft log's directory if it was removed or replaced.
 func (d *Dir) restore() error {
 	d.restoring.Lock()
 	defer d.restoring.Unlock()
@@ -76,21 +81,21 @@ func (d *Dir) makeAgain(device uint64) error {
 	if err != nil {
 		return err
 	}
-	// This is the only sync for which a worker waits. No other worker may use the directory before the directory's
-	// name is durable.
+	// Sync the parent directories, so that the new directory survives a power failure. This must finish before
+	// another worker writes files into it. Nowhere else does a worker block on a sync.
 	if d.options.Disk {
 		if err := durable.SyncParents(path); err != nil {
 			return errors.Join(fmt.Errorf("persist the name of the new raft log directory: %w", err), lock.Close())
 		}
 	}
-	_ = d.lock.Close() // the old lock file was never written
+	_ = d.lock.Close() // an error does not matter, because nothing was written to this file
 	d.lock = lock
 	return nil
 }
 
 // checkSamePlace fails if the log's directory would be recreated on a different file system, as happens after an
-// unmount. For a log on disk it also fails if the parent directory is missing, which may be a data directory that was
-// moved away.
+// unmount. For a log on disk it also fails if the parent directory is missing, because that can mean that the data
+// directory was moved away.
 func (d *Dir) checkSamePlace(device uint64) error {
 	if d.options.Disk {
 		if _, err := os.Stat(filepath.Dir(filepath.Clean(d.options.Path))); err != nil {

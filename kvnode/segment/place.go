@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// DefaultPath is where a store keeps its log unless --raft-log-dir says
-// otherwise: in memory that outlives the process.
+// DefaultPath returns the directory of an in-memory Raft log if --raft-log-dir is not set. The directory is in
+// /dev/shm, so the log survives a restart of the process.
 func DefaultPath(cluster ident.ClusterID, store ident.StoreID) string {
 	return filepath.Join("/dev/shm", fmt.Sprintf("miruvor-%d", os.Getuid()), cluster.String(), store.String())
 }
@@ -29,8 +29,9 @@ func OSBoot() (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-// CheckDisk refuses an in-memory file system for a log that must survive a power failure. The directory need not
-// exist yet. Open does not make this check, because simulated disks are in memory.
+// CheckDisk fails if the path is on an in-memory file system, where a log would not survive a power failure. The
+// directory need not exist yet. Open does not make this check, so that tests can use Options.Disk on an in-memory
+// file system.
 func CheckDisk(path string) error {
 	place, err := existing(path)
 	if err != nil {
@@ -40,7 +41,8 @@ func CheckDisk(path string) error {
 	if err := unix.Statfs(place, &fs); err != nil {
 		return fmt.Errorf("ask for the kind of the raft log's file system: %w", err)
 	}
-	if !inMemory(uint32(fs.Type)) { // the field's type depends on the architecture
+	// The conversion to uint32 is needed because fs.Type has different Go types on different architectures.
+	if !inMemory(uint32(fs.Type)) {
 		return nil
 	}
 	return fmt.Errorf("%w: this cluster keeps its log on disks (raft.log=disk), and %s lies on %s; "+
@@ -66,8 +68,8 @@ func existing(path string) (string, error) {
 // inMemory reports whether the file system with this magic number loses its content in a power failure.
 func inMemory(magic uint32) bool { return magic == unix.TMPFS_MAGIC || magic == unix.RAMFS_MAGIC }
 
-// CheckSize refuses a place for a new log that Open would find too small. The
-// directory need not exist yet.
+// CheckSize returns ErrTooSmall if the file system of path is too small for a new Raft log. Open makes the same
+// check. The directory need not exist yet.
 func CheckSize(path string, budgetBytes int64) error {
 	place, err := existing(path)
 	if err != nil {
@@ -124,15 +126,19 @@ func (d *Dir) bytes() (int64, error) {
 
 // mountOf describes the file system of a path, for error messages.
 func mountOf(path string) string {
-	path, _ = filepath.Abs(path) // after an error here or below, no mount matches
+	// Errors are ignored here and in the next line. Their only effect is that describeMount finds no mount.
+	path, _ = filepath.Abs(path)
 	mounts, _ := procfs.GetMounts()
 	return describeMount(mounts, path)
 }
 
-// mountEscapes undoes the kernel's escapes in a mount point, which procfs leaves in place.
+// mountEscapes decodes the octal escapes, such as \040 for a space, with which the kernel lists mount points. The
+// procfs package does not decode them.
 var mountEscapes = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-// describeMount names the innermost mount that holds an absolute path. A later mount hides an earlier one.
+// describeMount describes the file system that holds an absolute path, as in "the tmpfs at /dev/shm". It picks the
+// longest matching mount point. If several mounts share that point, the last in the list wins, because it hides the
+// others.
 func describeMount(mounts []*procfs.MountInfo, path string) string {
 	best, kind := "", ""
 	for _, m := range mounts {

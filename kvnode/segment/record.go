@@ -11,43 +11,48 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A record on the wire. Numbers are little-endian, or unsigned varints:
+// This is the layout of a record in a segment file. Numbers with a stated size are little-endian, and the others are
+// unsigned varints:
 //
-//	checksum u32   CRC-32C from the file header's checksum over all that follows:
-//	               a record counts only in the file it was written to
+//	checksum u32   CRC-32C of the rest of the record, seeded with the file header's checksum,
+//	               so that the record is valid only in this file
 //	length   u32   of the payload
 //	payload:
 //	  kind   u8
 //	  flags  u8
 //	  peer   u64
 //	  shard, generation
-//	  position: index, term          if positioned
-//	  hard state: term, vote, commit if hard
-//	  count, and if it is not 0: first index, count x {term, type u8, length, data}
+//	  position: index, term          if the flag positioned is set
+//	  hard state: term, vote, commit if the flag hard is set
+//	  count of entries, and if it is not 0: first index, count x {term, type u8, length, data}
 //
-// The payload of a seal is kind, number, length.
+// A record of the kind seal has a different payload: the kind, and the number and final length of the previous file.
 const recordBytes = 8 // the size of a record's header: checksum and length
 
 // kind says what a record does.
 type kind uint8
 
 const (
-	// appendRecord stores a raftlog.Append. The record also states the log position before its first entry, if a
-	// replay that begins with this file could not know that position. A record without entries states the log's last
-	// position instead.
+	// appendRecord stores a raftlog.Append, which has new entries or a new hard state.
+	//
+	// Each file must be replayable without the earlier files. So the record includes the index and term of the entry
+	// that precedes its own entries. A record without entries includes the index and term of the log's last entry.
+	// Both numbers are omitted if they follow from earlier records in the same file.
 	appendRecord kind = iota + 1
-	// resetRecord stores a raftlog.Reset. The position in the record is the log's new base.
+	// resetRecord stores a raftlog.Reset, which drops all entries. The log continues after the position in the
+	// record.
 	resetRecord
-	// forgetRecord stores a raftlog.Forget, which ends a replica's log.
+	// forgetRecord stores a raftlog.Forget. It says that the replica has left this store, and its log is no longer
+	// needed.
 	forgetRecord
 	// imageBegin, imageEntries and imageEnd together store a raftlog.Image, a copy of a whole log. imageBegin has the
-	// base and the hard state, each imageEntries has some entries, and imageEnd has the last position. An image
-	// without its imageEnd is ignored.
+	// hard state and the position before the first entry. Each imageEntries record has some entries, and imageEnd has
+	// the last position. An image without its imageEnd is ignored.
 	imageBegin
 	imageEntries
 	imageEnd
-	// seal is the first record of each of a worker's files, except the very first file. It holds the final length of
-	// the previous file.
+	// seal is the record with which a worker begins each new file after its first. It holds the final length of the
+	// previous file, so that a truncation of that file can be detected. It is unrelated to the seal of a generation.
 	seal
 )
 
@@ -72,26 +77,29 @@ type record struct {
 	hard       raftpb.HardState
 	entries    []raftpb.Entry
 
-	sealed       uint64 // in a seal record, the number of the previous file
-	sealedLength uint32 // in a seal record, the length of the previous file
+	// sealed is the number of the previous segment file. Only a file's first record, of the kind "seal", sets it.
+	sealed uint64
+	// sealedLength is the final length of the previous segment file. Only a file's first record, of the kind "seal",
+	// sets it.
+	sealedLength uint32
 }
 
 // encoder appends records to a buffer that it keeps.
 type encoder struct {
 	buf  []byte
-	seed uint32 // the checksum of the file's header
+	seed uint32 // the initial value of each record's checksum: the checksum of the file's header
 }
 
 func (e *encoder) reset(seed uint32) {
 	const keep = 4 << 20
 	if cap(e.buf) > keep {
-		e.buf = nil // do not retain the buffer of a large image
+		e.buf = nil // free a buffer that has grown large, as it can when a whole log is written
 	}
 	e.buf, e.seed = e.buf[:0], seed
 }
 
-// reserve grows the buffer once, by enough for all the given frames. Growing by appends would copy large entries
-// repeatedly.
+// reserve grows the buffer once, by enough to encode all the given log changes. Growing it by appends would copy
+// large entries repeatedly.
 func (e *encoder) reserve(frames []raftlog.Frame) {
 	bytes := 0
 	for i := range frames {
@@ -155,7 +163,8 @@ func appendEntries(b []byte, entries []raftpb.Entry) []byte {
 	return b
 }
 
-// frame encodes an append or a reset.
+// frame encodes the log change f as an appendRecord or a resetRecord. p is the index and term after which the log
+// continues. The record includes p only if "stated" is true. Otherwise a replay infers p from earlier records.
 func (e *encoder) frame(k kind, f *raftlog.Frame, p raftlog.Position, stated bool) {
 	position, hs := &p, &f.HardState
 	if !stated {
@@ -180,7 +189,8 @@ func (e *encoder) image(f *raftlog.Frame) {
 	e.record(imageEnd, f, &last, nil, nil)
 }
 
-// pieceOf returns how many of the entries go into the next imageEntries record: at least one.
+// pieceOf returns how many of the entries go into the next record when a whole log is written in pieces. A piece has
+// at least one entry.
 func pieceOf(entries []raftpb.Entry) int {
 	n, bytes := 0, 0
 	for n < len(entries) && bytes < imagePiece {
@@ -190,7 +200,8 @@ func pieceOf(entries []raftpb.Entry) int {
 	return n
 }
 
-// seal encodes the final length of the previous file.
+// seal encodes the record that begins a new file. The record holds the number and final length of the previous file,
+// so that recovery can detect a truncation.
 func (e *encoder) seal(number uint64, length uint32) {
 	at := e.begin()
 	b := append(e.buf, byte(seal))

@@ -13,21 +13,27 @@ import (
 
 // Recovery holds the logs recovered from the previous boot.
 type Recovery struct {
-	// Persisted holds the complete logs. Whether a replica keeps its ID also depends on its applied
-	// state (R30).
+	// Persisted holds the Raft logs that were recovered completely. A complete log does not guarantee that the
+	// replica keeps its ID: that also depends on the replica's data in the engine (R30).
 	Persisted map[ident.PeerID]raftlog.Persisted
 	// Lost holds the replicas with incomplete logs, and the cause.
 	Lost map[ident.PeerID]error
-	// Void maps each worker whose files are invalid to the cause. These files may have held replicas that the map
-	// Lost does not list.
+	// Void has an entry for each worker whose files are invalid. The key is the worker's number, and the value is the
+	// cause. All logs in those files are lost. A replica is missing from Recovery.Lost if none of its records could
+	// be read.
 	Void map[int]error
-	// Copied holds the logs that are intact, and count as lost only because of the policy RefuseCopies.
+	// Copied holds the Raft logs that were rejected only because their files were copied, for example from a backup,
+	// and may be outdated. It is filled only under the policy RefuseCopies. The same replicas are also listed in
+	// Recovery.Lost.
 	Copied map[ident.PeerID]raftlog.Persisted
 }
 
-// Recover reads the files that the manifest lists, and reports damage in the result. An error
-// means that the files could not be checked: the store must not start until an administrator
-// has acted.
+// Recover reads the Raft logs from the files that the manifest lists. Corrupt or missing files are normally reported
+// in the result, not as an error.
+//
+// Recover fails if the state of the files is unknown, for example because they have a newer format. Under the policy
+// UseCopies, it also fails if copied files are incomplete. After an error, the store must not start until an
+// administrator has acted.
 func (d *Dir) Recover(v Manifest) (*Recovery, error) { return d.former().recoverLogs(v) }
 
 func (d *Dir) recoverLogs(v Manifest) (*Recovery, error) {
@@ -68,7 +74,7 @@ func (d *Dir) recoverLogs(v Manifest) (*Recovery, error) {
 	return r, nil
 }
 
-// remedy returns advice for files that cannot be checked.
+// remedy tells the administrator what to do about an error in reading the Raft log files.
 func remedy(err error) string {
 	if errors.Is(err, ErrNewerFormat) {
 		return "start the newer version"
@@ -76,7 +82,8 @@ func remedy(err error) string {
 	return "make it readable"
 }
 
-// add records the replicas that were found in one worker's valid files.
+// add takes the Raft logs that were replayed from one worker's valid files. It puts complete logs into r.Persisted,
+// and lists the other replicas in r.Lost.
 func (r *Recovery) add(found *replay) {
 	for p, rep := range found.replicas {
 		if _, twice := r.Persisted[p]; twice || r.Lost[p] != nil {
@@ -92,7 +99,7 @@ func (r *Recovery) add(found *replay) {
 	}
 }
 
-// lose marks the replicas that were found in one worker's invalid files as lost.
+// lose is called if a worker's files are invalid. It adds every replica found in those files to r.Lost.
 func (r *Recovery) lose(found *replay, why error) {
 	for p := range found.replicas {
 		delete(r.Persisted, p)
@@ -107,12 +114,13 @@ type source struct {
 	sequence uint64
 	span     Span
 
-	buf    []byte
-	copied bool // a file's inode differs from the inode in its header, so the file is a copy
+	buf []byte
+	// copied is true if any of the files is a copy. A copy's inode differs from the inode that its header records.
+	copied bool
 }
 
-// read replays the worker's files that the manifest lists. If they are damaged, it returns the partial replay with
-// the error, so that the caller can identify the affected replicas.
+// read replays the worker's files in the range s.span. If a file is corrupt or missing, read returns what it has
+// replayed so far along with the error, so that the caller can identify the affected replicas.
 func (s *source) read(names []fileName) (*replay, error) {
 	replay := newReplay()
 	if s.span == (Span{}) {
@@ -136,7 +144,9 @@ func (s *source) read(names []fileName) (*replay, error) {
 	return replay, nil
 }
 
-// checkUnpublished verifies that the files that follow a torn file declare no valid records in their headers.
+// checkUnpublished is called when a segment file has lost its end. A power failure can explain that only if nothing
+// was synced afterwards. So the function checks the later files, starting with the number "from". It fails if a
+// header says that its file has synced (published) records.
 func (s *source) checkUnpublished(from uint64) error {
 	for number := from; number <= s.span.Newest; number++ {
 		n := fileName{s.boot, s.sequence, number}
@@ -162,7 +172,7 @@ func (s *source) checkUnpublished(from uint64) error {
 	return nil
 }
 
-// wrap adds the file's name to an error. An error that reports damage keeps that type.
+// wrap adds the file's name to an error. It preserves the error type *damage, which marks a file as invalid.
 func wrap(err error, n fileName) error {
 	var found *damage
 	if errors.As(err, &found) {
@@ -171,8 +181,8 @@ func wrap(err error, n fileName) error {
 	return fmt.Errorf("%s: %w", n, err)
 }
 
-// checkUnlisted fails if a file that is newer than all files in the manifest has records. Such a file shows that the
-// manifest is stale.
+// checkUnlisted fails if records were written to a file after s.span.Newest. Such a file shows that the stored list
+// of valid files (the Manifest) is out of date.
 func (s *source) checkUnlisted(names []fileName) error {
 	for _, n := range names {
 		if n.boot != s.boot || n.sequence != s.sequence || n.number <= s.span.Newest {
@@ -214,11 +224,12 @@ func (s *source) readFile(number uint64, before Mark, into *replay) (uint32, err
 	return s.readSynced(f, number, data, sum, into)
 }
 
-// errTorn means that the previous file is torn.
+// errTorn means that a file must not be replayed, because the previous file has lost its last records, as can happen
+// in a power failure.
 var errTorn = errors.New("the file before it was torn")
 
-// readSynced replays a file of a log on disk. It reads the records that the header declares valid, and any intact
-// records that follow.
+// readSynced replays one file of a Raft log that is kept on disk rather than in memory. It reads the records that the
+// header declares valid. It also reads any intact records after them, because they may have been synced too.
 func (s *source) readSynced(f *os.File, number uint64, published []byte, sum uint32, into *replay) (uint32, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -242,8 +253,8 @@ func (s *source) readSynced(f *os.File, number uint64, published []byte, sum uin
 	return length, nil
 }
 
-// intactLength returns the offset at which a file's intact records end. It starts checking at the length that the
-// header declares valid.
+// intactLength returns the offset at which a file's intact records end. It checks only the records after the offset
+// "published", which is the length stored in the file's header.
 func intactLength(data []byte, published int, sum uint32) int {
 	at := published
 	for at < len(data) {
@@ -256,7 +267,9 @@ func intactLength(data []byte, published int, sum uint32) int {
 	return at
 }
 
-// readHeader checks the file's identity, and its length against the manifest.
+// readHeader reads a segment file's header, and checks that this is the expected file. It returns the length of the
+// valid records and the header's checksum. For a log in memory, it also rejects a file that ends before the last
+// saved write position (Span.Reached). Such a file is an outdated copy.
 func (s *source) readHeader(f *os.File, number uint64) (length, sum uint32, err error) {
 	info, err := f.Stat()
 	if err != nil {

@@ -19,17 +19,20 @@ type replay struct {
 // replica is the replayed state of one replica.
 type replica struct {
 	kept raftlog.Persisted
-	// exact means that the log's base comes from an image or a reset record. Otherwise the base is inferred from the
-	// first record found, and an append that overwrites earlier entries may lower the base.
+	// exact is true if the start of the log (r.kept.Base) is known for certain. That is so once a replayed record has
+	// replaced or reset the whole log. Until then, the log is assumed to start at the replica's first replayed
+	// record. A later record with lower indexes may still move the start back.
 	exact bool
 	hard  bool // a hard state was found
-	// image collects a copy of the whole log until its imageEnd record has been read.
+	// image collects the parts of an image, which is a replica's whole log written as several records. It takes
+	// effect only when the final record (imageEnd) has been read.
 	image *raftlog.Persisted
 }
 
 func newReplay() *replay { return &replay{replicas: map[ident.PeerID]*replica{}} }
 
-// open starts the replay of a file. The argument is the end of the previous file.
+// open starts the replay of the next segment file. "before" holds the number and length of the file that was just
+// replayed. The new file's first record must state the same values. This check detects a truncated file.
 func (r *replay) open(before Mark) { r.before, r.first = before, true }
 
 // visit replays one record.
@@ -45,12 +48,14 @@ func (r *replay) visit(rec *record) error {
 	return r.apply(rec)
 }
 
-// seal verifies the length of the previous file.
+// seal replays a file's first record, which states the final length of the previous file. It fails if the previous
+// file had a different length.
 func (r *replay) seal(rec *record, first bool) error {
 	switch {
 	case !first:
 		return damaged("a seal stands only at the beginning of a file")
-	case r.before.Number == 0: // the replay began with this file, so there is nothing to compare
+	// If the replay began with this file, the previous file was not read, so its length cannot be checked.
+	case r.before.Number == 0:
 		return nil
 	case r.before != Mark{rec.sealed, rec.sealedLength}:
 		return damaged("the file before it has %d bytes of records, and was left with %d", r.before.Length, rec.sealedLength)
@@ -58,8 +63,10 @@ func (r *replay) seal(rec *record, first bool) error {
 	return nil
 }
 
-// torn reports whether a file's unsynced records must be ignored. That is the case if the first record is damaged, or
-// shows that the end of the previous file is missing.
+// torn reports whether a segment file must be ignored because a power failure has interrupted the writing. It
+// examines the file's first record, which states the length of the previous file. The result is true if that record
+// is corrupt, or if the previous file has a different length. Call it only if the header says that the file has no
+// synced records.
 func (r *replay) torn(data []byte, sum uint32) bool {
 	payload, err := next(data, sum)
 	if err != nil {
@@ -90,8 +97,8 @@ func (r *replay) apply(rec *record) error {
 	return rep.apply(rec)
 }
 
-// begin handles the first record found for a replica. If that record is an append, its position becomes the log's
-// base.
+// begin handles the first record found for a replica. If that record is an append, it must carry a log position
+// (index and term). The recovered log starts right after that position.
 func (r *replica) begin(rec *record) error {
 	if rec.kind != appendRecord {
 		return nil
@@ -137,7 +144,7 @@ func (r *replica) append(rec *record) error {
 	return splice(&r.kept, rec)
 }
 
-// checkPosition checks the log position that a record states against the entries replayed so far.
+// checkPosition verifies that the index and term in a record, if it has them, match the entries replayed so far.
 func (r *replica) checkPosition(rec *record) error {
 	if rec.flags&positioned == 0 {
 		return nil
@@ -149,7 +156,8 @@ func (r *replica) checkPosition(rec *record) error {
 	case len(rec.entries) > 0 && p.Index+1 != rec.entries[0].Index:
 		return damaged("%v states position %d before entry %d", rec.peer, p.Index, rec.entries[0].Index)
 	case p.Index < r.kept.Base.Index && !r.exact:
-		// The append overwrites all replayed entries and some earlier ones.
+		// In this case the record starts before the first replayed entry, and so overwrites all replayed entries.
+		// Restart the log at the record's position.
 		r.kept.Base, r.kept.Entries = p, nil
 		return nil
 	}
@@ -200,7 +208,8 @@ func (r *replica) endImage(rec *record) error {
 	return nil
 }
 
-// splice appends a record's entries to a recovered log. They replace the log's entries from the same index on.
+// splice appends a record's entries to a recovered log. It first drops any existing entries at or after the index of
+// the first new entry.
 func splice(k *raftlog.Persisted, rec *record) error {
 	if len(rec.entries) == 0 {
 		return nil
@@ -211,13 +220,14 @@ func splice(k *raftlog.Persisted, rec *record) error {
 	}
 	k.Entries = k.Entries[:first-k.Base.Index-1]
 	for _, e := range rec.entries {
-		e.Data = bytes.Clone(e.Data) // the record's bytes are reused
+		e.Data = bytes.Clone(e.Data) // copy the data, because it points into a read buffer that is reused
 		k.Entries = append(k.Entries, e)
 	}
 	return nil
 }
 
-// termAt returns the term at an index of the recovered log, which may be the log's base.
+// termAt returns the term at an index of the recovered log. It also accepts k.Base.Index, the index just before the
+// first entry.
 func termAt(k *raftlog.Persisted, index uint64) (uint64, bool) {
 	if index == k.Base.Index {
 		return k.Base.Term, true

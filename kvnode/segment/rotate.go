@@ -8,15 +8,21 @@ import (
 	"github.com/miruvor/miruvor/internal/process/invariant"
 )
 
-// PrepareRotation is called after each turn. It creates the next file once the current file is half full or missing,
-// and finds obsolete files. If the manifest must change, it returns the new range of files and true. Further calls
-// then do nothing until ConfirmSpan is called. Meanwhile the current file may exceed FileBytes.
+// PrepareRotation prepares the worker's switch to its next segment file, and is called after each turn. It creates
+// the next file once the current one is half full or has disappeared. It also checks which old files are no longer
+// needed.
+//
+// If the range of files in use has changed, it returns the new range and true. The caller must save that range in the
+// Manifest, and then call ConfirmSpan. Until then PrepareRotation does nothing, and the current file may grow beyond
+// FileBytes.
 func (w *Writer) PrepareRotation() (Span, bool, error) {
 	if w.spanPending {
 		return Span{}, false, nil
 	}
 	if w.abandoned(w.current.name.number) {
-		w.RotateIfDue() // needed here, because an idle worker does not call Write, which also rotates
+		// The current file is unusable, because log files were deleted from outside. Switch to the next file now.
+		// Write would do so too, but an idle worker does not call Write.
+		w.RotateIfDue()
 	}
 	// Ignore ErrFull here, because Write reports a full file system.
 	if err := w.addSpareIfDue(); err != nil && !errors.Is(err, ErrFull) {
@@ -33,9 +39,9 @@ func (w *Writer) PrepareRotation() (Span, bool, error) {
 	return span, true, nil
 }
 
-// ConfirmSpan tells the Writer that the manifest now lists exactly this range of files. The newest file in the range
-// becomes writable, and the files before the range are unlinked. An error only means that some of those files remain
-// until the next start.
+// ConfirmSpan tells the Writer that s has been saved as its range of valid files. The Writer may now write to the
+// newest file in the range, and deletes the files before the range. An error only means that some of those old files
+// remain until the next start.
 func (w *Writer) ConfirmSpan(s Span) error {
 	invariant.True(s.Oldest <= w.oldestNeeded && s.Newest <= w.files[len(w.files)-1].number && s.Oldest >= w.files[0].number,
 		"segment: the record names files %d to %d of sequence %d, which holds %d to %d",
@@ -55,16 +61,17 @@ func (w *Writer) ConfirmSpan(s Span) error {
 // full reports whether the current file has reached Options.FileBytes.
 func (w *Writer) full() bool { return int64(w.current.length) >= w.dir.options.FileBytes }
 
-// addSpareIfDue creates the next file in advance if the current file is half full, or is unusable because files have
-// disappeared.
+// addSpareIfDue creates the next segment file (the spare) in advance. It does so once the current file is half full,
+// or is unusable because another program has deleted log files.
 func (w *Writer) addSpareIfDue() error {
 	halfFull := int64(w.current.length) >= w.dir.options.FileBytes/2
 	if w.spare != nil || !halfFull && !w.abandoned(w.current.name.number) {
 		return nil
 	}
 	if w.restoreFailure == nil {
-		// Check now, or a busy worker could rotate past the missing files without a warning. The periodic call of
-		// Check reports any error.
+		// Check whether another program has deleted log files, and recreate the directory if necessary. The periodic
+		// call of w.Check is not enough: a busy worker may stop using a deleted file before that call notices the
+		// deletion. Ignore an error here, because the periodic call reports it.
 		_ = w.Check()
 		w.restoreFailure = w.dir.restore()
 	}
@@ -96,7 +103,8 @@ func (w *Writer) addSpare() error {
 	return nil
 }
 
-// create creates an empty file, whose name the next sync makes durable. After an error it leaves no file behind.
+// create creates an empty segment file. Its directory entry becomes durable with the next sync. After an error, no
+// file is left behind.
 func (w *Writer) create(number uint64) (*file, error) {
 	f, err := createFile(w.dir.options.Path, w.dir.header(w.sequence, number))
 	if err != nil {
@@ -110,7 +118,7 @@ func (w *Writer) create(number uint64) (*file, error) {
 }
 
 // RotateIfDue switches to the next file if the current file is full, or is unusable because files have disappeared.
-// The manifest must already list the next file. Write calls RotateIfDue too.
+// It does nothing until ConfirmSpan has confirmed the next file as valid. Write calls RotateIfDue too.
 func (w *Writer) RotateIfDue() {
 	due := w.full() || w.abandoned(w.current.name.number)
 	if due && w.spare != nil && w.spare.name.number <= w.confirmed.Newest {

@@ -7,26 +7,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// For a log on disk, the length in a file's header (the published length) covers only synced records. The length
-// itself is persisted by a later sync, so after a crash it may be too short, but never too long. All bytes within
-// that length must be intact.
+// For a log on disk, a file's header says how many bytes of records have been synced. This is the published length.
+// The header itself becomes durable only with the next sync, so after a crash the length may be too short, but never
+// too long.
 //
-// The records beyond that length may have been synced too, so recovery accepts them up to the first bad checksum.
-// Intact records can follow a torn record, because power can fail between the blocks of one write. Such records were
-// never acknowledged, and are ignored.
+// At a restart, all records within the published length must be intact. Further records may have been synced too, so
+// they are accepted up to the first bad checksum. Everything after that point is ignored. A power failure can leave
+// intact records there, but they were never acknowledged.
 
-// PendingSync is a set of unsynced writes. The syncing goroutine owns it until MarkSynced.
+// PendingSync is a set of unsynced writes. The goroutine that syncs them owns the value until it is passed to
+// Writer.MarkSynced.
 type PendingSync struct {
 	dir     *os.File // the directory, which must be synced too if a file was created; otherwise nil
 	files   []*file
-	lengths []uint32 // the bytes of records that were written to each file
+	lengths []uint32 // lengths[i] is how many bytes of records files[i] had when this sync was prepared.
 }
 
 // PendingSync returns the unsynced writes. Pass the result to MarkSynced before calling PendingSync again.
 func (w *Writer) PendingSync() *PendingSync {
 	u := &PendingSync{}
 	for _, f := range append(w.unsynced, w.current) {
-		// Skip synced files: they may be closed before Sync runs.
+		// Include only files with unsynced records. The worker may close any other file before the background sync
+		// runs, and syncing a closed file would fail.
 		if f.published < f.length {
 			u.files, u.lengths = append(u.files, f), append(u.lengths, f.length)
 		}
@@ -58,8 +60,8 @@ func (u *PendingSync) Sync() error {
 	return nil
 }
 
-// noteNewFile makes the next sync cover the name of a file that was just created. It opens the
-// directory now, so that the sync does not fail if the directory is removed meanwhile.
+// noteNewFile makes the next sync include the directory, so that a newly created file survives a power failure. It
+// opens the directory now, so that the sync does not fail if the directory is removed meanwhile.
 func (w *Writer) noteNewFile() error {
 	if !w.dir.options.Disk {
 		return nil
@@ -68,7 +70,9 @@ func (w *Writer) noteNewFile() error {
 	if err != nil {
 		return err
 	}
-	_ = w.unsyncedDir.Close() // This is usually nil, because only Begin creates two files without a sync in between.
+	// Close the previous directory handle before replacing it. Usually the handle is nil, because a sync has taken it
+	// over. It is still open only at startup, when Dir.Begin creates several files in a row.
+	_ = w.unsyncedDir.Close()
 	w.unsyncedDir = dir
 	return nil
 }
@@ -100,7 +104,8 @@ func (w *Writer) retire(f *file) {
 	f.close()
 }
 
-// syncNow syncs all writes, and records that in the files' headers. It blocks, so only Begin uses it.
+// syncNow syncs all writes, and records that in the files' headers. Only Begin uses it, at startup, because a running
+// worker must not wait for the disk.
 func (w *Writer) syncNow() error {
 	if !w.dir.options.Disk {
 		return nil

@@ -7,37 +7,43 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// track records which files hold a replica's log. A write changes that information only once the write has succeeded.
+// track describes which segment files hold one replica's log. It reflects only the writes that have succeeded.
 type track struct {
-	live bool // true once a frame of the replica has been written successfully
+	live bool // true after the first successful write for this replica
 
 	base raftlog.Position // entries up to this position are no longer needed
-	last uint64           // the index of the last entry, or of the base if the log is empty
-	// extents give the file and the term of each entry, in ascending order. The first extent may begin at or before
-	// the base.
+	last uint64           // the index of the last entry, or base.Index if the log is empty
+	// extents divides the log into ranges of entries, in index order. All entries of one range are in the same file
+	// and have the same term. The first range may include entries that are no longer needed.
 	extents  []extent
 	hardFile uint64 // the number of the file with the newest hard state
 	heldFile uint64 // the number of the oldest file that the replica needs, or 0 before its first write
 
-	// knownIn is a file number, and the field known is a log index. A replay that starts at that file learns the log
-	// from that index on. A record that starts at an earlier index must state its log position explicitly.
+	// knownIn is the number of the file with the replica's latest record. That file holds all of the replica's
+	// entries after the log index "known".
+	//
+	// These fields help to keep each file replayable by itself. A new record may overwrite the entry at "known" or an
+	// earlier one. The entry before that record is then not in the file, so the record must state that entry's index
+	// and term.
 	knownIn, known uint64
-	// turn is the number of a write, and turnKnown is the log index from which that write's records describe the log.
-	// They take the place of the fields knownIn and known while the records are encoded but not yet written.
+	// Once the write in progress succeeds, the current file will hold all of the replica's entries after the index
+	// turnKnown. The value is then copied to t.known. "turn" identifies that write by its value of Writer.turn.
 	turn, turnKnown uint64
 }
 
-// extent is a run of entries with the same term in the same file.
+// extent is a range of consecutive Raft log entries of one replica. They all have the same term, and are in the same
+// segment file.
 type extent struct {
 	first, term, file uint64
 	bytes             int64
 }
 
-// entryBytes is roughly what an entry takes besides its data.
+// entryBytes is roughly how many bytes a Raft entry takes in a segment file, in addition to its data.
 const entryBytes = 8
 
-// positionFor returns the log position that an append record must state, if a replay could not infer that position
-// from the earlier records of the same file.
+// positionFor decides whether the record for the log change f must state its position in the replica's log. The
+// position is the index and term just before f's entries. If a replay can infer it from earlier records in the same
+// file, the results are zero and false. Otherwise they are the position and true.
 func (t *track) positionFor(f *raftlog.Frame, turn, file uint64) (p raftlog.Position, stated bool) {
 	known, ok := t.known, t.knownIn == file
 	if t.turn == turn {
@@ -55,10 +61,13 @@ func (t *track) positionFor(f *raftlog.Frame, turn, file uint64) (p raftlog.Posi
 	return raftlog.Position{Index: index, Term: t.termAt(index)}, true
 }
 
-// learn records the index from which this turn's records describe the log.
+// learn is called while a record is encoded. It remembers that the current segment file will hold all of the
+// replica's entries after the given index. Later records can then omit their log position. This takes lasting effect
+// only if the write of this turn succeeds.
 func (t *track) learn(turn, index uint64) { t.turn, t.turnKnown = turn, index }
 
-// termAt returns the term at an index between t.base and t.last.
+// termAt returns the Raft term at an index of the replica's log. The index may also be t.base.Index, which is just
+// before the first entry.
 func (t *track) termAt(index uint64) uint64 {
 	if index == t.base.Index {
 		return t.base.Term
@@ -71,7 +80,7 @@ func (t *track) termAt(index uint64) uint64 {
 	return t.extents[at].term
 }
 
-// published records that a frame of the replica has been written to the file with the given number.
+// published records that the log change f has been written to the file with the given number.
 func (t *track) published(f *raftlog.Frame, file uint64) {
 	if f.Kind != raftlog.Append {
 		t.base, t.last, t.extents = f.Base, f.Base.Index, t.extents[:0]
@@ -104,7 +113,7 @@ func (t *track) append(entries []raftpb.Entry, file uint64) {
 	t.last = entries[len(entries)-1].Index
 }
 
-// cut drops the entries from the given index on.
+// cut forgets the log entry with the index "first" and all later entries.
 func (t *track) cut(first uint64) {
 	n := len(t.extents)
 	for n > 0 && t.extents[n-1].first >= first {
@@ -127,7 +136,8 @@ func (t *track) compacted(index uint64) {
 	t.trim()
 }
 
-// trim forgets extents of which no entry is needed.
+// trim drops the leading ranges of entries (t.extents) that are no longer needed, because the log has been compacted
+// past their end.
 func (t *track) trim() {
 	n := 0
 	for n < len(t.extents) && t.endOf(n) <= t.base.Index {
@@ -138,7 +148,7 @@ func (t *track) trim() {
 	}
 }
 
-// bytes estimates the size of an image of the replica's whole log.
+// bytes estimates how many bytes it would take to write the replica's whole log again.
 func (t *track) bytes() int64 {
 	total := int64(0)
 	for i := range t.extents {
@@ -147,13 +157,14 @@ func (t *track) bytes() int64 {
 	return total
 }
 
-// share estimates the size of the entries [first, last] of extent i, assuming that its entries are of equal size.
+// share estimates the bytes of the entries with the indexes [first, last], which are part of the range t.extents[i].
+// It assumes that all entries of that range have the same size.
 func (t *track) share(i int, first, last uint64) int64 {
 	all := t.endOf(i) - t.extents[i].first + 1
 	return int64(float64(t.extents[i].bytes) * float64(last+1-first) / float64(all))
 }
 
-// endOf is the index of the last entry of an extent.
+// endOf returns the index of the last entry in the range t.extents[i].
 func (t *track) endOf(i int) uint64 {
 	if i+1 < len(t.extents) {
 		return t.extents[i+1].first - 1

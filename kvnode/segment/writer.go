@@ -11,31 +11,36 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Writer writes one sequence of files. It belongs to one worker.
+// Writer writes the Raft logs of one worker's replicas to a numbered series of segment files. Only that worker uses
+// it.
 type Writer struct {
 	dir      *Dir
 	sequence uint64
-	limit    int64 // the most bytes that all files may take
+	limit    int64 // limit is the maximum total size of this worker's files, in bytes.
 
 	// files lists the worker's files, which are numbered without gaps. The order is: obsolete files, files that are
 	// still needed, the current file, and the file that was created in advance.
 	files   []fileInfo
 	current *file
 	spare   *file // the next file, created in advance; may be nil
-	// These two fields are used only for a log on disk. The first lists the earlier files that still have unsynced
-	// records. The second is the open directory, if files were created since the directory's last sync.
+	// For a log on disk, these two fields say what the next sync must cover besides the current file. "unsynced"
+	// lists the earlier files with unsynced records. unsyncedDir is the open directory if a file was created since
+	// the last sync, and nil otherwise.
 	unsynced    []*file
 	unsyncedDir *os.File
-	before      Mark  // the end of the previous file
+	before      Mark  // the number and final length of the previous file
 	total       int64 // bytes of all files
 
-	oldestNeeded uint64 // the oldest file that is needed
-	confirmed    Span   // the range of files that the manifest lists
-	spanPending  bool   // PrepareRotation returned a span, and ConfirmSpan has not been called
+	oldestNeeded uint64 // oldestNeeded is the number of the oldest file that any replica still needs.
+	// confirmed is the range of this worker's files that the stored Manifest lists, and that a restart would read.
+	confirmed Span
+	// spanPending is true while the caller is saving a new range of files (a Span) in the Manifest. PrepareRotation
+	// sets it, and ConfirmSpan clears it.
+	spanPending bool
 	// newestMissing is the number of the newest file that was found removed or replaced, or 0.
 	newestMissing uint64
-	// restoreFailure is why the log's directory could not be recreated after its removal. The next call of Check
-	// allows another attempt.
+	// restoreFailure is the error from trying to recreate the log's directory after it was removed. No further
+	// attempt is made until Writer.Check clears this field.
 	restoreFailure error
 
 	tracks  map[ident.PeerID]*track
@@ -44,20 +49,23 @@ type Writer struct {
 	holders []Holder // reused for the result of Holders
 }
 
-// fileInfo is a file in the directory.
+// fileInfo describes one of a worker's segment files.
 type fileInfo struct {
 	number  uint64
 	inode   uint64
 	bytes   int64
-	holders int // replicas whose oldest needed record lies in this file
+	holders int // holders counts the replicas for which this is the oldest file that they need.
 }
 
-// Begin starts one worker's series of files, and writes the whole logs of its recovered replicas into them. The files
-// become valid once a synced manifest lists the Writer's Span and ConfirmSpan has been called. After an error Begin
-// leaves no files.
+// Begin creates one worker's first segment files of this boot, and writes the recovered logs ("images") into them.
+// "sequence" is the worker's number. After an error Begin leaves no files.
+//
+// A restart ignores the new files until the Manifest lists them. So the caller must save Writer.Span in the Manifest,
+// sync it, and call ConfirmSpan.
 func (d *Dir) Begin(sequence int, images []raftlog.Frame) (*Writer, error) {
 	invariant.True(sequence >= 0 && sequence < d.options.Workers, "segment: sequence %d of %d", sequence, d.options.Workers)
-	// The recovered logs may exceed Options.BudgetBytes, because the previous boot may have had a larger budget.
+	// Start with the highest possible size limit. The recovered logs may exceed Options.BudgetBytes, because the
+	// previous boot may have had a larger limit.
 	w := &Writer{dir: d, sequence: uint64(sequence), limit: maxBudgetBytes, oldestNeeded: 1, tracks: map[ident.PeerID]*track{}}
 	if err := w.begin(images); err != nil {
 		w.Close()
@@ -86,20 +94,23 @@ func (w *Writer) begin(images []raftlog.Frame) error {
 			return err
 		}
 	}
-	// Allow extra space if the recovered logs are large. They shrink only once their entries are committed and
-	// applied, which takes further writes. ConfirmSpan lowers the limit again.
+	// Set the size limit, leaving room for new writes even if the recovered logs are large. Otherwise the worker
+	// could get stuck: the logs shrink only after their entries are committed and applied, which takes further
+	// writes. ConfirmSpan lowers a raised limit later.
 	w.limit = w.limitForTotal()
 	return w.syncNow()
 }
 
-// limitForTotal returns the size limit of the worker's files: its share of the budget, raised if necessary so that
-// half a share is free.
+// limitForTotal returns the limit on the total size of the worker's files. Normally this is the worker's share of
+// Options.BudgetBytes. If the files already take more than half of that share, the limit is their current size plus
+// half of the share.
 func (w *Writer) limitForTotal() int64 {
 	share := w.dir.options.share()
 	return max(share, w.total+share/2)
 }
 
-// Span returns the manifest entry that covers all writes so far.
+// Span returns the range of files that the Writer uses now, and where their valid records end. The caller saves it in
+// the Manifest.
 func (w *Writer) Span() Span {
 	return Span{
 		Oldest:  w.oldestNeeded,
@@ -108,12 +119,14 @@ func (w *Writer) Span() Span {
 	}
 }
 
-// Write appends the frames of a turn. For a log in memory, they are published (declared valid in the file's header)
-// when Write returns. For a log on disk, MarkSynced publishes them. After an error none of the frames is ever
-// published. The first frame of a replica must be an Image, or a Reset with a hard state.
+// Write appends the frames of one turn. A frame is one change to a replica's log. The first frame of a replica must
+// be an Image (its whole log), or a Reset with a hard state.
+//
+// For a log in memory, Write also publishes the frames: it raises the length of valid records in the file's header.
+// For a log on disk, MarkSynced does that later. After an error none of the frames is ever published.
 //
 // After ErrFull the writer is unchanged, and the frames may be retried. A turn with only Image frames may exceed the
-// worker's size limit, because images make old files obsolete.
+// worker's size limit, because rewriting whole logs allows old files to be deleted.
 func (w *Writer) Write(frames []raftlog.Frame) error {
 	w.turn++
 	w.RotateIfDue()
@@ -140,8 +153,9 @@ func (w *Writer) Write(frames []raftlog.Frame) error {
 	return nil
 }
 
-// append writes records to the current file. For a log in memory, it also declares them valid in the file's header.
-// For a log on disk, that happens only after a sync.
+// append writes records to the current file. If "reserve" is true, the worker's size limit may be exceeded by a
+// quarter. For a log in memory, append also updates the length of valid records in the file's header. For a log on
+// disk, that happens only after a sync.
 func (w *Writer) append(records []byte, reserve bool) error {
 	limit := w.limit
 	if reserve {
@@ -165,8 +179,8 @@ func (w *Writer) append(records []byte, reserve bool) error {
 	return nil
 }
 
-// encode appends the records of a frame to the buffer for this turn's write. It changes nothing that a failed write
-// would have to undo.
+// encode adds f, one change to a replica's log, to the buffer for this turn's write. The Writer does not count the
+// change as stored until that write succeeds. So a failed write leaves nothing to undo.
 func (w *Writer) encode(f *raftlog.Frame) {
 	switch f.Kind {
 	case raftlog.Append:
@@ -198,8 +212,8 @@ func (w *Writer) encodeAppend(f *raftlog.Frame) {
 	w.records.frame(appendRecord, f, p, stated)
 }
 
-// trackOf returns the track of a replica, which records the files that hold the replica's log. It creates the track
-// if necessary. A new track keeps no file from being freed until the replica's first frame is written.
+// trackOf returns a replica's track, the record of which files hold the replica's log. It creates an empty track if
+// necessary. An empty track does not prevent the deletion of any file.
 func (w *Writer) trackOf(p ident.PeerID) *track {
 	t := w.tracks[p]
 	if t == nil {
@@ -209,7 +223,8 @@ func (w *Writer) trackOf(p ident.PeerID) *track {
 	return t
 }
 
-// published updates, after a frame has been written, which files the frame's replica needs.
+// published is called once f, a change to a replica's log, has been written successfully. It updates the Writer's
+// record of which segment files that replica needs.
 func (w *Writer) published(f *raftlog.Frame) {
 	t := w.tracks[f.Peer]
 	switch {
@@ -250,11 +265,11 @@ func (w *Writer) unpin(t *track) {
 	}
 }
 
-// fileInfo returns a file by its number.
+// fileInfo returns the entry of w.files for the segment file with the given number.
 func (w *Writer) fileInfo(number uint64) *fileInfo { return &w.files[number-w.files[0].number] }
 
-// Room is how many bytes may still be written before ErrFull. A worker refuses new writes while little room is
-// left, because a write that has entered a log can no longer be refused.
+// Room returns how many more bytes can be written before Write returns ErrFull. A worker uses it to refuse client
+// writes in time, because a write cannot be refused once it is in a Raft log.
 func (w *Writer) Room() int64 { return max(0, w.limit-w.total) }
 
 // Close closes the files, but does not remove them.
@@ -268,5 +283,5 @@ func (w *Writer) Close() {
 	w.unsynced, w.unsyncedDir, w.current, w.spare = nil, nil, nil, nil
 }
 
-// hasHard says whether a frame carries a hard state.
+// hasHard reports whether the log change f includes a Raft hard state.
 func hasHard(f *raftlog.Frame) bool { return !raft.IsEmptyHardState(f.HardState) }

@@ -11,7 +11,7 @@ import (
 
 // Config configures a Sender. Open is required.
 type Config struct {
-	// Open begins a stream to a store, with the header as its first chunk.
+	// Open opens a stream for sending a snapshot to another store, and sends the snapshot's header on it.
 	Open func(ctx context.Context, to ident.StoreID, header *peerpb.SnapshotHeader) (Stream, error)
 	// Senders limits how many snapshots are sent at once. Further snapshots are refused, and Raft retries them.
 	// Default 2.
@@ -40,17 +40,18 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// For sender.go.
+// Limits for sending snapshots (sender.go).
 const (
 	// DefaultBytesPerSecond is the default rate of all outgoing snapshots of a store.
 	DefaultBytesPerSecond = 64 << 20
-	// maxBurst bounds the burst after a pause: at most this much time's worth of bytes is sent at once.
+	// maxBurst sets the burst size of the rate limiter. After a pause, at most Config.BytesPerSecond * maxBurst bytes
+	// are sent without waiting.
 	maxBurst = 50 * time.Millisecond
 )
 
-// For source.go.
+// Limits for splitting a snapshot into chunks (source.go).
 const (
-	// ChunkBytes is the target size of a chunk. One key with its value is at most a little over 4 MiB, so chunks stay
-	// well below the message size limit.
+	// ChunkBytes is the target size of a snapshot chunk. The last key and value in a chunk can add a little over 4
+	// MiB. Even such a chunk is well below the message size limit.
 	ChunkBytes = 256 << 10
 )

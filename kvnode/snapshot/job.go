@@ -17,18 +17,19 @@ type Header struct {
 	Shard      ident.ShardID
 	Generation uint32
 	From, To   ident.PeerID
-	// Message is Raft's MsgSnap. In a header from a Source, the message's metadata describes the data that is really
-	// sent, which may be newer than Raft asked for.
+	// Message is Raft's MsgSnap. The data that is sent may be newer than the snapshot that Raft asked for, so
+	// Source.Header updates the message's metadata to match the data.
 	Message raftpb.Message
-	// Bytes is what the sender expects to send.
+	// Bytes is the sender's estimate of the snapshot's size.
 	Bytes uint64
-	// Wanted means that the receiving replica has not started yet and is initialized from this snapshot.
+	// Wanted is true if the receiving replica has not started yet, and needs this snapshot as its initial state.
 	Wanted bool
-	// Level is the feature level of the state (L6).
+	// Level is the feature level of the data in the snapshot. It says which formats the receiver must understand
+	// (L6).
 	Level level.Level
 }
 
-// Job is a snapshot to send. Its owner calls End once.
+// Job is the task of sending one snapshot to another store. Its final owner must call End exactly once.
 type Job struct {
 	Header
 	View engine.View
@@ -38,13 +39,15 @@ type Job struct {
 	Sent, Total atomic.Uint64
 }
 
-// End releases the view and reports the result.
+// End finishes the sending of a snapshot. It releases j.View, from which the data was read, and passes the result to
+// j.Done.
 func (j *Job) End(err error) {
 	j.View.Release()
 	j.Done(err)
 }
 
-// wire converts the header to its protobuf form. The transport fills in the handshake (hello).
+// wire converts the header to its protobuf form. It leaves the handshake field Hello empty, for the transport to fill
+// in.
 func (h *Header) wire() (*peerpb.SnapshotHeader, error) {
 	message, err := h.Message.Marshal()
 	if err != nil {

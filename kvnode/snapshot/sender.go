@@ -60,8 +60,8 @@ func NewSender(c Config) (*Sender, error) {
 	return s, nil
 }
 
-// Carry starts sending a snapshot in the background. It returns false at the concurrency limit or after Close, and
-// the caller then still owns the job.
+// Carry starts sending the snapshot j in the background. It returns false at the concurrency limit or after Close,
+// and the caller then remains responsible for calling j.End.
 func (s *Sender) Carry(j *Job) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,7 +79,7 @@ func (s *Sender) Carry(j *Job) bool {
 	return true
 }
 
-// Close ends all jobs and waits for their end.
+// Close cancels all snapshots that are being sent, and waits until the transfers have stopped.
 func (s *Sender) Close() {
 	s.mu.Lock()
 	s.closed = true
@@ -88,7 +88,8 @@ func (s *Sender) Close() {
 	s.jobs.Wait()
 }
 
-// errNotInstalled says that the receiver did not install what it got.
+// errNotInstalled means that a snapshot was delivered, but the receiving store no longer needed it and did not
+// install it.
 var errNotInstalled = errors.New("the receiver no longer needed it")
 
 func (s *Sender) send(j *Job) error {
@@ -142,7 +143,7 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 			return err
 		}
 		if err := stream.Send(chunk); errors.Is(err, io.EOF) {
-			break // the stream's Finish returns the cause
+			break // The stream has ended early. stream.Finish below reports why.
 		} else if err != nil {
 			return err
 		}

@@ -16,7 +16,8 @@ import (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Source reads a replica's state at one moment. Not safe for concurrent use.
+// Source reads a point-in-time view of a replica's state, to send it as a snapshot. It is not safe for concurrent
+// use.
 type Source struct {
 	header Header
 	it     engine.Iterator
@@ -26,9 +27,9 @@ type Source struct {
 	limit  int
 }
 
-// Open takes a point-in-time view. The header gets the metadata of that view, which may be
-// ahead of the index that Raft asked for (R25). Open fails if the receiver could not use the
-// snapshot.
+// Open starts to read a replica's current data as a snapshot. It fills the header with the applied index and
+// configuration of that data. The index may be later than the one that Raft asked for (R25). Open fails if the
+// receiver could not use the snapshot.
 func Open(view engine.View, h Header, chunkBytes int) (*Source, error) {
 	it, err := view.Export()
 	if err != nil {

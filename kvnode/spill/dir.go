@@ -18,9 +18,11 @@ import (
 
 const (
 	suffix = ".spill"
-	// blocksPerFile gives files of 64 MiB at the block size that the store uses. Space is freed in whole files.
+	// blocksPerFile is the number of blocks in one spill file. At the store's default block size, a file holds 64
+	// MiB. Disk space is freed only in whole files.
 	blocksPerFile = 256
-	// freePerUsedByte limits all files to a quarter of the space that would be free without them.
+	// freePerUsedByte is how many bytes of the disk must stay free for each byte in the spill files. The files thus
+	// take at most a quarter of the space that would be free without them.
 	freePerUsedByte = 3
 )
 
@@ -73,7 +75,7 @@ func (d *Dir) hasRoom(bytes int) bool {
 func (d *Dir) newPath(prefix string) (string, error) {
 	d.lastNumber++
 	name := fmt.Sprintf("%s-%06d%s", prefix, d.lastNumber, suffix)
-	// Do not create the parents: a data directory that has been removed must not reappear.
+	// Do not use MkdirAll: if the store's data directory has been removed, it must not reappear.
 	err := os.Mkdir(d.options.Path, 0o700)
 	if err != nil && !errors.Is(err, os.ErrExist) {
 		return "", err

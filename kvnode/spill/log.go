@@ -31,7 +31,8 @@ type file struct {
 	last  uint64 // the index of the file's last entry
 }
 
-// block locates some entries, which are encoded as a raftpb.Message.
+// block describes one piece of a spill file. The piece holds consecutive log entries, encoded together as one
+// raftpb.Message.
 type block struct {
 	file     *file
 	offset   int64

@@ -23,13 +23,13 @@ type applier struct {
 	jobs   mailbox[job]
 	// queued counts the bytes of the committed entries that wait in the jobs mailbox, or are being applied.
 	queued atomic.Int64
-	// batchBytes bounds the bytes of the entries in one batch. A single job may exceed it.
+	// batchBytes bounds the bytes of the entries in one engine batch. A batch with only one work item may be larger.
 	batchBytes int
 	committing inFlightTimer
-	// step shows the applier's progress to the watchdog. One step is a task, a batch, or the work between two calls
-	// of Pause.
+	// step lets the disk watchdog see that the applier is making progress. The applier reports progress for each task
+	// and each batch, and every few milliseconds during a slow op.
 	step watchdog.Step
-	// splitCount is the length of the field splits, in a form that the worker can read.
+	// splitCount mirrors len(splits). It is atomic, so that the worker's goroutine can read it.
 	splitCount atomic.Int32
 	// cacheBytes is the current size of the applier's cache of collection data, for the metrics.
 	cacheBytes atomic.Int64
@@ -42,17 +42,20 @@ type applier struct {
 	spare  []job
 	splits []*split // the splits of this applier's shards
 	pauses pauses
-	// progress is a stack with one element for each nested call of execute. Calls nest when a slow run of entries
-	// pauses to let other shards' jobs go first (see pauses).
+	// progress is a stack with one element for each nested call of execute. Calls nest when the applier pauses a slow
+	// shard to do the work of other shards (see pauses).
 	progress [maxPaused + 1]progress
 }
 
 // job is one item of an applier's work: either consecutive committed entries to apply (a run), or a task.
 type job struct {
-	replica *replicaHandle // required unless a task is posted directly to the applier
+	// replica is the replica that the work is for. It may be nil only for a task that bypasses the worker's
+	// applyQueue.
+	replica *replicaHandle
 	run     shard.Apply
 	task    task
-	// uncounted is set once leaveQueue has subtracted the bytes of the job's entries from applier.queued.
+	// uncounted is set once these entries no longer count against the size limit of the applier's queue (see
+	// leaveQueue).
 	uncounted bool
 }
 
@@ -78,7 +81,8 @@ func (a *applier) run(ctx context.Context) {
 	}
 }
 
-// tryEnqueue queues a job unless the queue is full. An empty queue accepts any job.
+// tryEnqueue queues a work item for the applier, unless the queue is full. An empty queue accepts an item of any
+// size.
 func (a *applier) tryEnqueue(j job) bool {
 	if q := a.queued.Load(); q > 0 && q+int64(j.run.Bytes()) > int64(maxQueuedBatches*a.batchBytes) {
 		return false
@@ -92,7 +96,7 @@ func (a *applier) enqueue(j job) {
 	a.jobs.post(j)
 }
 
-// runOnce is one iteration of the applier's loop. It executes the jobs in the mailbox.
+// runOnce is one iteration of the applier's loop. It executes all queued work items.
 func (a *applier) runOnce() {
 	defer a.step.End()
 	for {
@@ -105,20 +109,21 @@ func (a *applier) runOnce() {
 	}
 }
 
-// progress is how far one call of execute has got.
+// progress tracks how far the applier has got through a list of work items, in one call of applier.execute.
 type progress struct {
-	// jobs are the jobs that remain. The field open is how many of them, from the start, belong to the batch that is
-	// being filled.
+	// jobs holds the remaining work items. Of these, jobs[:open] belong to the engine batch that is being filled.
 	jobs []job
 	open int
-	// states has the state machine's state after each job of the current batch that has been applied so far.
+	// states has one element for each work item that has been applied to the current batch: states[i] is the state
+	// machine's state after jobs[i].
 	states []fsm.State
 }
 
 // applying returns the replica whose state machine is currently applying entries.
 func (p *progress) applying() *replicaHandle { return p.jobs[len(p.states)].replica }
 
-// runsOf returns the range of p.jobs that holds a replica's jobs in the open batch. These jobs are adjacent.
+// runsOf finds a replica's runs (sequences of entries to apply) in the batch that is being filled. The runs are
+// adjacent, at p.jobs[first:end].
 func (p *progress) runsOf(h *replicaHandle) (first, end int) {
 	first = slices.IndexFunc(p.jobs, func(j job) bool { return j.replica == h })
 	end = first + 1
@@ -128,7 +133,7 @@ func (p *progress) runsOf(h *replicaHandle) (first, end int) {
 	return first, end
 }
 
-// execute does jobs in their order, or abandons them after a fault.
+// execute runs the given work items in order. After a fault, it fails the requests that wait for the remaining items.
 func (a *applier) execute(jobs []job) {
 	p := &a.progress[a.pauses.depth]
 	p.jobs = jobs
@@ -145,8 +150,8 @@ func (a *applier) execute(jobs []job) {
 	*p = progress{}
 }
 
-// executeNext executes one task, or applies the entries of one or more jobs in one batch. It returns false after a
-// fault.
+// executeNext runs the next work item if that is a task, such as creating a space. Otherwise it applies one batch of
+// committed entries. It returns false after a fault.
 func (a *applier) executeNext(p *progress) bool {
 	p.open = a.batchLength(p.jobs)
 	if p.open == 0 {
@@ -161,7 +166,8 @@ func (a *applier) executeNext(p *progress) bool {
 	return a.complete(p, p.open)
 }
 
-// batchLength returns how many of the jobs go into the next batch, or zero if the first job is a task.
+// batchLength returns how many of the work items go into the next engine batch. It returns zero if the first item is
+// a task rather than entries to apply.
 func (a *applier) batchLength(jobs []job) int {
 	bytes := 0
 	for n := range jobs {
@@ -170,15 +176,15 @@ func (a *applier) batchLength(jobs []job) int {
 			return n
 		}
 		if jobs[n].run.Boundary() {
-			// A boundary entry, such as a change of the feature level, ends the batch, because the state right after
-			// that entry must be stored (L5).
+			// End the batch after this item. The item is a boundary entry, such as a change of the feature level. Its
+			// writes must be committed to the engine before the next entry is applied (L5).
 			return n + 1
 		}
 	}
 	return len(jobs)
 }
 
-// abandon answers the clients of jobs that this process will not run.
+// abandon fails the requests that wait for the given work items, which the applier will not run.
 func abandon(jobs []job) {
 	for i := range jobs {
 		jobs[i].run.Abandon()
@@ -188,7 +194,7 @@ func abandon(jobs []job) {
 	}
 }
 
-// complete commits the batch, which holds the writes of the first n jobs, and removes those jobs from p.
+// complete commits the engine batch, which holds the writes of p.jobs[:n], and removes those work items from p.
 func (a *applier) complete(p *progress, n int) bool {
 	runs := p.jobs[:n]
 	if !a.commitRuns(runs, p.states) {
@@ -199,8 +205,8 @@ func (a *applier) complete(p *progress, n int) bool {
 	return a.advanceSplits(runs)
 }
 
-// commitRuns commits the batch, and answers the proposals of the given jobs. Any failure stops the store, because the
-// outcome of the commit is unknown.
+// commitRuns commits the engine batch, and answers the clients that wait for the entries in runs. A failed commit
+// stops the store, because it is unknown whether the batch was written.
 func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 	a.committing.begin()
 	if err := a.commitBatch(); err != nil {
@@ -208,7 +214,9 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 		return false
 	}
 	a.store.commits.observe(a.committing.end())
-	defer a.store.runs.Add(1) // deferred, so that the state syncer sees the new count only after the applied indexes
+	// Count this batch only after the loop below has published the new applied indexes. syncState rereads those
+	// indexes only when the count has changed. If the count rose first, syncState could miss the new indexes.
+	defer a.store.runs.Add(1)
 	events, bytes, counted := make([]event, len(runs)), int64(0), int64(0)
 	for i := range runs {
 		size := int64(runs[i].run.Bytes())
@@ -237,9 +245,11 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 	return true
 }
 
-// fillBatch applies the entries of p.jobs[:p.open] to the batch. It groups the jobs by shard, because RocksDB inserts
-// grouped writes faster. The argument p may change during the loop: if a slow job calls Pause, the other shards'
-// earlier jobs are committed and their later jobs are postponed.
+// fillBatch applies the log entries in p.jobs[:p.open], and adds their writes to the engine batch. It first sorts
+// these work items by shard, because RocksDB inserts grouped writes faster.
+//
+// The contents of p may change during the loop. If applying is slow, the state machine calls Pause to let other
+// shards run. Pause removes the other shards' items from p: it commits the finished ones, and requeues the rest.
 func (a *applier) fillBatch(p *progress) error {
 	slices.SortStableFunc(p.jobs[:p.open], func(x, y job) int { return cmp.Compare(x.replica.shard, y.replica.shard) })
 	p.states = make([]fsm.State, 0, p.open)
@@ -276,7 +286,8 @@ func (a *applier) fillBatch(p *progress) error {
 	return nil
 }
 
-// FlushEarly implements fsm.Flusher.
+// FlushEarly commits a state machine's buffered writes while it is still applying entries, because the buffer has
+// grown large. It implements fsm.Flusher.
 func (a *applier) FlushEarly(m *fsm.Machine) error {
 	if err := a.flush(m); err != nil {
 		return err
@@ -288,15 +299,18 @@ func (a *applier) FlushEarly(m *fsm.Machine) error {
 	return nil
 }
 
-// committed must be called after each commit that contains writes of the replica.
+// committed announces that a replica's writes are now in the engine. It tells the state machine, and the requests
+// that wait for a key to change. It must be called after each commit that contains writes of the replica.
 func (a *applier) committed(h *replicaHandle) {
 	a.reportWrites(h)
 	h.machine.Committed()
 }
 
-// commitBatch commits the batch without a sync, so that the applier can continue while a sync is in progress. It may
-// be called early, for a part of a batch, to bound memory. The clients are then answered only after the rest is
-// committed.
+// commitBatch writes the engine batch to the engine, and empties the batch. It does not sync, so the applier never
+// has to wait for a sync here.
+//
+// commitBatch answers no clients. To bound memory, the applier may call it several times for one group of log
+// entries. The clients are answered after the last call.
 func (a *applier) commitBatch() error {
 	if err := a.store.config.Engine.Commit(a.batch, false); err != nil {
 		return err
@@ -315,7 +329,8 @@ func completeProposals(run *shard.Apply) {
 	}
 }
 
-// close abandons the jobs that are still queued. Their entries are committed, and are applied after a restart.
+// close fails the requests whose work is still queued for the applier. The queued entries are already committed in
+// Raft, so they are applied after a restart.
 func (a *applier) close() {
 	abandon(a.jobs.drain(nil))
 	a.batch.Release()
@@ -334,12 +349,14 @@ type applied struct {
 	run     shard.Apply
 	state   fsm.State
 	history *fsm.History // the shard's history of changes; nil if these entries have not changed it
-	garbage bool         // the run may have left garbage records of collections
-	counted bool         // the shard's key and byte counters cover all its keys
+	// garbage says that these entries may have deleted collection data whose storage must still be freed in the
+	// background.
+	garbage bool
+	counted bool // counted says that the shard's totals of keys and bytes are complete, and so cover all its keys.
 }
 
 func (e *applied) handle(w *worker) {
-	if w.replicas[e.replica.shard] != e.replica { // the replica was sealed or discarded meanwhile
+	if w.replicas[e.replica.shard] != e.replica { // If the replica was sealed or discarded meanwhile, only clean up.
 		e.run.AbandonRest()
 		w.submitBacklog()
 		return
@@ -349,7 +366,8 @@ func (e *applied) handle(w *worker) {
 		e.replica.raft.SyncLag().Answered(e.state.Applied.Index)
 	}
 	if e.run.Reconfigured() {
-		// The placement driver lets a store leave the shard only once this change of members is synced.
+		// Request a sync now. The placement driver lets a store leave the shard only once the membership change is
+		// synced.
 		w.store.syncNow.notify()
 	}
 	if e.history != nil {

@@ -9,37 +9,44 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// pauses lets the jobs of other shards overtake a job whose entries take long to apply.
+// The applier can pause a shard whose entries take long to apply, so that other shards overtake it. This type holds
+// the state of such pauses. A job here is one item of the applier's work: consecutive entries of one replica, or a
+// task.
 //
 // One op may take seconds (C11), and a store may have a single applier for all its shards. A state machine therefore
 // calls Pause every few milliseconds, even in the middle of an op. The applier then
 //
 //  1. commits and answers the jobs of other shards that the batch already holds,
-//  2. returns the jobs that it has not begun to its mailbox, and
-//  3. executes the jobs in the mailbox that may overtake, in batches of their own.
+//  2. puts the jobs that it has not begun back into its queue, and
+//  3. executes the queued jobs that may overtake, in batches of their own.
 //
 // Invariants:
 //
 //   - The jobs of one shard keep their order, and no job begins while a job of the same shard is paused. A state
 //     machine thus applies the same entries with the same results, wherever it pauses.
-//   - The batch holds nothing of a paused state machine, whose writes are still in the machine's overlay.
-//   - No job overtakes a task without a replica, because such a task may concern any shard. Two frequent tasks are
-//     exempt: dropping a backup's snapshot, and reviewing a split (see takePassing).
-//   - A shard may overtake only while it has worked less than the job that paused first. This ensures that the paused
-//     job ends.
+//   - The batch holds no writes of a paused state machine. The machine still buffers those writes itself.
+//   - A task that names no replica may concern any shard, so no job overtakes it. Two frequent tasks are exempt:
+//     dropping a backup's snapshot, and reviewing a split (see takePassing).
+//   - Other shards cannot starve the shard that paused first. A shard stops overtaking once it has used as much time
+//     as that shard, measured in calls of Pause.
 type pauses struct {
-	depth int // the number of jobs that are currently paused
-	// counts holds how often each shard has called Pause since the outermost batch began.
+	depth int // how many of the applier's work items are currently paused
+	// counts holds the number of calls of Pause for each shard. A slow state machine calls Pause every few
+	// milliseconds, to let other shards run. So the number shows how much of the applier's time the shard has used.
+	// The counts restart with each batch or task, unless a shard is paused.
 	counts map[ident.ShardID]int
-	// postponed says that a pause has returned jobs to the mailbox, so runOnce must drain the mailbox again.
+	// postponed tells runOnce to read the applier's queue again. It is set when the applier interrupts a slow shard,
+	// and returns unstarted work items to the queue.
 	postponed bool
-	// inRealTime is false in the simulator, which runs the store through a StepDriver.
+	// inRealTime is true in a real store, and false in the simulator. Only if it is true may the applier sleep to
+	// give other goroutines the CPU (see shareCore).
 	inRealTime bool
 }
 
 var errFaultInPause = errors.New("the store has failed during a pause")
 
-// Pause implements fsm.Pauser.
+// Pause interrupts a shard that takes long to apply its entries, and runs the queued work of other shards meanwhile.
+// It implements fsm.Pauser.
 func (a *applier) Pause() error {
 	p := &a.progress[a.pauses.depth]
 	a.pauses.counts[p.applying().shard]++
@@ -62,17 +69,23 @@ func (a *applier) Pause() error {
 	return nil
 }
 
-// shareCore sleeps briefly if the store has only one core, so that other goroutines can deliver the jobs that may
-// overtake the paused job. Yielding is not enough. While a goroutine is runnable, Go polls the network only every 10
-// ms. Also, each goroutine on a write's path that yields would have to wait for the applier's next pause.
+// shareCore keeps a slow op from monopolizing a store that has only one core. It sleeps briefly, so that other
+// goroutines can receive and queue the writes of other shards.
+//
+// runtime.Gosched would not be enough, for two reasons:
+//
+//   - While any goroutine is runnable, Go polls the network only every 10 ms.
+//   - The goroutines that handle a write call Gosched too. Each call would give the core back to the slow op for
+//     several milliseconds.
 func (p *pauses) shareCore() {
 	if p.inRealTime && runtime.GOMAXPROCS(0) == 1 {
-		time.Sleep(time.Millisecond) // an idle Go process cannot sleep for less
+		time.Sleep(time.Millisecond) // One millisecond is the shortest sleep that Go offers in an otherwise idle process.
 	}
 }
 
-// isolate reduces p to the batch's jobs for the replica that is currently applying. It commits the earlier jobs and
-// postpones the later ones. It returns false after a fault.
+// isolate leaves only the current replica's work items in p. The applier can then pause that replica and serve other
+// shards. Earlier items are already applied, so isolate commits them. Later items go back into the applier's queue.
+// The result is false after an error that stops the store.
 func (a *applier) isolate(p *progress) bool {
 	first, end := p.runsOf(p.applying())
 	if end < len(p.jobs) {
@@ -82,8 +95,9 @@ func (a *applier) isolate(p *progress) bool {
 	return first == 0 || a.complete(p, first)
 }
 
-// leaveQueue subtracts a paused job's bytes from a.queued if the job is larger than a batch. Such a job could fill
-// the queue alone, and the worker would then hold back the jobs that may overtake the paused job.
+// The applier pauses a slow work item so that other shards can run. But one large item can use up the whole size
+// limit of the applier's queue. The worker could then queue nothing for those shards. So if j is larger than a batch,
+// leaveQueue stops counting j against the limit.
 func (a *applier) leaveQueue(j *job) {
 	if bytes := j.run.Bytes(); bytes > a.batchBytes && !j.uncounted {
 		j.uncounted = true
@@ -92,12 +106,13 @@ func (a *applier) leaveQueue(j *job) {
 	}
 }
 
-// queueHasRoom tells the worker that the applier can take more jobs, although the current job has not ended.
+// queueHasRoom is an event that invites the worker to queue more work for the applier. The applier sends it after
+// exempting a large, slow work item from the queue's size limit.
 type queueHasRoom struct{}
 
 func (queueHasRoom) handle(w *worker) { w.submitBacklog() }
 
-// postpone puts jobs before all others in the mailbox.
+// postpone puts work items back at the front of the applier's queue.
 func (a *applier) postpone(jobs []job) {
 	a.jobs.mu.Lock()
 	defer a.jobs.mu.Unlock()
@@ -105,7 +120,8 @@ func (a *applier) postpone(jobs []job) {
 	a.pauses.postponed = true
 }
 
-// takePassing removes from the mailbox the jobs that may overtake the paused jobs, and returns them.
+// While a slow shard is paused, some queued work items may pass it and run first. takePassing removes those items
+// from the applier's queue, and returns them.
 func (a *applier) takePassing() (passing []job) {
 	a.jobs.mu.Lock()
 	defer a.jobs.mu.Unlock()
@@ -113,8 +129,12 @@ func (a *applier) takePassing() (passing []job) {
 	a.jobs.items = slices.DeleteFunc(a.jobs.items, func(j job) bool {
 		passes := false
 		switch j.task.(type) {
-		case reviewSplit: // this task carries no state, so delaying it is harmless
-		case dropPin: // this task uses no state machine
+		// A reviewSplit task stays in the queue, but does not block the items behind it. It works from the split's
+		// state at the time when it runs, so a delay is harmless.
+		case reviewSplit:
+		// A dropPin task only releases a backup's snapshot, and uses no state machine. So it may run while a shard is
+		// paused in the middle of applying an entry.
+		case dropPin:
 			passes = !blocked
 		default:
 			blocked = blocked || j.replica == nil

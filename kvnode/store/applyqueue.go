@@ -6,18 +6,22 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// applyQueue holds a worker's jobs until its applier has room, so the worker never blocks.
+// applyQueue holds a worker's committed entries and tasks until the applier has room for them. The worker thus never
+// blocks.
 //
-// No client waits for a follower's entries, so they are deferred and joined into one run: consecutive entries that
-// are applied together. The entries of a run share the writes of the shard's state and sessions, and short-lived
-// sessions are never written. A deferred run is submitted when it is full, when the replica becomes leader, or at the
-// next tick. A small run waits longer: until its first entry has been in the log for maxDeferredTicks (R42).
+// The queue also delays a follower's entries on purpose, since only leaders answer clients. The delayed entries of
+// one replica form a run, and are applied together. That saves engine writes. The shard's state and each client's
+// session are written once per run instead of once per entry. A session that ends within the run is not written at
+// all.
+//
+// A run goes to the applier when it is full, when the replica becomes leader, or at the next tick. A small run may
+// wait longer, until its first entry has been in the log for maxDeferredTicks (R42).
 type applyQueue struct {
-	backlog []*replicaHandle // replicas whose jobs wait for room in the applier's queue
+	backlog []*replicaHandle // replicas whose entries or tasks wait for room in the applier's queue
 	// deferred lists the replicas whose committed entries are held back, because no client waits for them.
 	deferred      []*replicaHandle
-	bytes         int  // an upper bound on the bytes of the entries that are held back
-	leaderWasLast bool // the last job came from a leader
+	bytes         int  // bytes is an upper bound on the total size of the unapplied entries of the replicas in "deferred".
+	leaderWasLast bool // the work that was last passed to the applier came from a leader
 }
 
 // queueState says which list of the applyQueue a replica is in.
@@ -29,7 +33,7 @@ const (
 	inBacklog
 )
 
-// queueJob queues a job behind all earlier jobs of its replica.
+// queueJob queues a work item for the applier, behind all earlier items of the same replica.
 func (w *worker) queueJob(j job) {
 	h, f := j.replica, &w.applyQueue
 	switch {
@@ -54,20 +58,21 @@ func (w *worker) queueJob(j job) {
 	}
 }
 
-// runIsOverdue reports whether the first committed entry that the replica holds back has been in the log for
-// maxDeferredTicks.
+// runIsOverdue reports whether a follower has put off applying its committed entries for too long. That is so once
+// the oldest of them has been in the log for maxDeferredTicks.
 func (h *replicaHandle) runIsOverdue() bool {
 	return h.raft.AgeTicks(h.unapplied[0].run.Entries[0].Index) >= maxDeferredTicks
 }
 
-// mayDefer reports whether a job may be held back, because it applies a follower's entries that no client waits for.
-// A job with a boundary entry (see Run.Boundary) is never held back. Such an entry may end the shard in a split, and
-// clients then wait for the child shards to start (S15).
+// mayDefer reports whether the entries in j may be applied later, together with further entries. Only a follower
+// defers entries, and only if no client waits for them. A boundary entry (see Run.Boundary) is never deferred. It may
+// complete a split, and clients would be kept waiting for the child shards (S15).
 func (h *replicaHandle) mayDefer(j *job) bool {
 	return !j.isTask() && len(j.run.Bound) == 0 && !h.raft.Leads() && !j.run.Boundary()
 }
 
-// submit stops holding back a replica's jobs, and passes them to the applier as soon as the applier has room.
+// submit passes a replica's queued entries and tasks to the applier. If the applier's queue is full, they wait in the
+// backlog until there is room.
 func (w *worker) submit(h *replicaHandle) {
 	f := &w.applyQueue
 	if h.queueState == inDeferred {
@@ -80,8 +85,8 @@ func (w *worker) submit(h *replicaHandle) {
 	w.submitBacklog()
 }
 
-// flushDeferred submits the committed entries that replicas have held back, except for the replicas for which the
-// given function returns true.
+// flushDeferred passes to the applier the committed entries that followers have put off applying. It skips each
+// replica for which "stays" returns true.
 func (w *worker) flushDeferred(stays func(*replicaHandle) bool) {
 	f := &w.applyQueue
 	f.bytes = 0
@@ -97,9 +102,12 @@ func (w *worker) flushDeferred(stays func(*replicaHandle) bool) {
 	w.submitBacklog()
 }
 
-// staysDeferred reports whether applying a replica's committed entries may wait for another tick. A membership change
-// must not wait, because Raft starts no election until the change is applied. The entries of a replica that gets no
-// ticks must not wait either, because they would never become overdue.
+// A follower defers applying committed entries, to apply several together. staysDeferred reports whether they may
+// wait for another tick.
+//
+// A membership change must not wait, because Raft starts no election until the change is applied. Entries must not
+// wait either while w.logs.stuck is set or h.permitted is false. The replica gets no ticks then, so the wait would
+// never time out.
 func (w *worker) staysDeferred(h *replicaHandle) bool {
 	run := &h.unapplied[0].run
 	if w.logs.stuck || !h.permitted || h.raft.Leads() || len(run.Entries) >= smallRunEntries || run.Bytes() >= smallRunBytes {
@@ -109,8 +117,8 @@ func (w *worker) staysDeferred(h *replicaHandle) bool {
 	return !changes && !h.runIsOverdue()
 }
 
-// submitBacklog passes jobs to the applier, round-robin over the replicas, until the applier's queue is full. All
-// replicas share that queue, so any finished job may make room for any replica.
+// submitBacklog passes waiting work to the applier until the applier's queue is full. All replicas of the worker
+// share that queue. They take turns, with one work item each.
 func (w *worker) submitBacklog() {
 	f := &w.applyQueue
 	for len(f.backlog) > 0 {
@@ -130,11 +138,12 @@ func (w *worker) submitBacklog() {
 	}
 }
 
-// next picks a replica from the backlog. It alternates between a leader, so that clients do not wait for followers to
-// catch up, and the replica that has waited longest, so that no replica starves.
+// next chooses the replica whose work goes to the applier next, and returns its index in the backlog. Clients wait
+// for leaders, so a leader may jump the line. After each leader comes the replica that has waited longest, so no
+// follower starves.
 //
-// A leader with a large job gets no priority. Otherwise a store that applies slowly would answer its own clients at
-// full speed, and fall ever further behind in the shards that it follows.
+// A leader may not jump the line with more than maxUrgentBytes of entries. Otherwise the leaders on a slow store
+// would run at full speed, while its followers fell ever further behind.
 func (f *applyQueue) next() int {
 	if f.leaderWasLast {
 		return 0
@@ -144,8 +153,8 @@ func (f *applyQueue) next() int {
 	}))
 }
 
-// submitCommitted passes a replica's queued entries, up to its first task, to the applier, even if the applier's
-// queue is full.
+// submitCommitted passes a replica's queued entries to the applier, even if the applier's queue is full. It stops at
+// the first queued item that is a task rather than entries.
 func (w *worker) submitCommitted(h *replicaHandle) {
 	jobs := w.drainQueue(h)
 	for len(jobs) > 0 && !jobs[0].isTask() {
@@ -155,7 +164,7 @@ func (w *worker) submitCommitted(h *replicaHandle) {
 	h.unapplied = jobs
 }
 
-// drainQueue removes and returns the queued jobs of a replica.
+// drainQueue removes and returns a replica's entries and tasks that have not been passed to the applier yet.
 func (w *worker) drainQueue(h *replicaHandle) []job {
 	w.applyQueue.backlog = without(w.applyQueue.backlog, h)
 	w.applyQueue.deferred = without(w.applyQueue.deferred, h)

@@ -14,7 +14,7 @@ import (
 
 // clockStatus is the result of comparing the clocks of the live stores.
 type clockStatus struct {
-	median int64 // the median of the stores' clock offsets, including this store's
+	median int64 // median is the median of all live stores' clocks, as an offset from this store's monotonic clock.
 	own    int64
 	// skewed is set if this store's clock is too far from the median.
 	skewed bool
@@ -22,15 +22,17 @@ type clockStatus struct {
 	skewedStores []ident.StoreID
 }
 
-// clockSamples holds the latest offsets of another store's clock, one per tick.
+// clockSamples holds the latest readings of another store's clock, one per tick. Each is an offset from this store's
+// monotonic clock.
 type clockSamples struct {
 	last   [8]int64
 	n      int
 	newest uint64 // the tick of the newest sample
 }
 
-// add records a sample. Samples of the same tick are merged, because a store that was paused reads many delayed
-// heartbeats at once.
+// add records how far another store's clock is ahead, as measured from one heartbeat. A delayed heartbeat gives a
+// value that is too small. So add keeps only the largest value of each tick. Without this rule, one burst of delayed
+// heartbeats could push all good samples out of r.last.
 func (r *clockSamples) add(ahead int64, tick uint64) {
 	if r.n > 0 && r.newest == tick {
 		newest := &r.last[(r.n-1)%len(r.last)]
@@ -42,8 +44,8 @@ func (r *clockSamples) add(ahead int64, tick uint64) {
 	r.newest = tick
 }
 
-// ahead estimates the other store's clock offset. It uses the largest sample, because network delay can only make a
-// clock look behind.
+// ahead estimates how far the other store's clock is ahead of this store's monotonic clock. It uses the largest
+// sample, because network delay can only make a clock look behind.
 func (r *clockSamples) ahead() (int64, bool) {
 	if r.n == 0 {
 		return 0, false
@@ -88,8 +90,8 @@ func (w *worker) updateClockStatus() {
 	}
 }
 
-// maxShardTime is the latest time that a leader on this store may give its shard. The bound keeps a clock that
-// runs ahead from expiring records early.
+// maxShardTime bounds how far a leader on this store may advance its shard's replicated time, by which records
+// expire. Without the bound, a clock that runs ahead would expire records early.
 func (s *Store) maxShardTime() uint64 {
 	t := s.clocks.Load()
 	if t == nil {
@@ -104,7 +106,7 @@ func (s *Store) skewed() bool {
 	return t != nil && t.skewed
 }
 
-// skew returns this store's clock minus the median, in seconds.
+// skew returns how far this store's clock is ahead of the median clock of the live stores, in seconds.
 func (s *Store) skew() float64 {
 	t := s.clocks.Load()
 	if t == nil {

@@ -7,9 +7,10 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// fetchNodes serves a router that runs an op on a collection and lacks a node of the collection's tree. It returns
-// the key's head record, that node, and the nodes that the op reads next (C14). A miss thus costs the router one
-// round trip, however deep the tree is.
+// fetchNodes returns parts of a collection to a router that is running an op on it. A large collection is stored as a
+// tree of nodes, and the router asks for a node that it lacks. The response has the key's own record, that node, and
+// the nodes that the op reads next (C14). A missing node thus costs the router one round trip, however deep the tree
+// is.
 func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error) {
 	var fetched *kvpb.FetchNodesResponse
 	err := r.readKey(ask.Key, func(k *keyReader) error {
@@ -18,7 +19,9 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 		if !k.exists {
 			return nil
 		}
-		r.reservation.used = 0 // readKey calls this function again after a concurrent write
+		// Reset the reply's size. readKey reruns this callback after a concurrent write, and the bytes of the
+		// abandoned try must not count.
+		r.reservation.used = 0
 		if !r.fill(&k.record, fetched.Head, &kvpb.GetRequest{WithHead: true}) {
 			return errReplyBudgetFull
 		}
@@ -44,23 +47,28 @@ func nodeBytes(nodes []*kvpb.CollectionNode) (bytes int) {
 	return bytes
 }
 
-// nodeCollector collects the nodes that an op reads, starting at the node that the router has requested. The router
-// already has the nodes that the op reads earlier. The op may never read the requested node, if the router has
-// changed its own copy of the collection. The collector then keeps the first nodes that the op reads.
+// nodeCollector gathers the parts of a collection that a router needs for an op. A large collection is stored as a
+// tree of nodes, and the router requests one of them. The store runs the same op, and collects the requested node and
+// those read after it. The router already has the earlier nodes.
+//
+// If the router has changed its own copy of the collection, the op may never read the requested node on the store.
+// The collector then keeps the first nodes that the op reads.
 type nodeCollector struct {
-	from   *keyReader
-	wanted uint64 // the number of the requested node, or zero
-	limit  int    // the most bytes to collect in addition to the requested node
+	from *keyReader
+	// wanted is the number of the node (a stored part of the collection) that the router has requested, or zero.
+	wanted uint64
+	limit  int // limit bounds the bytes to collect, not counting the part of the collection that the router has requested.
 
-	nodes   []*kvpb.CollectionNode
-	bytes   int
-	reached bool // true once the op has reached the requested node
-	// readBytes counts the bytes of all nodes read, including the nodes before the requested node. Each fetch for a
-	// long op reads those earlier nodes again.
+	nodes []*kvpb.CollectionNode
+	bytes int
+	// reached is set once the op has read the node (a stored part of the collection) that the router has requested.
+	reached bool
+	// readBytes counts the bytes of the collection that the op has read, to report the request's cost. It includes
+	// the parts that are not sent to the router.
 	readBytes int
 }
 
-// errCollected stops an op when its further nodes would exceed the nodeCollector's limit.
+// errCollected stops an op early, once enough of the collection has been gathered to fill the response to the router.
 var errCollected = errors.New("enough nodes are collected")
 
 func (c *nodeCollector) collect(encoded []byte, at readTime) error {
@@ -80,7 +88,8 @@ func (c *nodeCollector) collect(encoded []byte, at readTime) error {
 	return c.addWanted(at)
 }
 
-// Node implements collection.Nodes.
+// Node reads one node (a stored part of the collection) for the op. If the size limit allows, the collector also
+// keeps the node for the router. Node implements collection.Nodes.
 func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 	data, err := c.from.Node(number)
 	if err != nil {
@@ -100,9 +109,13 @@ func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 	return data, nil
 }
 
-// addWanted reads the requested node although the op did not need it. The router may know the node's number from an
-// older version of the collection, so the node may be gone. That is no error, unless the collection has changed
-// during this read, which must then start over.
+// addWanted adds the node (a stored part of a collection) that the router has requested. It is called if the op did
+// not read that node itself.
+//
+// The node may be missing for two reasons:
+//
+//   - The router knows an outdated version of the collection. addWanted then adds nothing, and returns nil.
+//   - A write has changed the collection during this read. addWanted then returns an error, and the read starts over.
 func (c *nodeCollector) addWanted(at readTime) error {
 	data, err := c.from.Node(c.wanted)
 	if err == nil {

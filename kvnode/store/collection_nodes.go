@@ -12,39 +12,43 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// keyReader reads one key and the nodes of its collection, as they were at one moment (C7).
+// keyReader reads a consistent state of one key: the key's own record, called the head, and the tree nodes of its
+// collection (C7).
 //
-// A view is not a snapshot: the applier may commit between two of its gets. An iterator is a snapshot, but costs
-// as much as many gets, because it makes the engine sort the memtable and bypasses the value cache. So a reader
-// tries the view first. A write gives its version to the collection's head and to each node that it changes, and
-// node numbers are never reused. A node that is not newer than the head thus belongs to that head. If a node is
-// newer or missing, a write has overtaken the read, and the read starts over.
+// An iterator would see a snapshot, but costs as much as many gets, because it makes the engine sort the memtable and
+// bypasses the value cache. So a read first tries plain gets on an engine.View, although the applier may commit
+// between two of them.
+//
+// Versions reveal such a commit. A write stamps its version on the head and on each node that it changes, and node
+// numbers are never reused. A node that is not newer than the head thus belongs to that head. If a node is newer or
+// missing, a write has intervened, and the read starts over.
 type keyReader struct {
 	get   lookup
 	key   []byte
 	long  bool
 	meter opMeter
 
-	// Set by readHead.
+	// These fields describe the key that is being read. readHead sets them.
 	record keys.Record
 	exists bool // the key has a record, and it has not expired
 	hash   partition.Hash
-	nodes  int // the number of nodes read so far
+	nodes  int // nodes counts the stored parts of the collection that have been read so far.
 }
 
-// lookup returns the value of an engine key, which the caller then owns.
+// lookup reads a key from the engine. The caller owns the returned value.
 type lookup func(key []byte) (value []byte, ok bool, err error)
 
 var (
-	// errOvertaken says that a collection's node is missing or newer than the head record that was read, as happens
-	// after a concurrent write.
+	// errOvertaken says that a node of a collection's tree is missing, or newer than the key's record that was read
+	// first. That happens if a write changes the collection during the read.
 	errOvertaken = errors.New("it is missing, or newer than its collection")
-	// errLong says that a read needs more than shortReadNodes nodes, or needs large nodes.
+	// errLong says that a read of a collection is too slow to share a batch with gets. The read needs much memory, or
+	// more than shortReadNodes nodes (stored parts of the collection).
 	errLong = errors.New("the read takes many nodes")
 )
 
-// readKey calls the read function, and repeats the call if a concurrent write has changed the collection. Only the
-// last call counts.
+// readKey calls "read" with a reader for the key. If a concurrent write changes the key's collection meanwhile,
+// readKey calls "read" again. The caller must use only the results of the last call.
 func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
 	k := keyReader{get: lookupInView(r.read.View), key: key, long: r.long, meter: opMeter{request: r}}
 	for range 2 {
@@ -53,7 +57,8 @@ func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
 			return err
 		}
 		r.store.metrics.collections.rereads.Inc()
-		if k.nodes > shortReadNodes { // A read this long would probably meet another concurrent write.
+		// If the read is long, a retry would probably meet another concurrent write. Read from a snapshot instead.
+		if k.nodes > shortReadNodes {
 			break
 		}
 	}
@@ -69,8 +74,8 @@ func lookupInView(view engine.View) lookup {
 	}
 }
 
-// readSnapshot reads through one iterator, which sees no concurrent writes. Here errOvertaken therefore means that
-// the data is damaged.
+// readSnapshot reads the key through one iterator, which sees no concurrent writes. So if a part of the key's
+// collection is missing or newer than the key's record, no write can be the cause: the data is corrupt.
 func (k *keyReader) readSnapshot(from engine.Snapshot, at readTime, read func(*keyReader) error) error {
 	it, err := from.Iterate(nil, nil)
 	if err != nil {
@@ -109,8 +114,8 @@ func (k *keyReader) readHead(at readTime) error {
 	return nil
 }
 
-// run runs an op, and stores none of the op's changes. The op reads through the argument nodes, which is this
-// keyReader or a wrapper of it.
+// run runs an op, and stores none of the op's changes. The op loads the parts of the collection through "nodes",
+// which is this keyReader or a wrapper of it.
 func (k *keyReader) run(op *collection.Op, encoded []byte, nodes collection.Nodes, nowMs uint64) (collection.Result, error) {
 	if !k.exists {
 		return collection.Run(op, collection.Stored{Now: nowMs})
@@ -123,7 +128,7 @@ func (k *keyReader) run(op *collection.Op, encoded []byte, nodes collection.Node
 	return result, err
 }
 
-// Node implements collection.Nodes.
+// Node reads one node of the tree in which a large collection is stored. It implements collection.Nodes.
 func (k *keyReader) Node(number uint64) ([]byte, error) {
 	k.nodes++
 	k.meter.request.reader.Advance()
@@ -146,8 +151,9 @@ func (k *keyReader) Node(number uint64) ([]byte, error) {
 	return data, err
 }
 
-// shareCore counts the bytes of a node, and regularly lets other goroutines run during a long read. Go would let each
-// reader run for 10 ms. A store may have 16 readers on one core, and Raft's heartbeats would wait behind all of them.
+// shareCore lets other goroutines run each time a long read has loaded readYieldBytes of a collection. Without it, Go
+// would let each reader run for 10 ms. A store may have 16 readers on one core, and Raft's heartbeats would wait
+// behind all of them.
 func (k *keyReader) shareCore(nodeBytes int) {
 	r := k.meter.request
 	r.bytesSinceYield += nodeBytes

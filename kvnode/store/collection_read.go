@@ -8,14 +8,17 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Reads of collections take no log entry. They are confirmed and wait for locks like any get:
+// Reads of collections add no entry to the log. There are four kinds:
 //
-//	a Get with an op      a reader runs the op, and returns its reply (C7)
-//	a Fetch with ops      the same for each of its keys, for a read of one moment (txn_reads.go)
-//	a PinGet              the same on the snapshot of a cut (C22)
-//	FetchNodes            a reader returns nodes, and the router runs the op (C14)
+//	a Get with an op  a reader goroutine runs the op, and returns its reply (C7)
+//	a Fetch with ops  the same for several keys, which are read atomically (txn_reads.go)
+//	a PinGet          the same on a backup's snapshot (C22)
+//	FetchNodes        a reader goroutine returns stored parts of the collection, and the router runs the op (C14)
+//
+// All but PinGet check that the replica still leads, and wait for locks, like any get.
 
-// readsCollection reports whether the request is a Get with an op, or a FetchNodes.
+// readsCollection reports whether the request reads a collection. Such a request is a Get with an op, or a
+// FetchNodes, which asks for the collection's stored parts.
 func (r *Request) readsCollection() bool {
 	switch call := r.Call.Call.(type) {
 	case *kvpb.Request_Get:
@@ -26,7 +29,8 @@ func (r *Request) readsCollection() bool {
 	return false
 }
 
-// checkOp refuses an op that a reader must not run. Only a FetchNodes request may carry an op that writes.
+// checkOp refuses an op that is not allowed in a read request. Only a FetchNodes request may carry an op that writes.
+// The store discards that op's writes, and runs it only to learn which parts of the collection the router needs.
 func (h *replicaHandle) checkOp(encoded []byte, mayWrite bool) *kvpb.ErrorDetail {
 	if h.level.load() < level.Collections {
 		return h.ifLeading(aboveLevel(h, level.Collections))
@@ -61,13 +65,15 @@ func (r *Request) serveCollection() {
 	r.finishRead(err)
 }
 
-// finishRead responds with r.found or the error. A read that has turned out to be long is queued again instead, so
-// that it does not delay the other gets of the same batch.
+// finishRead responds with r.found, or with the error. The exception is errLong, which means that the read needs a
+// large part of a collection. Such a read is queued again and marked as long. It then runs after the quick reads of
+// its batch, and does not delay them.
 func (r *Request) finishRead(err error) {
 	if errors.Is(err, errLong) {
 		r.found, r.long = nil, true
 		r.releaseReservation()
-		r.store.readers.jobs.post(r) // the request keeps its retained view
+		// Queue the read to run again. Do not release r.read.View, because the second run needs it.
+		r.store.readers.jobs.post(r)
 		return
 	}
 	defer r.read.View.Release()
@@ -112,7 +118,8 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 	return result.Work, nil
 }
 
-// readPinGet runs an op on a backup's snapshot, on a reader. It judges expiry by the time of that snapshot.
+// readPinGet runs a read-only op against a backup's snapshot. A key counts as expired if it had expired when the
+// snapshot was taken. The method runs on a reader goroutine.
 func (r *Request) readPinGet() {
 	get, got := r.Call.GetPinGet().Get, &kvpb.GetResponse{}
 	r.at = readTime{shard: r.pin.TimeMs(), leader: r.pin.TimeMs()}
@@ -133,8 +140,9 @@ func (r *Request) readPinGet() {
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_PinGet{PinGet: got}})
 }
 
-// failedRead returns the response for a read that has ended with an error. If the read must wait instead, it returns
-// one of the markers expiryPending and reservationPending.
+// failedRead returns the response for a read that has ended with an error. If the read must wait and retry, the
+// result is a placeholder: expiryPending to wait until a key's expiry is committed, or reservationPending to wait for
+// memory.
 func (r *Request) failedRead(err error) *kvpb.Response {
 	switch {
 	case errors.Is(err, errUndecided):

@@ -34,7 +34,8 @@ const defaultSyncEvery = 200 * time.Millisecond
 // slice afterwards.
 type Network interface {
 	Send(store ident.StoreID, envelopes []transport.Envelope) (dropped int)
-	// AwaitSenders gives the messages of earlier Send calls a chance to start leaving. It must not wait for a peer.
+	// AwaitSenders gives the sending goroutines a chance to transmit the messages that Send has queued. It must not
+	// wait for a peer.
 	AwaitSenders()
 }
 
@@ -49,8 +50,9 @@ type Config struct {
 	// Segments is the open directory of the Raft log. LogDir is the path of that directory, for use in messages.
 	Segments *segment.Dir
 	LogDir   string
-	// Permit reports whether a replica may take part in its Raft group, given the stores of the other members. That
-	// requires that no other process can be using this store's ID (R1).
+	// Permit reports whether a replica may start to take part in its Raft group. It keeps an old copy of a data
+	// directory from acting as this store (R1). This boot must first be accepted by the placement driver, or by a
+	// majority of "others", the stores of the group's other voters.
 	Permit func(others []ident.StoreID) bool
 	// Snapshots sends snapshots to followers that need entries which the log no longer has. If this field is nil,
 	// such followers stay behind.
@@ -73,7 +75,8 @@ type Config struct {
 	// Readers is the number of goroutines that serve reads. The default is the number of cores, but at least 16,
 	// because they may all wait for the disk.
 	Readers int
-	// NoReadBoost leaves GOMAXPROCS unchanged while reads or syncs wait for the disk.
+	// NoReadBoost turns off an optimization: by default, the store raises GOMAXPROCS while reads or syncs wait for
+	// the disk.
 	NoReadBoost bool
 	// TickEvery is the length of a Raft tick. Default 50 ms.
 	TickEvery time.Duration
@@ -85,18 +88,20 @@ type Config struct {
 	// Leases says whether the cluster was created with read leases. The setting applies until a DurabilityPlan
 	// changes it. With leases, all stores must agree on TickEvery and on Raft's ElectionTicks.
 	Leases bool
-	// Now, if set, replaces the wall clock in the default of Raft.Clock.
+	// Now is an optional replacement for time.Now as the store's wall clock. It is ignored if Raft.Clock is set.
 	Now func() time.Time
-	// Boottime is a clock that keeps running while the machine is suspended. The default is CLOCK_BOOTTIME.
+	// Boottime is the clock that times read leases. It must keep running while the machine is suspended. The default
+	// is CLOCK_BOOTTIME.
 	Boottime func() shard.Instant
-	// MaxClockSkew is how far a leader's clock may be from the median clock of the live stores. No shard's time is
-	// set further ahead of that median. Default 500 ms.
+	// MaxClockSkew is how far a leader's clock may be from the median clock of the live stores. A shard's replicated
+	// time, by which keys expire, is never set beyond that median plus MaxClockSkew. Default 500 ms.
 	MaxClockSkew time.Duration
 	// RetainBytes bounds the entries that the whole store keeps in memory for followers to catch up from. The daemon
 	// derives the limit from --memory. Zero means 256 MiB.
 	RetainBytes int64
-	// ReservedLogBytes is extra room for the entries that wait to be spilled, or that follow a snapshot in transit
-	// and cannot be spilled. The default is half of RetainBytes.
+	// ReservedLogBytes is extra memory for Raft entries, on top of RetainBytes. The default is half of RetainBytes.
+	// This memory normally holds entries that wait to be spilled. If spilling is impossible, it holds the entries
+	// that a follower will need after installing a snapshot.
 	ReservedLogBytes int64
 	// SpillDir receives the entries that leave memory while a lagging member still needs them (R43). If SpillDir is
 	// "", such a member gets a snapshot. Otherwise FreeBytes must be set, and returns the free space of that
@@ -106,34 +111,44 @@ type Config struct {
 	// WatchedDirs are the directories in which the store watches for hung I/O of compactions, snapshots and other
 	// background work (R50).
 	WatchedDirs []string
-	// TurnBytes bounds how much one shard delays the other shards of its worker. It limits the catch-up messages of a
-	// turn, the bytes copied to free a log file, and an apply batch. A single entry may be larger. Default 256 KiB.
+	// TurnBytes bounds how much work a worker does at once, so that one shard cannot delay the others for long. It
+	// limits the bytes of:
+	//
+	//   - the catch-up messages in one turn;
+	//   - the entries that are copied at once out of an old log file, so that the file can be removed;
+	//   - the entries that are applied in one batch.
+	//
+	// A single entry may be larger. Default 256 KiB.
 	TurnBytes int
-	// CollectionCacheBytes bounds the appliers' caches of the head records and tree nodes of collections. Default 64
-	// MiB.
+	// CollectionCacheBytes bounds the memory in which the appliers cache parts of collections for further writes.
+	// Default 64 MiB.
 	CollectionCacheBytes int
-	// RecencyBytes is the size of the table of recently used keys. A store allocates the table only for namespaces
-	// that evict keys. Default 4 MiB.
+	// RecencyBytes is the size of the table of recently used keys. A store allocates the table only if some namespace
+	// evicts keys. Default 4 MiB.
 	RecencyBytes int
-	// MaxReplicas is the engine's limit on the number of spaces, which a split must respect. Zero means no limit.
+	// MaxReplicas limits the number of spaces in the engine. Each replica needs one space. The store refuses a split
+	// that would exceed the limit. Zero means no limit.
 	MaxReplicas int
 	// CopyBytesPerSecond bounds how fast splits read their parent shards, and how fast spilled entries are sent. Its
 	// default is the default rate of snapshots. CopyStepBytes is how much a split reads at a time, by default 1 MiB.
 	CopyBytesPerSecond int64
 	CopyStepBytes      int
-	// CountStepBytes is how much data a worker scans in each tick, to count the keys that were written before their
-	// shard had counters (R55). The default is 2 MiB, or 1,024 small records.
+	// CountStepBytes limits a background scan to this many bytes per worker and tick. The scan counts the keys that a
+	// shard already had before it began to track its key count and size (R55). The default is 2 MiB. Each record
+	// counts as at least 2 KiB, so the default allows 1,024 records per tick.
 	CountStepBytes int
-	// CopyHold is how long the children of a split wait for a parent replica that makes no progress. The children
-	// then give up their local copies and ask for snapshots (S17). Default 10 s.
+	// CopyHold is a timeout for splits. The child shards wait for this store's replica of the parent to complete the
+	// split. If that replica makes no progress for this long, the children discard the data that was copied for them,
+	// and ask other stores for snapshots (S17). Default 10 s.
 	CopyHold time.Duration
-	// Sync says when the applied state is synced. By default that happens at intervals of SyncEvery, whose default is
-	// 200 ms. Both fields must match the durability plan in Config.Local (see SyncOf), and apply until the placement
-	// driver sends another plan.
+	// Sync says when the store syncs applied writes to disk. By default it syncs periodically, at the interval
+	// SyncEvery (default 200 ms). The caller must derive both fields from the durability settings in Config.Local,
+	// using SyncOf. The placement driver may send other settings later.
 	Sync      SyncPolicy
 	SyncEvery time.Duration
-	// MaxSyncLag applies with SyncAlways. If an acknowledged write stays synced on only a minority of its replicas
-	// for this long, the leader refuses further writes (R52). Default 2 s. Followers usually need 0.3 s.
+	// MaxSyncLag limits how far followers may fall behind with their syncs under SyncAlways. A write is acknowledged
+	// once the leader has synced it. If a majority has not synced it within MaxSyncLag, the leader refuses further
+	// writes (R52). Default 2 s. Followers usually need 0.3 s.
 	MaxSyncLag time.Duration
 	// MaxInFlightBytes bounds the store's unanswered requests, and MaxShardBytes bounds the unanswered requests of
 	// one shard. The daemon derives both from --memory. Zero means 256 MiB and 64 MiB.
@@ -141,32 +156,37 @@ type Config struct {
 	// ReplyBytes bounds the replies that are being built or await sending. The daemon derives it from
 	// --memory; zero means 256 MiB.
 	ReplyBytes int64
-	// FeedRetain is how long a leader keeps changes for watches, and how long the leader goes on recording after the
-	// last watch has ended. The default is 10 min. FeedShardBytes bounds the changes of one shard, by default to 64
-	// MiB.
+	// FeedRetain is how long a leader keeps recorded changes for watches. It is also how long the leader goes on
+	// recording changes after the last watch has ended. The default is 10 min.
+	//
+	// FeedShardBytes bounds the size of one shard's recorded changes. The default is 64 MiB.
 	FeedRetain     time.Duration
 	FeedShardBytes int64
-	// FeedHold is how long a shard goes on recording and keeping its changes after a continuous backup has taken a
-	// snapshot. Default 6 h.
+	// FeedHold is how long a shard records and keeps its changes after a backup's snapshot, so that the next
+	// incremental backup can read them. It applies only to continuous backups. Default 6 h.
 	FeedHold time.Duration
-	// LockWait is how long requests wait for one lock before they are answered with the lock's details (X7). Default
-	// 500 ms.
+	// LockWait is how long a request waits for a transaction's lock. After that time, the store responds with a
+	// description of the lock (X7). Default 500 ms.
 	LockWait time.Duration
-	// AbandonedAfter is the age from which a leader asks routers to resolve an open transaction (X9), by default 3 s.
-	// AnnounceEvery is how often the leader asks, by default every second.
+	// AbandonedAfter is how long a transaction may stay open before the leader asks a router to resolve it (X9), by
+	// default 3 s. AnnounceEvery is how often the leader asks, by default every second.
 	AbandonedAfter, AnnounceEvery time.Duration
-	// MaxDrain bounds how long a shard refuses to prepare transactions before a split or a backup (X11). Default 1 s.
+	// MaxDrain bounds the length of a drain (X11). A shard drains before a split or a backup: it refuses to prepare
+	// new transactions, so that the open ones can finish. Default 1 s.
 	MaxDrain time.Duration
-	// These fields bound a cut, the consistent snapshot of all shards for a backup (B5). CutWait is the time from the
-	// cut's first step until writes pause (default 2 s). CutPause is how long writes may pause (default 250 ms).
-	// PinLifetime is how long an unused snapshot is kept (default 2 min).
+	// These are the time limits of a cut, the consistent snapshot of all shards for a backup (B5):
+	//
+	//   - CutWait limits the time from the router's first request until the shard pauses its writes. Default 2 s.
+	//   - CutPause limits that pause. Default 250 ms.
+	//   - PinLifetime limits how long a shard's snapshot is kept while unused. Default 2 min.
 	CutWait, CutPause, PinLifetime time.Duration
 	// Stalled reports whether the engine holds writes back. A nil function counts as false.
 	Stalled func() bool
-	// CacheFull reports whether iterators hold too much of the engine's memory. A nil function counts as false.
+	// CacheFull reports whether open iterators occupy too much of the engine's cache. A scan of several shards then
+	// opens no further iterator. A nil function counts as false.
 	CacheFull func() bool
-	// Suspect is why the engine or the log may have lost synced data. If set, every replica gets a new ID
-	// (R39).
+	// Suspect is not nil if the engine or the log may have lost synced data, and gives the reason. Every replica then
+	// gets a new ID (R39).
 	Suspect error
 
 	Log     *slog.Logger
@@ -179,7 +199,7 @@ type SyncPolicy int
 const (
 	// SyncInterval syncs every SyncEvery.
 	SyncInterval SyncPolicy = iota
-	// SyncAlways syncs before a response acknowledges or shows a write, and also every SyncEvery.
+	// SyncAlways syncs a write before it is acknowledged or returned by a read. It also syncs every SyncEvery.
 	SyncAlways
 	// SyncNever has no periodic sync. The store syncs when it must, for example to compact its logs.
 	SyncNever

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// reportCost tells the router how much work a request has caused beyond its own size. The router charges that to
-// quotas, and uses it to share the stores fairly.
+// reportCost tells the router how many bytes the store has processed for a request, minus the request's own size. The
+// router counts these bytes against quotas, and uses them to share the stores' capacity fairly.
 func (r *Request) reportCost(response *kvpb.Response) {
 	work := r.work
 	if p := r.proposal; p != nil {

@@ -14,14 +14,15 @@ import (
 // The replica's log is intact, so the replica goes on voting and acknowledging entries, and its group keeps its
 // majority. The replica gives up its leadership and refuses requests until the copy is replaced.
 type suspension struct {
-	// space holds the untrusted copy. The suspension ends when the replica switches to another space.
+	// space holds the replica's untrusted data. The suspension ends once the replica has good data in another space.
 	space  engine.Space
 	reason string
-	// differs says that the copy may be wrong although its checksums are valid. If it is false, parts of the copy are
-	// unreadable, but the readable parts are correct.
+	// differs says what is wrong with the replica's data. If true, the data may differ from that of the other
+	// replicas, although its checksums are valid. If false, parts of the data are unreadable, but the rest is
+	// correct.
 	differs bool
-	// rebuild says that the copy is to be replaced. A copy that differs from the other replicas is kept as evidence
-	// until an administrator asks for its replacement.
+	// rebuild allows the store to replace the untrusted data with a snapshot. Data that differs from the other
+	// replicas is preserved as evidence. For such data, only an administrator's request sets this flag.
 	rebuild bool
 }
 
@@ -87,8 +88,8 @@ func (wr *workerRepairs) suspend(h *replicaHandle, s suspension) {
 	wr.store.changed()
 }
 
-// attach is called for a new replicaHandle. If the shard's replica was suspended, the new handle stays suspended
-// unless the untrusted data has been replaced.
+// attach carries a suspension over to a replica's new replicaHandle. If good data has replaced the untrusted data,
+// attach ends the suspension instead.
 func (wr *workerRepairs) attach(h *replicaHandle) {
 	r := wr.byShard[h.shard]
 	switch {
@@ -96,7 +97,9 @@ func (wr *workerRepairs) attach(h *replicaHandle) {
 	case r.space == h.view.Space():
 		r.attempt = nil
 		h.repair = r
-	case h.appliedIndex.Load() == 0: // the old copy was dropped to make room for a snapshot that has not arrived yet (R74)
+	// An empty replica stays suspended (R74). It has dropped its untrusted data to make room for a snapshot, but has
+	// not received the snapshot yet.
+	case h.appliedIndex.Load() == 0:
 		*r = repair{suspension: suspension{space: h.view.Space(), reason: r.reason, rebuild: true}}
 		h.repair = r
 	default:
@@ -106,9 +109,10 @@ func (wr *workerRepairs) attach(h *replicaHandle) {
 	}
 }
 
-// checkSuspended refuses a request to a suspended replica, so that the router tries another replica. A leader with
-// partly unreadable data still serves the readable part until it has transferred its leadership, because there may be
-// no replica to transfer to.
+// checkSuspended refuses a request to a suspended replica, so that the router tries another replica.
+//
+// The exception is a leader whose data is partly unreadable. It serves the readable part for as long as it leads,
+// because there may be no other replica that can take over.
 func (h *replicaHandle) checkSuspended() *kvpb.ErrorDetail {
 	if !h.suspended() || h.raft.Leads() && !h.repair.differs && !h.isFrozen() {
 		return nil
@@ -126,6 +130,6 @@ func (h *replicaHandle) suspendedRefusal(reason string) *kvpb.ErrorDetail {
 	return d
 }
 
-// maySendSnapshot reports false if the replica's data may be wrong despite valid checksums. Unreadable data needs no
-// such check, because sending it fails with a checksum error.
+// maySendSnapshot reports whether the replica's data may be sent to another store. Data that may be wrong despite
+// valid checksums must not be sent. Data with bad checksums needs no check here, because sending it fails anyway.
 func (h *replicaHandle) maySendSnapshot() bool { return !h.suspended() || !h.repair.differs }

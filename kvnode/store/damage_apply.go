@@ -19,8 +19,9 @@ func (a *applier) failReplica(h *replicaHandle, doing string, err error) bool {
 	return true
 }
 
-// dropRuns removes from the open batch the jobs of a replica whose state machine has stopped. The batch holds none of
-// their writes. The entries stay in the log, and are applied again when the replica has restarted.
+// dropRuns removes a replica's work items from the current batch, after its state machine has stopped on an error.
+// None of their writes are in the engine batch. Their entries stay in the log, and are applied when the replica has
+// restarted.
 func (a *applier) dropRuns(p *progress, h *replicaHandle) {
 	first, end := p.runsOf(h)
 	for i := first; i < end; i++ {
@@ -34,8 +35,8 @@ func (a *applier) dropRuns(p *progress, h *replicaHandle) {
 	p.states = p.states[:first]
 }
 
-// runsDropped is an event that hands unapplied jobs back to the worker. The worker answers the proposals in those
-// jobs.
+// runsDropped is an event that lists the committed entries which the applier has skipped because a replica's data is
+// corrupt. The worker fails the requests that wait for these entries.
 type runsDropped []job
 
 func (e runsDropped) handle(w *worker) {
@@ -45,7 +46,8 @@ func (e runsDropped) handle(w *worker) {
 
 func (e runsDropped) abandon() { abandon(e) }
 
-// machineStopped reports that a replica applies nothing more until it restarts.
+// machineStopped tells the worker that a replica's state machine has met corrupt data. The replica applies no more
+// entries until it restarts.
 type machineStopped struct {
 	replica *replicaHandle
 	space   engine.Space

@@ -15,35 +15,38 @@ import (
 
 // repair is the state of a suspended replica, which is rebuilt in place and without the placement driver (R46).
 //
-// An attempt takes these steps, and a crash may follow any of them:
+// An attempt to rebuild takes these steps, and a crash may follow any of them:
 //
-//  1. The replica freezes: it appends and votes, but applies nothing. A snapshot that starts later
-//     thus holds all that the old copy holds.
-//  2. It asks the other members in turn for a snapshot, and stages the first that comes.
-//  3. The applier switches to the snapshot with one synced batch, and only then drops the old copy.
-//  4. The worker restarts the replica with its ID and log. Raft hands out the entries after the state again.
+//  1. The replica freezes: it appends and votes, but applies nothing. Its old data thus cannot get ahead of the
+//     snapshot that will replace it.
+//  2. The replica asks the other members in turn for a snapshot. It stores the first snapshot in a new space.
+//  3. The applier switches to the snapshot with one synced batch, and only then drops the old data.
+//  4. The worker restarts the replica with the same ID and log. Raft delivers the entries after the snapshot again.
 //
-// If no snapshot comes, the replica restarts on its old copy, and tries again after a growing pause.
+// If no snapshot comes, the replica restarts on its old data, and tries again after a growing pause.
 //
-// A frozen replica syncs no new write, and acknowledges only as many as fit into memory. So one that can still
-// apply does not freeze while its leader feeds another member, and the group keeps a working majority (R73).
+// A frozen replica weakens its group. It syncs no new writes, and acknowledges only as many as fit into memory. So a
+// replica puts off freezing while another member is catching up from the leader (R73). The exception is a replica
+// that cannot apply entries anyway.
 type repair struct {
 	suspension
-	// attempt is set while the replica is frozen.
+	// attempt is the rebuild in progress, or nil. The replica is frozen while this field is set.
 	attempt  *rebuildAttempt
 	attempts backoff
 }
 
 type rebuildAttempt struct {
-	// ticks counts the ticks of this attempt during which no snapshot was arriving.
+	// ticks is how long this attempt has waited for a snapshot. The attempt times out at rebuildRequestTicks. The
+	// count pauses while a snapshot is being received.
 	ticks int
-	// forced says that the replica cannot apply the next entry to its old data, so postponing the rebuild gains
-	// nothing.
+	// forced is set if corrupt data keeps the replica from applying its next entry. The replica can then make no
+	// progress until it is rebuilt, so the rebuild is never postponed.
 	forced bool
-	// ending is set once the applier has been told to end the attempt (step 3 in the comment on type repair). The
-	// replica then accepts no further snapshot.
+	// ending is set once the applier has been told to finish this attempt to rebuild the replica, with or without a
+	// snapshot. The replica then accepts no further snapshot.
 	ending bool
-	// settled holds the applier's result while Raft is not yet ready for the restart.
+	// A rebuild ends with a copySettled event, which restarts the replica. If Raft is not ready or the log files are
+	// full, the event waits in this field. The next tick posts it again.
 	settled *copySettled
 }
 
@@ -60,18 +63,21 @@ func (wr *workerRepairs) tick(h *replicaHandle) {
 	switch {
 	case r.attempt != nil:
 		wr.continueAttempt(h)
-	case r.space != h.view.Space(): // Raft has installed a snapshot
+	// If the replica has a new space, a normal Raft snapshot has already replaced the untrusted data. But only a
+	// restart of the replica ends its suspension. So freeze the replica: the next tick then begins that restart.
+	case r.space != h.view.Space():
 		wr.freeze(h)
-	case conf.Left(h.raft.Identity().Peer), h.raft.Ended(): // the replica will be discarded
+	// Do not repair a replica that has left its group, or whose shard has split. It will be discarded.
+	case conf.Left(h.raft.Identity().Peer), h.raft.Ended():
 	case h.raft.Fitness().RebuildShouldWait():
 	case r.rebuild && h.mayRequestCopy() && !h.raft.Leads() && r.attempts.isOver(wr.worker.ticks):
 		wr.freeze(h)
 	}
 }
 
-// mayRequestCopy reports whether the replica may ask any member for a snapshot. A replica whose applied index was
-// unreadable may not, because it cannot check that the snapshot is new enough. Such a replica rejoins with a new ID
-// instead, and gets a snapshot from its leader.
+// mayRequestCopy reports whether a suspended replica may ask other members for a snapshot to replace its data. That
+// requires a readable applied index, to check that the snapshot is new enough. Without that index the replica rejoins
+// with a new ID instead, and gets a snapshot from its leader.
 func (h *replicaHandle) mayRequestCopy() bool {
 	return h.repair.rebuild && h.appliedIndex.Load() > 0 && len(h.joinTargets()) > 0
 }
@@ -89,9 +95,9 @@ func (wr *workerRepairs) freeze(h *replicaHandle) {
 	h.publishStatus()
 }
 
-// hasRoomFor reports whether the replica may accept an append. A frozen replica applies nothing and so cannot compact
-// its log. It must not use up the memory of the worker's other logs. It always accepts a few entries, which a new
-// leader may need to commit.
+// hasRoomFor reports whether the replica has memory for the entries of an append message. Only a frozen replica is
+// limited: it applies nothing, so its log cannot be compacted, and would use up the memory of the worker's other
+// logs. Even a frozen replica accepts a few entries, because a new leader may need to commit them.
 func (wr *workerRepairs) hasRoomFor(h *replicaHandle, m *raftpb.Message) bool {
 	if !h.isFrozen() || len(m.Entries) == 0 || m.Index < h.appliedIndex.Load()+minFrozenEntries {
 		return true
@@ -113,8 +119,9 @@ func (wr *workerRepairs) continueAttempt(h *replicaHandle) {
 		wr.endAttempt(h, nil)
 		return
 	}
-	// A leader requests no snapshot, because it would lead without serving until the whole snapshot has arrived. If
-	// it cannot transfer its leadership, the restart at the end of this attempt makes it step down.
+	// Ask for a snapshot at intervals, to replace the frozen replica's data. A leader does not ask, because its shard
+	// would be unavailable during the whole transfer. It lets the attempt time out instead. The timeout restarts the
+	// replica as a follower, even if a leadership transfer has failed.
 	if a.ticks%requestEveryTicks == 0 && h.mayRequestCopy() && !h.raft.Leads() {
 		wr.requestCopy(h, a.ticks/requestEveryTicks)
 	}
@@ -147,14 +154,15 @@ func (wr *workerRepairs) requestCopy(h *replicaHandle, turn int) {
 // earlier releases ignore.
 const requestCanWait = 1
 
-// postpones reports whether a request for a snapshot must wait, because this replica is already helping another
-// member to catch up. That happens if two replicas freeze before either hears of the other.
+// postpones reports whether this replica should ignore a request for a snapshot for now. A request that is not urgent
+// must wait while this replica helps another member to catch up. That can happen if two replicas start to rebuild
+// their data at about the same time.
 func (h *replicaHandle) postpones(request *transport.Envelope) bool {
 	return request.Message.Vote == requestCanWait && h.raft.CatchUps().FeedsOtherThan(request.From)
 }
 
-// accept takes a staged snapshot that the replica has requested. It returns false if the replica no longer wants the
-// snapshot.
+// accept starts to replace a frozen replica's data with a fully received snapshot. It returns false if the replica no
+// longer wants the snapshot.
 func (wr *workerRepairs) accept(h *replicaHandle, incoming *incomingSnapshot) bool {
 	if !h.isFrozen() || !h.mayRequestCopy() {
 		return false
@@ -188,8 +196,8 @@ func (t settleCopy) execute(a *applier) bool {
 	return true
 }
 
-// replace switches the replica to the snapshot, or drops a snapshot that is not usable. It returns false after a
-// fault.
+// replace replaces a suspended replica's data with the snapshot that it has received. If the snapshot is unusable,
+// replace drops it instead. The result is false after an error that stops the store.
 func (t settleCopy) replace(a *applier) bool {
 	h, in := t.replica, t.incoming
 	machine, err := t.openSnapshot(a.store.config.Engine)
@@ -209,8 +217,8 @@ func (t settleCopy) replace(a *applier) bool {
 	return true
 }
 
-// openSnapshot opens a state machine on the staged snapshot. It returns an error if the snapshot must not replace the
-// replica's data.
+// openSnapshot opens a state machine on the received snapshot. It returns an error if the snapshot must not replace
+// the replica's data.
 func (t settleCopy) openSnapshot(e engine.Engine) (*fsm.Machine, error) {
 	view, err := e.View(t.incoming.space)
 	if err != nil {
@@ -233,16 +241,18 @@ func (t settleCopy) openSnapshot(e engine.Engine) (*fsm.Machine, error) {
 	return nil, err
 }
 
-// copySettled is the durable state on which a frozen replica restarts.
+// copySettled is the event that tells the worker to restart a frozen replica. It carries the synced state from which
+// the replica restarts.
 type copySettled struct {
 	replica *replicaHandle
-	view    engine.View // The replica's state machine holds the reference to this view.
-	state   fsm.State
-	conf    fsm.Configuration
+	// view reads the replica's data. It is borrowed from the state machine, so the event must not release it.
+	view  engine.View
+	state fsm.State
+	conf  fsm.Configuration
 }
 
-// handle restarts the replica with a new replicaHandle. The old handle cannot be reused, because parts of its state
-// wait for entries that were dropped from the apply queue.
+// handle restarts a frozen replica with a new replicaHandle. The old handle cannot be reused: it still waits for the
+// results of entries that were dropped from the apply queue while the replica was frozen.
 func (e *copySettled) handle(w *worker) {
 	old := e.replica
 	if w.replicas[old.shard] != old {
@@ -256,8 +266,8 @@ func (e *copySettled) handle(w *worker) {
 	if !w.repairs.replaceRunning(h) {
 		return
 	}
-	e.view.Retain() // the new handle holds one reference
-	e.view.Retain() // the handle's state machine holds another reference
+	e.view.Retain() // a reference for the new handle
+	e.view.Retain() // a reference for the new handle's state machine
 	old.repair.attempts.extend(w.ticks, rebuildRequestTicks, maxRepairPauseTicks)
 	w.retire(old, old.suspendedRefusal(old.repair.reason))
 	w.applier.jobs.post(job{task: releaseHandle{old}})
@@ -276,7 +286,8 @@ func (e *copySettled) successor() *replicaHandle {
 		machine:   fsm.NewMachine(old.shard, replica.Identity().Peer, e.view, e.state, e.conf),
 		permitted: old.permitted, rejoinReason: old.rejoinReason, damage: old.damage, maxVote: old.maxVote,
 	}
-	// Initialize the handle's state now, because a report can read it before the worker has added the handle.
+	// Fill in the new handle's state here, without waiting for worker.addReplica. A report to the placement driver
+	// may read the handle before that call.
 	h.locks = h.machine.Txns()
 	h.publishApplied(e.state, h.machine.NextDue())
 	status := *old.status.Load()

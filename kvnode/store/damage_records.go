@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// recordSuspension is a task that durably records that a replica is suspended because its data differs from the other
-// replicas. Unreadable data needs no record, because the next read finds the damage again. The task runs on the
-// applier, so that it cannot race with the replacement of the data.
+// recordSuspension is a task that saves a replica's suspension on disk, so that the suspension survives a restart.
+// Only data that differs from the other replicas needs this record. Unreadable data is simply detected again by the
+// next read. The task runs on the applier, so it cannot race with the replacement of the data.
 type recordSuspension struct {
 	replica *replicaHandle
 	suspension
@@ -52,8 +52,9 @@ func (s *Store) resumeSuspensions() error {
 type resumedState struct {
 	fsm.State
 	conf fsm.Configuration
-	// unreadable is set if the copy is too damaged to read its applied index. The replica then rejoins as if it had
-	// no data. It keeps the copy until it has a snapshot, and a recovery must not go on without this replica (R24).
+	// unreadable is set if the replica's data is so corrupt that its applied index cannot be read. The replica then
+	// rejoins as if it were empty, but keeps the corrupt data until it has a snapshot. This counts as lost state, so
+	// a recovery of the shard would wait for an administrator (R24).
 	unreadable error
 }
 

@@ -11,29 +11,30 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// Durability is a store's part in changing wal.sync and raft.log (R53).
+// Durability applies changes of the settings wal.sync and raft.log on this store (R53). The placement driver sends
+// these settings as a plan, which the store saves.
 //
-// After a power failure, the store's record of its plan decides whether the store reports a possible
-// loss of writes and votes. So the store must never do less than that record says. The recorder
-// changes the plan in three steps:
+// After a power failure, the saved plan tells the store whether it may have lost writes and votes. So the store must
+// always sync at least as much as the saved plan promises. It switches plans in three steps:
 //
-//  1. It adopts the stricter rules of the two plans.
-//  2. It syncs the record. That also syncs all writes and votes that were sent under the old rules.
-//  3. It adopts the rules of the new plan, and confirms the plan to the placement driver.
+//  1. It follows the stricter rules of the old and the new plan.
+//  2. It saves and syncs the new plan. That also syncs all writes and votes that were sent under the old rules.
+//  3. It follows the new plan alone, and confirms that to the placement driver.
 //
-// The log stays where it is until the next start.
+// A change of raft.log, which moves the Raft log between memory and disk, takes effect only at the next start.
 //
-// The plan also has the stage of the read leases (R80). The store adopts it in step 3, so a stage that
-// it has confirmed is in force, and survives a power failure.
+// Plans also turn read leases on or off, one stage per plan (R80). The store switches its leases in step 3, just
+// before it confirms the plan. So the driver can rely on a confirmed stage, even after a power failure.
 type Durability struct {
 	store  *Store
 	rules  atomic.Pointer[syncRules]
 	leases shard.LeaseSwitch
-	// confirmed is the plan that is synced and in force. The field pending is the newest plan that has arrived.
+	// "confirmed" holds the durability settings that are saved and in force. "pending" holds the newest settings from
+	// the placement driver, which may not be in force yet.
 	confirmed, pending atomic.Pointer[metapb.DurabilityPlan]
 }
 
-// syncRules say what a store syncs, and when. A value is immutable.
+// syncRules say what a store syncs, and when. The struct is never modified once it is in use.
 type syncRules struct {
 	sync SyncPolicy
 	// every is the interval between two periodic syncs of the engine. Zero turns them off.
@@ -50,7 +51,9 @@ func SyncOf(d *metapb.Durability) (SyncPolicy, time.Duration) {
 	d = d.Settled()
 	switch d.WalSync {
 	case metapb.WalSync_WAL_SYNC_ALWAYS:
-		return SyncAlways, defaultSyncEvery // followers must sync well within MaxSyncLag
+		// SyncAlways needs the periodic sync too. Its other syncs are triggered by responses, and followers answer no
+		// writes. The periodic sync keeps followers well within MaxSyncLag.
+		return SyncAlways, defaultSyncEvery
 	case metapb.WalSync_WAL_SYNC_NEVER:
 		return SyncNever, defaultSyncEvery
 	default:
@@ -58,7 +61,8 @@ func SyncOf(d *metapb.Durability) (SyncPolicy, time.Duration) {
 	}
 }
 
-// newDurability must run before the store has replicas, because it completes their configuration.
+// newDurability loads the store's saved durability settings. It must run before any replica is created, because it
+// sets Config.Raft.Lease, which the replicas need.
 func newDurability(s *Store) *Durability {
 	d, plan := &Durability{store: s}, s.config.Local.DurabilityPlan()
 	d.rules.Store(d.rulesOf(plan, s.config.Sync, s.config.SyncEvery))
@@ -69,8 +73,8 @@ func newDurability(s *Store) *Durability {
 	return d
 }
 
-// Follow accepts a durability plan from the placement driver. It ignores a plan that is nil or already known. Only
-// one goroutine may call it.
+// Follow accepts a plan (new durability settings) from the placement driver, and has it applied in the background. It
+// ignores a plan that is nil or already known. Only one goroutine may call it.
 func (d *Durability) Follow(plan *metapb.DurabilityPlan) {
 	if plan.GetRevision() > d.pending.Load().Revision {
 		d.pending.Store(plan)
@@ -78,8 +82,8 @@ func (d *Durability) Follow(plan *metapb.DurabilityPlan) {
 	}
 }
 
-// applyPending switches to the newest plan, in the three steps that Durability describes. It runs on the
-// recorder.
+// applyPending switches to the newest durability settings, in the three steps that Durability describes. It runs on
+// the recorder, the goroutine that writes the store's own records.
 func (d *Durability) applyPending() error {
 	plan := d.pending.Load()
 	if plan == d.confirmed.Load() || d.store.faulted.Load() {
@@ -110,11 +114,11 @@ func (d *Durability) leaseStage(plan *metapb.DurabilityPlan) metapb.LeaseStage {
 	return plan.LeaseStage(d.store.config.Leases)
 }
 
-// rulesOf derives the rules of a plan. At revision zero the durability has never been changed, so all stores
-// have the same settings as this one.
+// rulesOf derives this store's sync rules from the cluster's durability settings. Some rules depend on what the other
+// stores do. If plan.Revision is zero, the settings have never changed, so all stores behave like this one.
 //
-// A leader may rely on its followers' syncs only while every store is known to use wal.sync=always. The leader
-// can be the last store to hear of a change, so all stores go on syncing often until the change is complete.
+// While the settings are changing, every store syncs at least every defaultSyncEvery. Some leader may still run with
+// wal.sync=always, and would refuse writes if its followers synced late.
 func (d *Durability) rulesOf(plan *metapb.DurabilityPlan, sync SyncPolicy, every time.Duration) *syncRules {
 	unchanged := plan.Revision == 0
 	r := &syncRules{sync: sync, every: every}
@@ -129,7 +133,8 @@ func (d *Durability) rulesOf(plan *metapb.DurabilityPlan, sync SyncPolicy, every
 	return r
 }
 
-// tightenedBy combines two sets of rules. Under the result, a response waits for a sync if either set requires that.
+// tightenedBy returns the stricter combination of two sets of sync rules. Under the result, a response waits for a
+// sync if either set requires that.
 func (r syncRules) tightenedBy(other *syncRules) *syncRules {
 	if other.sync == SyncAlways {
 		r.sync = SyncAlways
@@ -146,7 +151,8 @@ func (d *Durability) Report() *pdpb.DurabilityReport {
 	return &pdpb.DurabilityReport{Revision: plan.Revision, Running: running, Leases: d.leaseStage(plan)}
 }
 
-// Leases reports whether the store's voters honour leases, and whether its leaders use them.
+// Leases reports how this store treats read leases. If "honoured" is true, its voters elect no new leader while the
+// old leader's lease may still hold. If "used" is true, its leaders serve reads under leases.
 func (d *Durability) Leases() (honoured, used bool) { return d.leases.Get() }
 
 func (d *Durability) syncsAlways() bool { return d.rules.Load().sync == SyncAlways }

@@ -13,35 +13,37 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// workerEligibility finds the conditions, such as a slow disk, that make the worker's replicas or other stores unfit
-// to lead. shard.Fitness acts on these conditions (R72), without the placement driver. A bad disk counts against a
-// replica only while a majority of the shard's voters have better disks (R50).
+// workerEligibility detects conditions, such as a slow disk, that make a replica unfit to lead. It covers both this
+// worker's replicas and the other stores. shard.Fitness then acts on the conditions, without the placement driver
+// (R72). A bad disk makes a replica unfit only if a majority of the voters have better disks (R50).
 //
-// A hung disk needs two more measures:
+// A hung disk causes two further problems:
 //
-//   - A leadership transfer waits for pending writes and membership changes, which may never end. So after an
-//     election timeout the leader stops sending, and its followers elect a new leader.
-//   - Requests that are stuck in a blocked goroutine cannot be answered. So the store refuses new requests, and then
-//     has the routers resend all unanswered ones.
+//   - A leadership transfer may never finish, because it waits for pending writes and membership changes. So after an
+//     election timeout the leader stops sending messages, and its followers elect a new leader.
+//   - Requests in a blocked goroutine cannot be answered. So the store refuses new requests, and tells the routers to
+//     resend all unanswered ones.
 type workerEligibility struct {
 	feature
 	// disk is the state of this store's disk at the last tick, as judged by the watchdog.
 	disk peerpb.DiskState
-	// better lists the live stores whose disks were better than this store's at the last tick.
+	// better lists the live stores that have healthier disks than this store. It is empty unless this store's disk is
+	// slow or hung. Each tick updates it.
 	better []ident.StoreID
 }
 
-// replicaEligibility is the state that workerEligibility keeps for each leading replica.
+// replicaEligibility tracks a leader's trouble with disks: its own disk hangs, or its followers sync late.
 type replicaEligibility struct {
-	// hungTicks counts how long the replica has led on a hung disk, although a majority of voters has better disks.
+	// hungTicks counts the ticks for which the replica has led on a hung disk while a majority of voters had
+	// healthier disks.
 	hungTicks int
 	// syncLagWaived is set while the leader accepts writes although its followers' syncs lag by more than MaxSyncLag.
 	// The method waivesSyncLag sets it.
 	syncLagWaived bool
 }
 
-// tick compares the state of this store's disk with those of the other stores, and wakes the quiesced leaders that
-// must react.
+// tick compares the health of this store's disk with that of the other stores. If another disk is healthier, or this
+// store's clock is skewed, it wakes the quiesced leaders so that they can give up their leadership.
 func (e *workerEligibility) tick() {
 	w := e.worker
 	diskBefore, betterBefore := e.disk, len(e.better)
@@ -83,13 +85,16 @@ func (e *workerEligibility) tickReplica(h *replicaHandle) {
 	}
 }
 
-// update passes a replica's current conditions to its shard.Fitness. It is called at each tick, and after any change
-// that must take effect sooner.
+// update tells a replica's shard.Fitness what currently makes the replica unfit to lead, such as a slow disk. It is
+// called at each tick, and after any change that must take effect sooner.
 func (e *workerEligibility) update(h *replicaHandle) { h.raft.Fitness().Set(e.of(h)) }
 
-// waivesSyncLag reports whether a leader accepts a write although its followers' syncs lag by more than
-// MaxSyncLag (R52). It does so if its majority includes a frozen replica, which syncs nothing until it is
-// rebuilt. The store then logs a warning and tells the placement driver (R73).
+// A leader normally refuses writes while its followers' syncs lag by more than MaxSyncLag (R52). waivesSyncLag
+// reports whether that limit is waived.
+//
+// The limit is waived while the group needs a frozen replica for its majority (R73). A frozen replica syncs nothing,
+// so writes would otherwise stop until its rebuild ends. At the start of a waiver, the store logs a warning and tells
+// the placement driver.
 func (e *workerEligibility) waivesSyncLag(h *replicaHandle) bool {
 	if !h.eligibility.syncLagWaived && h.raft.Fitness().NeedsFrozenVoter() {
 		h.eligibility.syncLagWaived = true
@@ -137,13 +142,15 @@ func (e *workerEligibility) hasBetterMajority(h *replicaHandle) bool {
 	return 2*better > len(voters)
 }
 
-// hasWithdrawn reports whether a replica leaves all requests to the other replicas, because its disk hangs.
+// hasWithdrawn reports whether the replica leaves all requests to other replicas. It does so if this store's disk
+// hangs while a majority of the voters have healthier disks.
 func (e *workerEligibility) hasWithdrawn(h *replicaHandle) bool {
 	return e.disk == watchdog.Hung && e.hasBetterMajority(h)
 }
 
-// suppresses reports whether to drop a heartbeat or an append. A leader with a hung disk that could not transfer
-// its leadership in time sends neither, so that its followers elect another.
+// suppresses reports whether to drop an outgoing heartbeat or append. A leader whose disk hangs first tries to
+// transfer its leadership. After an election timeout it stops sending these messages, so that its followers elect
+// another leader.
 func (e *workerEligibility) suppresses(m *shard.Message) bool {
 	if e.disk != watchdog.Hung || m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
 		return false

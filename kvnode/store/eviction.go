@@ -14,17 +14,17 @@ import (
 
 // workerEviction serves the Evict requests for the shards of one worker (R58).
 //
-// A request names the size that a namespace may have in the shard, so it can be repeated, and several routers can
-// send it. Each request is one bounded step:
+// A request gives a target size for a namespace in one shard, rather than an amount to evict. So it is safe to repeat
+// the request, or to send it from several routers. Each request does a bounded amount of work:
 //
-//  1. The worker hands the request to the applier. It adds the namespace's lru.Sweep, the cursor that finds keys to
-//     evict, unless another request is using it.
-//  2. The applier reads the namespace's size. If that is too high, the sweep chooses keys to evict.
-//  3. The worker proposes their deletion, each at the version that the applier has seen.
-//  4. The worker takes the sweep back, and answers with the remaining size and the age of the next keys to evict.
+//  1. The worker passes the request to the applier, together with the namespace's sweep (a cursor that finds keys to
+//     evict). Only one request at a time gets the sweep.
+//  2. The applier reads the namespace's size. If the size is above the target, the sweep chooses keys.
+//  3. The worker proposes to delete each key, provided that the key's version is unchanged.
+//  4. The worker takes the sweep back. It answers with the remaining size, and the age of the next keys to evict.
 //
-// The next request that gets the sweep therefore sees the size after these deletions, and does not evict the same
-// excess again. A request that proposes nothing does not wake a quiesced shard.
+// The next request with the sweep thus sees these deletions, and does not evict the same excess again. A request that
+// proposes nothing does not wake a quiesced shard.
 type workerEviction struct{ feature }
 
 // replicaEviction is a leader's eviction state for the namespaces in its shard. The maps are keyed by namespace
@@ -32,21 +32,22 @@ type workerEviction struct{ feature }
 type replicaEviction struct {
 	sweeps map[string]*cacheSweep
 	// removals counts the keys that this replica has evicted or expired as leader. The counts cover only the Raft
-	// term in the field term.
+	// term in the field "term".
 	removals map[string]removals
 	term     uint64
 }
 
 type removals struct{ evicted, expired uint64 }
 
-// cacheSweep is the search for a cache's least recently used keys. While the field busy is set, one evictionStep owns
-// the embedded Sweep.
+// cacheSweep is a leader's search for keys to evict from one namespace. While "busy" is true, one Evict request has
+// exclusive use of the embedded Sweep.
 type cacheSweep struct {
 	lru.Sweep
 	busy bool
-	// cold describes the least recently used keys, as found by the last completed evictionStep.
+	// cold describes the least recently used keys, as found by the last completed Evict request.
 	cold lru.ColdKeys
-	// firstMs and usedMs are the times of the first and the last Evict request for the cache at this leader.
+	// firstMs and usedMs are the times at which this leader got the first and the last Evict request for the
+	// namespace.
 	firstMs, usedMs uint64
 }
 
@@ -55,7 +56,7 @@ type cacheSweep struct {
 type evictionStep struct {
 	request *Request
 	replica *replicaHandle
-	sweep   *cacheSweep // nil if the step only reports sizes, and evicts nothing
+	sweep   *cacheSweep // nil if the request only reports the namespace's size, and evicts nothing
 	table   *lru.Table
 	nowMs   uint64
 
@@ -97,7 +98,8 @@ func checkEvict(h *replicaHandle, ask *kvpb.EvictRequest) *kvpb.ErrorDetail {
 	return h.raft.CheckLeading()
 }
 
-// sweepOf returns the eviction state of a namespace, and extends its lifetime to cacheLeaseMs from now.
+// sweepOf returns a namespace's sweep (its search for keys to evict), and creates one if necessary. The sweep is then
+// kept for another cacheLeaseMs.
 func (e *replicaEviction) sweepOf(prefix []byte, nowMs uint64) *cacheSweep {
 	if e.sweeps == nil {
 		e.sweeps = map[string]*cacheSweep{}
@@ -125,12 +127,13 @@ func (s *cacheSweep) coldKeys(nowMs uint64) *kvpb.ColdKeys {
 func (s *evictionStep) execute(a *applier) bool {
 	h := s.replica
 	s.err = s.choose(h.machine)
-	err := s.err // Copy the error now. Once the step is posted, the worker owns it.
+	err := s.err // Copy the error now, because the worker owns s once it is posted.
 	a.worker.inbox.post(s)
 	return err == nil || a.failReplica(h, "choose the keys to evict", err)
 }
 
-// choose selects the keys to evict, and fills the response with the sizes before their deletion.
+// choose selects the keys to evict. It also puts the namespace's current key count and size into the response. The
+// evicted keys are subtracted later.
 func (s *evictionStep) choose(m *fsm.Machine) error {
 	if err := m.Load(); err != nil {
 		return err
@@ -159,10 +162,13 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 
 func excess(size, limit uint64) uint64 { return size - min(size, limit) }
 
-// handle proposes the deletion of the chosen keys. It runs again when the proposal has ended, and then responds.
+// handle proposes to delete the keys that were chosen for eviction. It runs again when the proposal has ended, and
+// then answers the Evict request.
 func (s *evictionStep) handle(w *worker) {
 	h := s.replica
-	admitted := w.store.EvictionFence.admits(s.request.Call.GetEvict().PolicyRevision) // the policy may have changed meanwhile
+	// Check again that the Evict request is based on current settings. The namespace's quota or eviction setting may
+	// have changed since the request arrived.
+	admitted := w.store.EvictionFence.admits(s.request.Call.GetEvict().PolicyRevision)
 	if s.proposal == nil && len(s.victims) > 0 && w.replicas[h.shard] == h && admitted {
 		s.propose(w)
 		return
@@ -175,7 +181,9 @@ func (s *evictionStep) handle(w *worker) {
 		s.request.refuse(w.store.noReplica(h.shard))
 	case s.err != nil:
 		s.request.refuse(h.suspendedRefusal(s.err.Error()))
-	case s.proposal != nil && s.proposal.Failure != nil: // the request is safe to retry, whether or not its entry commits
+	// If the proposal has failed, tell the router to retry. The deletions may still commit, but a retry is safe: it
+	// only evicts down to the same target size.
+	case s.proposal != nil && s.proposal.Failure != nil:
 		s.request.refuse(retryAtLeader(h.shard, s.proposal.Failure))
 	default:
 		s.respond()
@@ -184,8 +192,9 @@ func (s *evictionStep) handle(w *worker) {
 
 func (s *evictionStep) abandon() { s.request.refuse(s.request.store.shuttingDown(s.replica.shard)) }
 
-// refuseSteps refuses the Evict requests among the queued jobs of a discarded replica, and returns the other jobs.
-// Passing these requests to abandon would tell their routers that the whole store is stopping.
+// refuseSteps refuses the Evict requests that a discarded replica had queued for the applier, and returns the rest of
+// the queued work. It must run before the function "abandon", which would wrongly tell these requests that the whole
+// store is stopping.
 func (we *workerEviction) refuseSteps(jobs []job) []job {
 	return slices.DeleteFunc(jobs, func(j job) bool {
 		step, isStep := j.task.(*evictionStep)
@@ -206,8 +215,8 @@ func (s *evictionStep) propose(w *worker) {
 	w.touch(s.replica)
 }
 
-// respond reports the namespace's size after subtracting the deleted keys. No key was deleted if the batch of deletes
-// ran into a transaction's lock, or if the shard's mode allows no writes.
+// respond answers the Evict request with the namespace's remaining size. It subtracts only the keys that were really
+// deleted. No key is deleted if a transaction has locked one of them, or if the shard currently allows no writes.
 func (s *evictionStep) respond() {
 	got, prefix := s.response, s.request.Call.GetEvict().Prefix
 	if s.proposal != nil {
@@ -227,7 +236,7 @@ func (s *evictionStep) respond() {
 	s.request.send(&kvpb.Response{Answer: &kvpb.Response_Evict{Evict: got}})
 }
 
-// countExpired counts, by namespace, the expired keys that a batch of Reap commands has removed.
+// countExpired counts, by namespace, the expired keys that the given proposal has removed.
 func (e *replicaEviction) countExpired(term uint64, reaps *fsm.Proposal) {
 	for i := range reaps.Outcome.Writes {
 		prefix, _, _ := keyspace.CutNamespace(reaps.Command.Writes[i].Key)
@@ -252,7 +261,7 @@ func (e *replicaEviction) count(term uint64, prefix []byte, more removals) remov
 	return sum
 }
 
-// tick frees the eviction state of namespaces that are no longer caches.
+// tick frees the eviction state of each namespace that has had no Evict request for cacheLeaseMs.
 func (we *workerEviction) tick() {
 	if we.worker.ticks%evictionTicks != 0 {
 		return

@@ -2,27 +2,30 @@ package store
 
 import "sync"
 
-// EvictionFence keeps a router with an outdated access policy from evicting keys (R58). Such a router may still treat
-// a namespace as a cache after an administrator has turned eviction off, or may not know of a raised quota.
+// EvictionFence keeps a router with an outdated access policy from evicting keys (R58). Such a router may not know
+// that an administrator has turned eviction off, or has raised a quota. The fence is safe for concurrent use.
 //
-// Each eviction request names the revision of the policy that its target size was computed from. The placement driver
-// tells the store the current revision. The fence admits the current revision. It also admits a revision that is
-// later than any the store has heard of, because a router may learn of a change first. It refuses:
+// Each Evict request carries the revision of the router's policy. The placement driver tells the store the current
+// revision. The fence admits only:
 //
-//   - a revision before the current one;
-//   - until the store restarts, a revision that the driver had before its records were restored from an older copy.
+//   - the current revision;
+//   - a revision above all that the driver has reported, because a router may learn of a change first.
 //
-// A restarted store begins with the revision in its copy of the driver's records, so an outage of the driver stops no
-// eviction. The fence is safe for concurrent use.
+// Restoring the driver from an older copy can lower the revision, say from 9 to 7. The fence then refuses 8 and 9
+// too, until they become current or the store restarts.
+//
+// At startup, the store takes the revision from its own copy of the driver's records. Eviction thus works even while
+// the driver is down.
 type EvictionFence struct {
 	mu sync.Mutex
-	// current is the last revision that the placement driver has reported, and highest is the highest so far. Both
-	// are zero until a revision is known.
+	// These are revisions of the access policy, which holds the namespaces' quotas and eviction settings. "current"
+	// is the last revision that the placement driver has reported. "highest" is the highest one, and is larger only
+	// after the driver was restored from an older copy. Both are zero until a revision is known.
 	current, highest uint64
 }
 
-// SetRevision records the placement driver's revision of the access policy. It ignores zero, which means that the
-// driver's response had no revision.
+// SetRevision records the current revision of the access policy, which holds the namespaces' quotas and eviction
+// settings. It ignores zero, which means that the placement driver's response had no revision.
 func (f *EvictionFence) SetRevision(revision uint64) {
 	if revision == 0 {
 		return
@@ -32,7 +35,8 @@ func (f *EvictionFence) SetRevision(revision uint64) {
 	f.current, f.highest = revision, max(f.highest, revision)
 }
 
-// admits reports whether keys may be evicted by the policy with this revision.
+// admits reports whether a router's knowledge of the quotas is recent enough for it to evict keys. The argument is
+// the revision of the router's copy of the access policy, which holds the quotas.
 func (f *EvictionFence) admits(revision uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -11,25 +11,27 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// recency records when the keys of caches are used (R57). It is safe for concurrent use.
+// recency records when keys were last used, in the namespaces that evict keys (R57). It is safe for concurrent use.
 //
-// A store learns from the routers' Evict requests which namespaces are caches. If there are no caches, no table of
-// uses is allocated, and the cost per request is one atomic load.
+// A store learns of these namespaces from the routers' Evict requests. If there are none, no table of uses is
+// allocated, and the cost per request is one atomic load.
 type recency struct {
-	current atomic.Pointer[trackedCaches] // current is nil if no namespace is a cache. Replacing it requires the mutex.
+	// current lists the namespaces that evict keys, and is nil if there are none. Replacing it requires the mutex.
+	current atomic.Pointer[trackedCaches]
 
 	mu      sync.Mutex
 	namedMs map[string]uint64 // namedMs has the time of the last Evict request for each namespace, by prefix.
 }
 
-// trackedCaches is immutable, apart from the contents of the table.
+// trackedCaches holds the namespaces that evict keys, and a table of when their keys were last used. It is immutable,
+// apart from the contents of the table.
 type trackedCaches struct {
-	prefixes map[string]uint64 // used as a set; the values are ignored
+	prefixes map[string]uint64 // the key prefixes of the namespaces that evict keys; the values are ignored
 	table    *lru.Table
 }
 
-// track turns on the recording of key uses for the cache with the given prefix, for the next cacheLeaseMs. It returns
-// the table that holds the uses.
+// track starts or continues to record when a namespace's keys are used. The recording stops if track is not called
+// again for this prefix within cacheLeaseMs. The result is the table of recorded times.
 func (r *recency) track(prefix []byte, nowMs uint64, tableBytes int) *lru.Table {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -47,8 +49,8 @@ func (r *recency) track(prefix []byte, nowMs uint64, tableBytes int) *lru.Table 
 	return current.table
 }
 
-// dropLapsed forgets the caches that no Evict request has named for cacheLeaseMs. If none is left, it frees the
-// table.
+// dropLapsed stops tracking the namespaces that have had no Evict request for cacheLeaseMs. If no namespace is left,
+// it frees the table of recently used keys.
 func (r *recency) dropLapsed(nowMs uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -9,18 +9,24 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// readTime holds the times by which a read decides expiry (R34): the shard's applied time
-// before the read, and the leader's clock when the read was confirmed.
+// readTime holds the two times by which a read decides whether a key has expired (R34). "shard" is the shard's
+// replicated time: the timestamp of the last log entry applied before the read. "leader" is the leader's clock when
+// the read was allowed to proceed.
 type readTime struct{ shard, leader uint64 }
 
-// undecided reports whether a record has expired by the leader's clock but not by the shard's replicated time. A read
-// must not report such a record as absent until the leader's time has been committed to the log.
+// undecided reports whether a record has expired by the leader's clock, but not yet by the timestamp of the last
+// applied log entry. A read must then wait until an entry with the leader's time commits. Otherwise the record could
+// vanish, and reappear under a new leader with a slower clock.
 func (at readTime) undecided(r *keys.Record) bool {
 	return r.Expired(at.leader) && !r.Expired(at.shard)
 }
 
-// readTime returns the times by which a read decides expiry. A retried read keeps the leader time of its earlier
-// attempt. The shard's time has reached that value by now, so the read need not wait again.
+// readTime returns the two times by which a read decides whether a key has expired. One is the timestamp of the last
+// applied log entry, and the other is the leader's clock.
+//
+// If a key expires between these times, the read is retried once the log has caught up with the clock. A retry passes
+// its earlier times as the argument, and keeps the earlier clock reading. A fresh reading would be ahead of the log
+// again, and could force another retry.
 func (h *replicaHandle) readTime(before readTime) readTime {
 	at := readTime{shard: h.time.Load(), leader: before.leader}
 	if at.leader == 0 {
@@ -38,13 +44,17 @@ func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
 	h.level.raise(s.Level)
 }
 
-// expiryPending is the placeholder result of a read that met a record which has expired by the leader's clock, but
-// not yet by the shard's time.
+// expiryPending is a placeholder response for a read that must be retried. The read has found a record that has
+// expired by the leader's clock. The expiry becomes final only when a log entry with that time is applied, so the
+// read waits for such an entry.
 var expiryPending = &kvpb.Response{}
 
-// noteExpiry must be called for each record that a read meets. If the record is a hash with expired fields, the
-// read's result is dropped, and the read starts over once those fields are removed (C29). A read of a backup's
-// snapshot returns such fields with their expiry times instead.
+// noteExpiry records in the request that the read has met expired data. A read must call it for each record that it
+// finds.
+//
+// An expired record sets r.sawExpired. A hash with expired fields is added to r.reaps, the command that removes such
+// fields. The read starts over after that command (C29). A backup's read removes nothing, and returns the fields with
+// their expiry times.
 func (r *Request) noteExpiry(key []byte, record *keys.Record, at readTime) {
 	r.sawExpired = r.sawExpired || record.Expired(at.shard)
 	if !record.HasExpiredFields(at.leader) || r.pin != nil {
@@ -58,15 +68,18 @@ func (r *Request) noteExpiry(key []byte, record *keys.Record, at readTime) {
 	}
 }
 
-// awaitExpiry retries the read once the shard's replicated time has caught up with the leader's clock at the time of
-// the read.
+// awaitExpiry postpones a read that has found data which has just expired by the leader's clock. An expiry is final
+// only once a log entry has a late enough timestamp. So the leader proposes an entry with its current time, and
+// retries the read when that entry is applied.
 func (r *Request) awaitExpiry() { r.store.workerOf(r.shard()).inbox.post(&expiryAwaited{r}) }
 
-// expiryAwaited carries a read that met a record which has expired by the leader's clock, but not yet by the shard's
-// time.
+// expiryAwaited asks the worker to commit a log entry with the leader's current time, and then to retry a read. The
+// read has found a record that has expired by the leader's clock, but not yet by the timestamp of the last applied
+// entry.
 type expiryAwaited struct{ request *Request }
 
-// handle proposes an entry that advances the shard's time, and removes the expired hash fields that the read has met.
+// handle proposes an entry that advances the shard's replicated time to the leader's clock. The same entry removes
+// any expired hash fields that the read has found.
 func (e *expiryAwaited) handle(w *worker) {
 	r := e.request
 	h := w.replicas[r.shard()]
@@ -91,7 +104,8 @@ func (e *expiryAwaited) abandon() { e.request.refuse(e.request.store.shuttingDow
 func expiryProposalDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	if d := p.Failure; d != nil {
-		// The read is safe to retry whether or not the proposed entry commits, because a read has no effect.
+		// Tell the router to retry the read. That is safe whether or not the proposed entry commits, because a read
+		// has no effect.
 		r.refuse(retryAtLeader(r.shard(), d))
 		return
 	}
@@ -108,8 +122,9 @@ func retryAtLeader(shard ident.ShardID, failure *kvpb.ErrorDetail) *kvpb.ErrorDe
 	return d
 }
 
-// expiryCommitted resumes a read once the entry that advances the shard's time has been applied. The read needs no
-// lease and no ReadIndex, because that entry was proposed after the read began.
+// expiryCommitted resumes a read that has waited until a key's expiry was committed to the log. The read needs no
+// lease and no ReadIndex: the log entry was proposed after the read began, so its commit has confirmed the
+// leadership.
 type expiryCommitted struct{ request *Request }
 
 func (e *expiryCommitted) handle(w *worker) {
@@ -148,7 +163,7 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 	}
 }
 
-// age returns the milliseconds by which a shard's time is behind this store's clock.
+// age returns how many milliseconds ago the given time was, by this store's clock.
 func (w *worker) age(at uint64) uint64 {
 	now := w.store.config.Raft.Clock()
 	return now - min(now, at)

@@ -23,18 +23,20 @@ import (
 // replicaHandle is a running replica. The store's goroutines, such as the worker and the applier, share it.
 type replicaHandle struct {
 	shard   ident.ShardID
-	row     *metapb.Shard // the placement driver's record when the replica was created
-	view    engine.View   // set by the worker under the store's mutex
-	locks   *fsm.Txns     // locks holds the transaction locks on the data in the field view. Both fields are set together.
+	row     *metapb.Shard // the placement driver's record of the shard, as it was when the replica was created
+	view    engine.View   // reads the replica's data; the worker sets it while holding Store.mu
+	locks   *fsm.Txns     // locks is the shard's table of transaction locks. It is always replaced together with "view".
 	machine *fsm.Machine  // owned by the applier
 	// sending holds the outgoing snapshots by receiver. Store.mu guards it.
 	sending map[ident.PeerID]*snapshot.Job
 
 	// Owned by the worker.
-	raft       *shard.Replica
-	spill      *replicaSpill // nil without Config.SpillDir
-	repair     *repair       // nil unless the replica is suspended
-	leader     *leaderRecord // nil unless the replica is a leader that serves LocalReads
+	raft   *shard.Replica
+	spill  *replicaSpill // nil without Config.SpillDir
+	repair *repair       // nil unless the replica is suspended
+	// leader lets a router in this process read without going through the worker (see LocalReads). It is nil unless
+	// the replica leads and serves such reads.
+	leader     *leaderRecord
 	permitted  bool
 	quiescence quiescence
 	room       replicaRoom
@@ -55,15 +57,16 @@ type replicaHandle struct {
 	// peersConf is the log index of the Raft configuration from which worker.peerStores was last computed.
 	peersConf uint64
 
-	// These are the replica's states in the packages of the same names. The worker sets and owns them (host.go).
+	// These fields hold the replica's state for background cleanup, watches, blocking commands and backup snapshots,
+	// in that order. The worker sets and owns them (host.go).
 	upkeep *upkeep.Replica
 	feed   *feed.Replica
 	waits  *waits.Replica
 	cuts   *cuts.Replica
 
-	// The applier publishes the following fields after each commit, and the worker does so after a snapshot. The
-	// field time decides whether the replica may serve a stale read. So the replica's data may be newer than that
-	// field says, but never older.
+	// The following fields describe the applied state. The applier updates them after each commit, and the worker
+	// after installing a snapshot. They may lag behind the data, but must never be ahead of it: a stale read judges
+	// the age of the data by "time".
 	appliedIndex atomic.Uint64
 	time         atomic.Uint64
 	version      atomic.Uint64 // the version of the newest write
@@ -72,14 +75,14 @@ type replicaHandle struct {
 	end          atomic.Pointer[shardEnd] // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64
-	// reportedBytes caches the size of the replica's data as of the last report. The worker reads it, because a
-	// worker must not query the engine.
+	// reportedBytes is the size of the replica's data as of the last report to the placement driver. The worker uses
+	// this cached size, because a worker must not query the engine.
 	reportedBytes atomic.Uint64
 	// served counts the admitted requests.
 	served served
 	// The worker writes these, and any goroutine may read them.
 	status atomic.Pointer[replicaStatus]
-	term   atomic.Uint64 // no applied entry has a later term
+	term   atomic.Uint64 // the replica's Raft term, published before any entry of that term is applied
 }
 
 // replicaStatus is a copy of a replica's state for reports.

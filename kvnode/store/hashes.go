@@ -9,9 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// checkHashes refuses a command with a key outside the shard (T5). The epoch check already covers the key by which a
-// request was routed, but no other keys. A command with a single key is therefore checked only in the child of a
-// split, because a router may have rerouted the command from the parent.
+// checkHashes refuses a command if one of its keys hashes outside the shard's range (T5).
+//
+// A single-key command normally skips this check. The router chose the shard by that key, and the epoch check proves
+// the choice right. But a shard that came from a split checks single keys too. The command may have been routed to
+// the parent first, and then redirected.
 func (h *replicaHandle) checkHashes(c *command.Command) *kvpb.ErrorDetail {
 	if c.Kind.IsWrite() && h.row.Parent != 0 {
 		return h.checkHash(c.Key)
@@ -51,8 +53,9 @@ func (h *replicaHandle) checkHash(key []byte) *kvpb.ErrorDetail {
 	return nil
 }
 
-// checkStepHashes refuses a step of a transaction if the step names a hash outside the shard (X11). The wrong shard
-// has no record of the transaction, and would therefore abort even a committed transaction.
+// checkStepHashes refuses a step of a transaction if the step names a key hash outside this shard's range (X11). Such
+// a step has reached the wrong shard. Without the check, this shard would find no record of the transaction, and
+// would abort a transaction that may have committed.
 func (h *replicaHandle) checkStepHashes(c *command.Command) *kvpb.ErrorDetail {
 	owned := h.hashes()
 	for _, hash := range c.Hashes() {

@@ -82,7 +82,8 @@ type replicaHost struct {
 	replica *replicaHandle
 }
 
-// runs is false once the replica is sealed or discarded, or has restarted with another handle.
+// runs reports whether rh.replica is still the worker's current replica of the shard. It returns false once that
+// replica has been sealed, discarded or restarted.
 func (rh *replicaHost) runs() bool { return rh.worker.replicas[rh.replica.shard] == rh.replica }
 
 func (rh *replicaHost) Leads() bool { return rh.replica.raft.Leads() && rh.runs() }
@@ -98,14 +99,15 @@ func (rh *replicaHost) Propose(c command.Command, done func(*fsm.Proposal)) {
 	rh.worker.touch(rh.replica)
 }
 
-// CheckLeader keeps watches and Waits away from followers, because a follower may have applied entries that a
-// recovery undoes without reporting a loss (R22).
+// CheckLeader returns an error unless this replica is a working leader. Followers must not serve watches or blocking
+// commands. A follower may have applied writes that were never acknowledged, and a recovery may silently undo those
+// (R22).
 func (rh *replicaHost) CheckLeader() *kvpb.ErrorDetail {
 	w, h := rh.worker, rh.replica
 	if !rh.runs() {
 		return w.store.noReplica(h.shard)
 	}
-	if h.end.Load() != nil { // The shard has split, and the children have taken over the history of changes.
+	if h.end.Load() != nil { // If the shard has split, redirect the router to the children.
 		return h.ended()
 	}
 	if d := h.raft.CheckLeading(); d != nil {
@@ -114,7 +116,9 @@ func (rh *replicaHost) CheckLeader() *kvpb.ErrorDetail {
 	if w.departing {
 		return w.store.shuttingDown(h.shard)
 	}
-	if h.quiescence.quiesced && !w.hearsMajority(h) { // a quiesced leader gets no ticks, and would never step down
+	// Refuse if a quiesced leader has lost contact with its majority. It gets no ticks, so Raft would never make it
+	// step down.
+	if h.quiescence.quiesced && !w.hearsMajority(h) {
 		return refused(kvpb.Reason_REASON_NOT_LEADER, h.shard, "store %v hears from no majority of shard %v", w.store.config.Store, h.shard)
 	}
 	return nil
@@ -142,8 +146,8 @@ func (q requestHost) Respond(response *kvpb.Response) { q.request.respond(respon
 
 func (q requestHost) Refuse(why *kvpb.ErrorDetail) { q.request.refuse(why) }
 
-// WaitUntil lets the wait use at most half of the time that is left until the deadline, so that the response arrives
-// in time.
+// WaitUntil returns the time at which the request must stop waiting, normally waitMs from now. The wait takes at most
+// half of the time until the request's deadline, so that the response arrives in time.
 func (q requestHost) WaitUntil(waitMs uint32) uint64 {
 	now, deadline := q.request.store.config.Raft.Elapsed(), q.request.deadline
 	if deadline == 0 {

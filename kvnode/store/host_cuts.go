@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// isOfCut reports whether the request takes a backup's snapshot (a step of a cut), or reads from such a snapshot (a
-// pin).
+// isOfCut reports whether the request takes or reads a cut, which is a backup's snapshot of all shards. PinPage and
+// PinGet read one shard's part of the cut.
 func (r *Request) isOfCut() bool {
 	switch r.Call.Call.(type) {
 	case *kvpb.Request_CutStep, *kvpb.Request_PinPage, *kvpb.Request_PinGet:
@@ -39,7 +39,7 @@ func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 	w.cuts.Step(r.shard(), replica, cutStep{requestHost{r}, w, h, now}, r.Call.GetCutStep())
 }
 
-// cutStep implements cuts.Request.
+// cutStep is a router's request for one step in taking a backup snapshot. It implements cuts.Request.
 type cutStep struct {
 	requestHost
 	worker  *worker
@@ -54,8 +54,8 @@ func (s cutStep) Admit() *kvpb.ErrorDetail {
 	return s.replica.raft.CheckLeading()
 }
 
-// RespondIfLeader starts a ReadIndex round, after which worker.confirm sends the response. The read lease is not
-// used, because a lease would need a second check before the response is sent.
+// RespondIfLeader sends the response once a ReadIndex round has shown that the replica still leads. It does not rely
+// on the read lease. A lease can expire, and worker.confirm sends the response without checking it again.
 func (s cutStep) RespondIfLeader(response *kvpb.Response) {
 	r := s.request
 	r.found = response
@@ -99,7 +99,7 @@ func (t takePin) execute(a *applier) bool {
 	return true
 }
 
-// pinTaken is the result of takePin.
+// pinTaken is the event that brings a shard's backup snapshot, or the error, from the applier to the worker.
 type pinTaken struct {
 	pin  *cuts.Pin
 	err  error

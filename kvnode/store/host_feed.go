@@ -12,10 +12,13 @@ func (q requestHost) Late() bool { return q.request.late() }
 
 func (q requestHost) Fail(err error) { q.request.refuse(readFault(q.request, err)) }
 
-// Confirm starts a ReadIndex round. The request continues in worker.confirm.
+// Confirm starts a ReadIndex round, to check that the replica still leads. If it does, worker.confirm resumes the
+// request.
 func (q requestHost) Confirm() {
 	r := q.request
-	r.read.Lapsed = true // do not use the lease, which would have to be checked again after the read
+	// Force a ReadIndex round, even if the leader has a read lease. A lease is safe only if it is checked again after
+	// the read, and watches make no such check.
+	r.read.Lapsed = true
 	r.replica.raft.Read(&r.read)
 	r.store.workerOf(r.shard()).touch(r.replica)
 }
@@ -28,7 +31,8 @@ func (q requestHost) PassToReader() {
 // readFeedPage reads a page of changes for a watch. It runs on a reader goroutine.
 func (r *Request) readFeedPage() {
 	maxBytes := r.page.MaxBytes()
-	if !r.reserveReply(maxBytes) { // fall back to a short page, which need not queue behind large replies
+	// If there is no memory for a full page, try a short page, which need not queue behind large replies.
+	if !r.reserveReply(maxBytes) {
 		maxBytes = min(maxBytes, shortPageBytes)
 		if !r.reserveReply(maxBytes) {
 			r.awaitReservation()

@@ -50,13 +50,14 @@ func (t upkeepSearch) execute(a *applier) bool {
 	if err := t.search(h.machine); err != nil {
 		return a.failReplica(h, t.doing, err)
 	}
-	h.nextDue.Store(h.machine.NextDue()) // a search for expired records advances NextDue
+	h.nextDue.Store(h.machine.NextDue()) // The search may have updated the time at which the next record expires.
 	a.worker.inbox.post(t.done)
 	return true
 }
 
-// targetLevel returns the feature level to which the worker raises its shards. It also passes the levels of these
-// shards to the store, which thus learns the cluster's level without the placement driver.
+// targetLevel returns the feature level to which the worker should raise its shards. As a side effect, it raises
+// Store.ClusterLevel to the highest level among these shards. The store thus learns the cluster's level even without
+// the placement driver.
 func (w *worker) targetLevel() level.Level {
 	s := w.store
 	if s.config.PeerLevel == nil {

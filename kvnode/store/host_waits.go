@@ -14,8 +14,8 @@ func (q requestHost) Gone() bool {
 	return known && origin.Gone()
 }
 
-// ReadVersion reads a key's version for a Wait request. It uses a separate Request, because a write may answer the
-// Wait while a reader is still running the get.
+// ReadVersion reads a key's version on behalf of a request that waits for the key to change. The read gets its own
+// Request, because a write may complete the waiting request while the read is still running.
 func (rh *replicaHost) ReadVersion(key []byte, done func(*kvpb.Response)) {
 	w, h := rh.worker, rh.replica
 	get, now := &kvpb.GetRequest{Key: key, OmitValue: true}, h.time.Load()
@@ -26,8 +26,8 @@ func (rh *replicaHost) ReadVersion(key []byte, done func(*kvpb.Response)) {
 	})
 }
 
-// reportWrites tells the worker which keys the batch that was just committed has written. It does so only if Wait
-// requests are pending at the replica.
+// reportWrites sends the worker the keys that the last commit has written. It does so only if requests are waiting
+// for a key of this replica to change.
 func (a *applier) reportWrites(h *replicaHandle) {
 	if !h.waits.Any() {
 		return
@@ -41,7 +41,8 @@ func (a *applier) reportWrites(h *replicaHandle) {
 	}
 }
 
-// keysWritten holds the writes of a batch, oldest first.
+// keysWritten is an event that tells the worker which keys the applier has just written, oldest write first. The
+// worker then wakes the requests that wait for those keys.
 type keysWritten struct {
 	replica *replicaHandle
 	writes  []waits.Write

@@ -28,9 +28,11 @@ func newWatchdog(s *Store) *watchdog.Watchdog {
 	return d
 }
 
-// kindOfResponseSync says how the watchdog judges the syncs that precede responses. Under SyncNever they count as
-// background work, so that slow syncs cause no leadership transfers. Under that policy only leaders run such syncs,
-// so the disk of every follower would look faster than its leader's.
+// kindOfResponseSync tells the disk watchdog how to classify the syncs that responses wait for. They are normally
+// foreground work: if they are slow, the store gives up its leaderships.
+//
+// Under SyncNever they are background work, because only leaders run them. Otherwise every leader's disk would look
+// slower than its followers' disks.
 func (s *Store) kindOfResponseSync() watchdog.Kind {
 	if s.Durability.rules.Load().sync == SyncNever {
 		return watchdog.BackgroundWrite

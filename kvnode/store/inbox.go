@@ -12,9 +12,13 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// event is a notification that a worker handles on its own goroutine. Events are
-// bounded by the work in progress and never refused. One that holds a request or a view
-// also has a method abandon, which releases it if the store stops first. By source:
+// event is a notification that a worker handles on its own goroutine. A worker never refuses an event. Events need no
+// limit, because each stems from work that is already in progress.
+//
+// An event that holds a request or a view must also have a method named "abandon". If the store stops before the
+// event is handled, that method releases what the event holds.
+//
+// These are the events, by sender:
 //
 //	Store.Execute creation, discard, instruction, sealRequest
 //	Store         depart, suspected, unreachable
@@ -34,7 +38,7 @@ import (
 //	snapshots     snapshotObsolete, snapshotSent, snapshotStaged
 type event interface{ handle(w *worker) }
 
-// lanes hold the input of one turn of a worker.
+// lanes holds the input for one turn of a worker, with a separate list (a lane) for each kind of input.
 type lanes struct {
 	events   []event
 	messages []transport.Envelope
@@ -64,8 +68,9 @@ func (b *inbox) post(events ...event) {
 	b.signal.notify()
 }
 
-// tick sets a flag instead of counting, so a busy worker loses some ticks. That is intended: time in which the worker
-// could not process messages must not count towards the timeouts of its peers (R17).
+// tick tells the worker that a Raft tick is due. It only sets a flag, so a busy worker skips ticks instead of
+// catching up later. That is intended. A burst of late ticks would time out peers whose messages are still waiting in
+// the inbox (R17).
 func (b *inbox) tick() {
 	b.mu.Lock()
 	b.waiting.ticked = true
@@ -106,8 +111,8 @@ func (b *inbox) submit(requests []*Request) (refused []*Request) {
 	return refused
 }
 
-// submitReserved queues a request that ends a transaction, even beyond maxRequests. maxReservedBytes bounds such
-// requests.
+// submitReserved queues a request that ends a transaction, even if the inbox already holds maxRequests requests. Such
+// requests have their own limit, maxReservedBytes.
 func (b *inbox) submitReserved(r *Request) bool {
 	b.mu.Lock()
 	open := !b.closed
@@ -119,8 +124,8 @@ func (b *inbox) submitReserved(r *Request) bool {
 	return open
 }
 
-// drain moves the waiting input into the argument, and reuses the argument's old slices for later input. Large
-// messages beyond the limit turnBytes stay queued.
+// drain moves the waiting input into l, and reuses l's old slices for later input. It takes only about turnBytes of
+// large Raft messages, and leaves the others for later turns (see deferLarge).
 func (b *inbox) drain(l *lanes) {
 	*l = lanes{events: spare.Reset(l.events), messages: spare.Reset(l.messages), requests: spare.Reset(l.requests)}
 	b.mu.Lock()
@@ -136,9 +141,11 @@ func (b *inbox) drain(l *lanes) {
 	}
 }
 
-// deferLarge leaves large catch-up messages beyond the limit turnBytes for later turns. A shard's messages stay in
-// order, because Raft would treat an overtaken message as lost. Heartbeats are never deferred, because the follower
-// would start an election.
+// deferLarge keeps a turn short by limiting its input, l, to about turnBytes of large Raft messages. Further large
+// messages go back into the inbox for later turns.
+//
+// Once a shard's message is deferred, its later messages are deferred too. Raft would otherwise treat the first
+// message as lost. Heartbeats are never deferred, because a delay could trigger an election.
 func (b *inbox) deferLarge(l *lanes) {
 	var taken, left int
 	little := b.turnBytes / 16
@@ -163,7 +170,8 @@ func (b *inbox) deferLarge(l *lanes) {
 	b.messageBytes = left
 }
 
-// extractFinished removes the events of the types created and snapshotInstalled from the inbox, and returns them.
+// extractFinished removes and returns the events that report a newly created replica or an installed snapshot. A
+// stopping store must still handle these events.
 func (b *inbox) extractFinished() (all []event) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -16,51 +16,53 @@ import (
 // other stores (R61). After a power failure a member lacks only the last few entries. Fetching them is much cheaper
 // than a snapshot, which takes time and disk space for all the data.
 //
-//	addRequest      the request for a snapshot says which entries would do instead
+//	addRequest      the replica asks another store for the missing entries
 //	journalReader   the other store answers with the next batch of these entries
-//	receive         the worker checks that they continue the sealed state, and makes the replica busy
+//	receive         the worker checks that they continue the replica's state, and enters phaseSealing
 //	excerptApply    the applier applies and syncs them; the worker asks for more, or starts the replica
 //
 // Invariants:
 //
-//   - The replica stays sealed, and its state stays a prefix of the history that leads to the base. So a crash or a
-//     further recovery may follow any batch, and nothing is ever undone.
-//   - Entries are applied only while the replica is busy (see lifecycle.busy) and receives no snapshot. A busy
-//     replica accepts no further seal. So the state that a replica reports for a seal is final until that recovery
-//     has chosen its base (R19).
+//   - The replica stays sealed, and applies only entries that lead to the base. So nothing ever has to be undone,
+//     even if a crash or another recovery interrupts the fetch.
+//   - Entries are applied only in phaseSealing, and never while a snapshot is arriving. In that phase, another
+//     recovery cannot seal the replica. So once a replica has reported its state to a recovery, the state stays fixed
+//     until that recovery has chosen its base (R19).
 //   - No failure here loses data, because the replica falls back to a snapshot.
 type workerJournal struct {
 	feature
 	queuedBytes int // bytes of fetched entries that are queued for the applier
 }
 
-// wantsEntries reports whether log entries could bring the replica to the position at which its next generation
-// starts. Entries cannot help if the disk has lost synced data, because the replica's state may then match no prefix
-// of the log.
+// wantsEntries reports whether the sealed replica should ask for log entries, rather than a snapshot, to reach the
+// base of its next generation. Entries cannot help if the disk has lost synced data, because the replica's state may
+// then match no prefix of the log.
 func (x *snapshotRequest) wantsEntries() bool {
 	d := x.sealed
 	return !x.entriesFailed && d.damage.GetSuspect() == "" &&
 		0 < d.state.Applied.Index && d.state.Applied.Index < x.promised.Formation.BaseIndex
 }
 
-// endsParent reports whether this request fetches the last entries of a split's parent shard, up to the split.
+// A snapshotRequest can also ask for missing log entries. endsParent reports whether this request is for the final
+// entries of a shard that has split. In that case x.sealed is the parent, and x.promised is one of its children.
 func (x *snapshotRequest) endsParent() bool { return x.promised.Id != x.sealed.row.Shard.Id }
 
-// addRequest extends a request for a snapshot, so that it asks for log entries instead. A store of an earlier release
-// ignores the extension and sends the snapshot.
+// addRequest extends the snapshot request m, so that it asks for just the missing log entries. A store of an earlier
+// release ignores the added fields, and sends the snapshot.
 func (x *snapshotRequest) addRequest(m *transport.Envelope) {
 	at, f := x.sealed.state.Applied, x.promised.Formation
 	m.Message.Index, m.Message.LogTerm = at.Index, at.Term
 	m.Journal = &peerpb.Journal{GoalIndex: f.BaseIndex, GoalTerm: f.BaseTerm, OrSnapshot: x.ticks > journalOnlyTicks}
 }
 
-// fetchEnd helps the parent replica of a split that can no longer get its last entries through Raft. The replica
-// is sealed and fetches them from another store's journal, so that its children can start on their local copies
-// (S17). The caller holds s.mu.
+// fetchEnd lets this store finish a split when its replica of the parent shard can no longer get the last entries
+// through Raft. It seals that replica, which then fetches the entries from another store's journal. The child shards
+// can thus start from the data that was already copied for them on this store (S17). The caller holds s.mu.
 func (s *Store) fetchEnd(parent *lifecycle, child *metapb.Shard) {
 	switch h, d := parent.running, parent.sealed; {
 	case parent.busy():
-	// The replica is waiting to rejoin with a new ID, which is impossible once the shard has split.
+	// If the parent replica is waiting to rejoin its group with a new ID, seal it. The rejoin can never succeed,
+	// because a shard that has split admits no new members.
 	case h != nil && h.end.Load() == nil && h.status.Load().rejoinReason != "":
 		s.seal(parent, h.row, h.row.Generation, h.row.GetSeal().GetAttempt())
 	case d != nil && d.conf.End == nil && parent.request == nil:
@@ -68,7 +70,8 @@ func (s *Store) fetchEnd(parent *lifecycle, child *metapb.Shard) {
 	}
 }
 
-// tick keeps the journal of earlier boots while a shard of this store may be waiting for its recovery.
+// tick prevents the engine from deleting the journal of earlier boots while a recovery may need it. That is the case
+// while any replica on this store is sealed or waits to rejoin its group.
 func (wj *workerJournal) tick() {
 	s := wj.store
 	if wj.worker.index != 0 || wj.worker.ticks%holdJournalEveryTicks != 0 {
@@ -119,8 +122,8 @@ type excerptApply struct {
 	excerpt fsm.Excerpt
 	bytes   int
 
-	// next is the replica's state after the entries that were applied. The field refusal says why the remaining
-	// entries were not applied.
+	// next is the replica's state after applying the fetched entries. If not all of them could be applied, "refusal"
+	// says why.
 	next    sealedReplica
 	refusal error
 }
@@ -129,7 +132,8 @@ var errEndInExcerpt = errors.New("they end the shard in a split, which its recov
 
 func (t *excerptApply) execute(a *applier) bool {
 	err := t.apply(a)
-	if err == nil { // the state is reported only once it is durable (S3)
+	// Sync by committing an empty batch, because the new state may be reported only once it is durable (S3).
+	if err == nil {
 		err = a.commit(true, func(engine.Batch) error { return nil })
 	}
 	if err != nil {
@@ -140,7 +144,8 @@ func (t *excerptApply) execute(a *applier) bool {
 	return true
 }
 
-// apply returns an error only if the store must stop. If the entries are merely unusable, it sets t.refusal.
+// apply applies the fetched entries to the sealed replica. It returns an error only if the store must stop. If the
+// entries are merely unusable, it sets t.refusal.
 func (t *excerptApply) apply(a *applier) error {
 	d, space := &t.next, engine.Space(t.next.row.Space)
 	state, conf, refusal := t.excerpt.Join(d.state, d.conf, basePosition(t.request.promised.Formation))
@@ -172,8 +177,9 @@ func (t *excerptApply) apply(a *applier) error {
 		if t.refusal != nil {
 			return nil
 		}
-		// Collect more entries before committing, unless this entry or the next needs a commit of its own (see
-		// fsm.IsBoundary, L5).
+		// Several entries normally share one engine batch. Commit the batch only after the last entry, when it is
+		// full, and before and after a boundary entry. A boundary entry, such as a change of the feature level, needs
+		// a batch of its own (L5).
 		if i+1 < len(entries) && !run.Full && !run.Boundary() && !fsm.IsBoundary(&entries[i+1]) {
 			continue
 		}

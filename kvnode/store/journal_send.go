@@ -14,10 +14,10 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// journalReader is the loop that answers other stores' requests for entries (R61).
+// journalReader is the loop that sends entries from this store's journal to the stores that ask for them (R61).
 //
-// The journal holds only committed entries, and the receiver checks that they fit its state. So the reader does
-// not involve this store's replica of the shard, which may be sealed, in a later generation, damaged or gone.
+// It answers even if this store's replica of the shard is sealed, damaged, gone, or in a later generation. That is
+// safe, because the journal holds only committed entries. The receiver also checks that they continue its own state.
 type journalReader struct {
 	store    *Store
 	requests mailbox[transport.Envelope]
@@ -37,8 +37,8 @@ func newJournalReader(s *Store) *journalReader {
 	}
 }
 
-// enqueue keeps the newest request of each replica. If the queue is full it drops the request, which the sender
-// repeats.
+// enqueue queues another store's request for journal entries, replacing any earlier request of the same replica. If
+// the queue is full, the request is dropped, and its sender repeats it later.
 func (r *journalReader) enqueue(m *transport.Envelope) {
 	q := &r.requests
 	q.mu.Lock()
@@ -58,7 +58,7 @@ func (r *journalReader) run(ctx context.Context) {
 	}
 }
 
-// runOnce is one turn of the loop.
+// runOnce answers the queued requests for journal entries.
 func (r *journalReader) runOnce() {
 	for _, m := range r.requests.drain(nil) {
 		r.answer(m)
@@ -70,8 +70,8 @@ func (r *journalReader) answer(m transport.Envelope) {
 	after := raftlog.Position{Index: m.Message.Index, Term: m.Message.LogTerm}
 	goal := raftlog.Position{Index: q.GoalIndex, Term: q.GoalTerm}
 	x, err := fsm.ReadExcerpt(s.config.Engine, m.Shard, after, goal, excerptBatches*s.config.TurnBytes)
-	// Warn only during the requester's first attempts, before it sets OrSnapshot. Later attempts would repeat the
-	// warning.
+	// Warn only during the requester's first attempts, so that the warning does not repeat forever. Its later
+	// attempts set OrSnapshot, which means that it also accepts a snapshot.
 	if err != nil && !q.OrSnapshot {
 		s.log.Warn("cannot read the journal; a replica may need a snapshot", "shard", m.Shard, "replica", m.From, "cause", err)
 	}

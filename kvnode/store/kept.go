@@ -14,13 +14,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// KeptCopies decides what becomes of the data that a replica gives up, and owns the copies that must not be deleted
-// (R63). It is safe for concurrent use.
+// KeptCopies decides what happens to a replica's old data when the replica is removed or gets new data. The old data
+// is deleted only if other replicas provably hold all its writes (R63). Otherwise it stays on disk as a kept copy.
+// Nothing writes to a kept copy, and only an administrator reads or discards it (R65).
 //
-// Only the release method removes a space from the catalogue, the stored list of replicas. If package coverage cannot
-// prove that other replicas hold the space's writes, the same batch records the space as kept. A crash therefore
-// never leaves such a space without a record. A kept space belongs to no replica: nothing writes to it, and only an
-// administrator reads or discards it (R65).
+// A space leaves its replica only through KeptCopies.release. That method detaches the space and records it as kept
+// in one atomic write. So a crash cannot leave a kept copy unrecorded.
+//
+// KeptCopies is safe for concurrent use.
 type KeptCopies struct {
 	store *Store
 
@@ -28,8 +29,9 @@ type KeptCopies struct {
 	records []*localpb.Kept // each record is immutable
 }
 
-// resume loads the records of the kept copies, and deletes each record whose space is gone. That happens if Discard
-// was interrupted, or if an older release that does not know kept copies has run here.
+// resume loads the list of kept copies (data preserved from former replicas), and removes each entry whose space is
+// gone. A space is gone if Discard was interrupted, or if an older release that does not know kept copies has run
+// here.
 func (k *KeptCopies) resume() error {
 	records, err := k.store.config.Local.Kept()
 	if err != nil {
@@ -49,8 +51,11 @@ func (k *KeptCopies) resume() error {
 	return nil
 }
 
-// dropLeftovers runs at a start, and drops the spaces that no record names. Either such a space was still being
-// filled, or KeptCopies.release had already found that other replicas hold all its writes.
+// dropLeftovers drops unused spaces at startup. A space is in use if it belongs to a replica or a split, or is kept
+// for an administrator.
+//
+// No other space holds needed data. When the store stopped, it was either still filling that space, or about to drop
+// it.
 func (k *KeptCopies) dropLeftovers(rows []*localpb.Replica, ofSplits []engine.Space) error {
 	for _, space := range k.store.config.Engine.Spaces() {
 		if space == engine.Local || inCatalogue(rows, space) || slices.Contains(ofSplits, space) || k.holds(space) {
@@ -63,9 +68,11 @@ func (k *KeptCopies) dropLeftovers(rows []*localpb.Replica, ofSplits []engine.Sp
 	return nil
 }
 
-// release commits and syncs a batch that removes a replica's catalogue row, or points the row at another space. It
-// then drops the former space if other replicas provably hold its writes, and keeps the space otherwise. It runs on
-// the shard's applier. Reads that have retained the former space can still finish.
+// release detaches a replica from its space, by committing and syncing b. The caller's batch must delete the store's
+// record of the replica, or point that record at another space.
+//
+// The old space is dropped if other replicas provably hold all its writes. Otherwise it is kept for an administrator.
+// Reads in progress on the old space can still finish. release runs on the shard's applier.
 func (k *KeptCopies) release(b engine.Batch, id ident.ShardID, others coverage.Others) error {
 	e, local := k.store.config.Engine, k.store.config.Local
 	row, err := local.Replica(id)
@@ -105,17 +112,18 @@ func (k *KeptCopies) keep(b engine.Batch, c localspace.Copy, reason string) erro
 	return nil
 }
 
-// keptName names a kept copy. The name is unique on its store, because the numbers of spaces are never reused.
+// keptName returns the name of a kept copy (data preserved from a former replica). The name is unique on its store,
+// because space numbers are never reused.
 func keptName(r *localpb.Kept) string { return fmt.Sprintf("shard-%d.%d", r.State.GetShard(), r.Space) }
 
-// holds reports whether a space belongs to one of the kept copies.
+// holds reports whether a space is a kept copy: data preserved from a former replica.
 func (k *KeptCopies) holds(space engine.Space) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.ContainsFunc(k.records, func(r *localpb.Kept) bool { return engine.Space(r.Space) == space })
 }
 
-// List describes the kept copies, by shard.
+// List describes the data that the store has preserved from former replicas, sorted by shard.
 func (k *KeptCopies) List() (all []*pdpb.KeptCopy) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -128,7 +136,7 @@ func (k *KeptCopies) List() (all []*pdpb.KeptCopy) {
 	return all
 }
 
-// Read passes the view of the named kept copy to the callback.
+// Read calls the callback with a view of the named kept copy (data preserved from a former replica).
 func (k *KeptCopies) Read(name string, read func([]engine.View) error) error {
 	k.mu.Lock()
 	r := k.find(name)
@@ -144,7 +152,8 @@ func (k *KeptCopies) Read(name string, read func([]engine.View) error) error {
 	return read([]engine.View{view})
 }
 
-// Discard permanently deletes a kept copy, if the copy still exists. It is called only on an administrator's command.
+// Discard permanently deletes the named kept copy (data preserved from a former replica), if it still exists. It is
+// called only on an administrator's command.
 func (k *KeptCopies) Discard(name string) error {
 	k.mu.Lock()
 	r := k.find(name)
@@ -163,7 +172,8 @@ func (k *KeptCopies) Discard(name string) error {
 	return err
 }
 
-// find returns nil for an unknown name. The caller holds k.mu.
+// find returns the record of the named kept copy (data preserved from a former replica), or nil. The caller holds
+// k.mu.
 func (k *KeptCopies) find(name string) *localpb.Kept {
 	for _, r := range k.records {
 		if keptName(r) == name {

@@ -10,18 +10,21 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// workerAcknowledgements records how far the leaders of a worker's replicas have synced (R64).
+// workerAcknowledgements saves, for each of a worker's followers, the log index up to which the leader has synced
+// (R64).
 //
-// A follower that has missed a recovery can have entries beyond the base of the new generation, for two reasons. The
-// leader may have lost power before it synced and acknowledged those entries, or the leader's disk may have gone back
-// to an older state. The log positions are the same in both cases, and only this record tells the cases apart.
+// The index later helps to decide whether the follower's data may be deleted. A follower that has missed a recovery
+// can hold entries that the new generation lacks. Only the index tells two cases apart:
+//
+//   - The old leader lost power before it synced the entries. No client got an acknowledgement, so deleting is safe.
+//   - The old leader had synced the entries, but its disk lost them. They may be acknowledged writes.
 type workerAcknowledgements struct {
 	feature
 	unrecorded map[ident.ShardID]*localpb.Acknowledged
 }
 
-// note remembers the synced index that a leader has announced. The worker calls it after each message that a
-// replica has accepted.
+// A leader tells its followers up to which log index it has synced. note picks up a newly announced index, which a
+// later tick saves to disk. The worker calls note after each message that the replica has accepted.
 func (wa *workerAcknowledgements) note(h *replicaHandle) {
 	index, risen := h.raft.SyncLag().TakeLeaderSynced()
 	if !risen {
@@ -33,8 +36,8 @@ func (wa *workerAcknowledgements) note(h *replicaHandle) {
 	wa.unrecorded[h.shard] = &localpb.Acknowledged{Generation: h.raft.Identity().Generation, Index: index}
 }
 
-// tick writes the synced indexes that leaders have announced since the last write, in one batch. The next sync of the
-// engine makes the batch durable.
+// tick periodically saves, for each shard, the log index that the leader has announced as synced. All changed indexes
+// are written in one batch, which the engine's next sync makes durable.
 func (wa *workerAcknowledgements) tick() {
 	if len(wa.unrecorded) == 0 || wa.worker.ticks%acknowledgedEveryTicks != 0 {
 		return

@@ -15,9 +15,11 @@ func (c *Config) configureLeases() {
 	}
 }
 
-// boottime reads a monotonic clock that keeps running while the machine is suspended, so a suspend cannot extend a
-// lease. The system call cannot block, so it is made without notifying Go's scheduler. Otherwise each local read
-// would wake the scheduler's monitor thread.
+// boottime reads the monotonic clock that times read leases. This clock keeps running while the machine is suspended,
+// so a suspend cannot extend a lease.
+//
+// RawSyscall is safe here, because the call cannot block. A normal system call would wake the Go scheduler's monitor
+// thread for each LocalRead.
 func boottime() shard.Instant {
 	var t unix.Timespec
 	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0); errno != 0 {
@@ -26,9 +28,11 @@ func boottime() shard.Instant {
 	return shard.Instant(t.Nano())
 }
 
-// finishReads answers reads with their results. A lease must still hold now, after the value was read (R17);
-// otherwise the read falls back to ReadIndex. A read is retried later if it must wait for an expiry to be committed,
-// or for memory for its reply.
+// finishReads answers reads with their results. A read is retried instead in three cases:
+//
+//   - It relied on a lease that no longer holds now, after the value was read (R17). The retry uses ReadIndex.
+//   - There is no memory for its reply.
+//   - It found expired data whose expiry must first be committed to the log.
 func finishReads(batch []*Request) {
 	s := batch[0].store
 	now := shard.Instant(0)
@@ -57,7 +61,9 @@ func finishReads(batch []*Request) {
 			}
 		}
 		found := r.found
-		r.found = nil // Free the result, because the request stays reachable as long as its batch does.
+		// Clear r.found, so that the response can be garbage collected once it is sent. The Request may live much
+		// longer, because the requests that arrived together are freed together.
+		r.found = nil
 		r.respond(found)
 	}
 	s.metrics.read(leased-len(late), len(late))
@@ -66,7 +72,8 @@ func finishReads(batch []*Request) {
 	}
 }
 
-// leaseExpired holds reads of one shard whose lease ended before they finished.
+// leaseExpired is an event that lists reads of one shard whose read lease ended before they finished. The worker
+// discards their results, and runs them again with ReadIndex.
 type leaseExpired []*Request
 
 func (e leaseExpired) handle(w *worker) {

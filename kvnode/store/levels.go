@@ -46,15 +46,19 @@ func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	return nil
 }
 
-// expiresFields reports whether a command sets the expiry of hash fields. Command.Level does not check that,
-// because a leader of an older release proposes such an op in its own format.
+// expiresFields reports whether a command sets the expiry of hash fields, which needs level.FieldExpiry.
+//
+// This check is deliberately not part of Command.Level, which also runs when log entries are decoded. A leader of an
+// older release may put such an op in an entry of a lower feature level, and that entry must still decode.
 func expiresFields(c command.Command) bool {
 	return (c.Kind == command.Collection || c.Kind == command.CollectionRead) && collection.ExpiresFields(c.Value)
 }
 
-// ifLeading returns the given error on the leader, and NOT_LEADER on other replicas. A follower may not have applied
-// the shard's newest feature level. If a follower refused a request for that reason, the router would fall back to a
-// method that is not atomic.
+// ifLeading returns the given error on the leader, and NOT_LEADER on other replicas. It is for errors that a lagging
+// follower could report wrongly.
+//
+// For example, a follower may still be at an old feature level. If it reported that, the router would needlessly fall
+// back to an older, non-atomic implementation of the command.
 func (h *replicaHandle) ifLeading(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	return cmp.Or(h.raft.CheckLeading(), d)
 }

@@ -13,14 +13,16 @@ type phase string
 
 const (
 	phaseAbsent    phase = "absent"
-	phaseReserving phase = "reserving" // the replica's ID is being written to the catalogue
+	phaseReserving phase = "reserving" // the replica's ID is being persisted
 	phaseReserved  phase = "reserved"  // the replica has no data, and an ID that Raft has never used
-	phaseBuilding  phase = "building"  // like phaseReserved, while a split copies the parent's data (S6)
+	phaseBuilding  phase = "building"  // the replica is a split's child, and waits for a copy of the parent's data (S6)
 	phaseForming   phase = "forming"   // the replica's log and space are being created
 	phaseRunning   phase = "running"   // a worker drives the replica
-	phaseSealing   phase = "sealing"   // the seal or fetched entries are being written (R19, R61)
-	phaseSealed    phase = "sealed"    // the replica is stopped, and may wait for a snapshot (R20)
-	phaseDropping  phase = "dropping"  // the replica's catalogue row and space are being removed
+	// In phaseSealing, the store is writing the replica's seal (R19), or adding data to the sealed replica. That data
+	// comes from another store's journal (R61), or from the parent of a split.
+	phaseSealing  phase = "sealing"
+	phaseSealed   phase = "sealed"   // the replica is stopped, and may wait for a snapshot (R20)
+	phaseDropping phase = "dropping" // the store's record of the replica, and its space, are being removed
 )
 
 // transitions lists the phases that may follow each phase (S2).
@@ -31,7 +33,8 @@ var transitions = map[phase][]phase{
 	phaseReserved:  {phaseForming, phaseSealing, phaseDropping},
 	phaseForming:   {phaseRunning, phaseAbsent, phaseReserved, phaseBuilding, phaseSealed}, // a failure restores the previous phase
 	phaseRunning:   {phaseSealing, phaseDropping},
-	// phaseDropping follows if an earlier Discard instruction reaches the worker before the seal does.
+	// A replica goes from phaseSealing to phaseDropping if an earlier Discard instruction reaches the worker before
+	// the request to seal does.
 	phaseSealing:  {phaseSealed, phaseDropping},
 	phaseSealed:   {phaseReserving, phaseForming, phaseSealing, phaseDropping},
 	phaseDropping: {phaseAbsent},
@@ -45,11 +48,16 @@ type lifecycle struct {
 	reported
 	// request is set while a sealed replica waits for a snapshot.
 	request *snapshotRequest
-	// incoming is the snapshot being received. It may outlast the replica.
+	// incoming is the snapshot being received. It may still be set after the replica has been removed.
 	incoming *incomingSnapshot
 	shortage shortage
-	// These fields apply to the child of a split. The field hold measures how long the child has waited for its
-	// parent to end. The field rescuing is set while the child's data is being copied from the parent as a fallback.
+	// These fields apply to the child of a split.
+	//
+	// The child waits for this store's replica of the parent to complete the split. "hold" is the timer that limits
+	// this wait.
+	//
+	// If no reachable store has the child's data, the data is copied from the parent again. "rescuing" is set during
+	// that copy.
 	hold     copyHold
 	rescuing bool
 }
@@ -58,18 +66,20 @@ type lifecycle struct {
 // reported only once it is durable (S3). While a change is being written, the fields still describe the previous
 // phase, or are all nil.
 type reported struct {
-	reserved *localpb.Replica // reserved is set in phaseReserved, and for the child of a split in phaseBuilding.
+	// reserved is the record of a replica that has an ID but has not started. It is set in phaseReserved and
+	// phaseBuilding.
+	reserved *localpb.Replica
 	running  *replicaHandle
 	sealed   *sealedReplica
 }
 
-// busy reports whether a change of the replica is being written.
+// busy reports whether the replica is in a transitional phase, which ends when a write to the disk has completed.
 func (l *lifecycle) busy() bool {
 	return l.phase == phaseReserving || l.phase == phaseForming || l.phase == phaseSealing || l.phase == phaseDropping
 }
 
-// lifecycleOf returns the record of a shard. For an absent replica it returns a new record, which enters
-// Store.replicas with its first transition. The caller holds s.mu.
+// lifecycleOf returns the lifecycle state of this store's replica of a shard. If there is no replica, it returns a
+// new value, which is added to Store.replicas only when its phase changes. The caller holds s.mu.
 func (s *Store) lifecycleOf(id ident.ShardID) *lifecycle {
 	if l := s.replicas[id]; l != nil {
 		return l
@@ -105,14 +115,14 @@ func (s *Store) setRequest(l *lifecycle, x *snapshotRequest) {
 	}
 }
 
-// update changes the record of a shard under s.mu.
+// update calls the given function with the lifecycle state of a shard's replica, while holding s.mu.
 func (s *Store) update(id ident.ShardID, change func(*lifecycle)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change(s.lifecycleOf(id))
 }
 
-// phaseReached reports that a replica's new phase is durable in the catalogue.
+// phaseReached reports that a replica's new lifecycle phase has been synced to disk.
 type phaseReached struct {
 	shard ident.ShardID
 	phase phase

@@ -18,17 +18,20 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A sealed replica starts the next generation exactly at that generation's base (R20). Two replicas that started
-// below the base could elect a leader and lose the entries in between. A replica that is behind the base fetches the
-// missing entries (journal_fetch.go). If no store has them, or the replica's history has diverged, it gets a snapshot
-// from a member of the new generation.
+// A sealed replica must reach the next generation's base before it starts that generation (R20). Otherwise two
+// lagging replicas could elect a leader, and the entries that both lack would be lost.
+//
+// A lagging replica fetches the missing entries (journal_fetch.go). That fails if no store has them, or if the
+// replica's history has diverged. The replica then gets a snapshot from a member of the new generation.
 
-// snapshotRequest is a sealed replica's wait for the entries or the snapshot that start its next generation.
-// Store.mu guards it.
+// snapshotRequest tracks a sealed replica's request for the data that it needs to start its next generation: missing
+// log entries, or a snapshot. Store.mu guards it.
 type snapshotRequest struct {
 	sealed   *sealedReplica
 	promised *metapb.Shard
-	ticks    int // ticks counts the ticks since the first request. It determines when to ask again, and which member.
+	// ticks is how long the sealed replica has been asking for its missing data. It determines when to ask again, and
+	// which member to ask.
+	ticks int
 	// entriesFailed says that catching up with journal entries has failed, so the replica needs a snapshot.
 	entriesFailed bool
 }
@@ -51,7 +54,7 @@ func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
 	// The new generation inherits the fence and the list of removed replica IDs, so that outdated membership changes
 	// are still rejected.
 	conf.Fence, conf.Departed = d.conf.Fence, d.conf.Departed
-	if f.BaseIndex == 0 { // no replica had started any generation
+	if f.BaseIndex == 0 { // A base of zero means that no replica of the shard has ever run, so start without data.
 		state = emptyState(promised)
 		conf.Index = state.Applied.Index
 	}
@@ -115,7 +118,8 @@ func (x *snapshotRequest) send(w *worker, to ident.PeerID) {
 	o.envelopes = append(o.envelopes, m)
 }
 
-// nextSource returns the member to ask at this tick, or zero.
+// nextSource returns the replica to ask for the missing entries or a snapshot. It returns zero if no request is to be
+// sent at this tick.
 func (x *snapshotRequest) nextSource(own ident.StoreID) ident.PeerID {
 	turn := x.ticks
 	x.ticks++
@@ -131,14 +135,16 @@ func (x *snapshotRequest) nextSource(own ident.StoreID) ident.PeerID {
 	from := ident.StoreID(x.promised.Formation.Source)
 	source := slices.IndexFunc(others, func(p ident.PeerID) bool { return p.Store() == from })
 	if source < 0 && from != own && from != 0 {
-		// The source store has the data up to the base, but is not a member. Only the store part of the ID matters.
+		// Formation.Source is the store that is known to have the data up to the base. Ask it too, even though it is
+		// not a member. Its replica ID is made up, because only the store part of the ID matters.
 		source = len(others)
 		others = append(others, ident.NewPeerID(from, 1, 1))
 	}
 	if len(others) == 0 {
 		return 0
 	}
-	// Every second request, starting with the first, goes to the source: the store that is known to have the base.
+	// Send every second request to the source, the store that is known to have the data. The other requests rotate
+	// through the whole list. The first request goes to the source.
 	turn /= requestEveryTicks
 	if turn%2 == 0 && source >= 0 {
 		return others[source]
@@ -173,7 +179,8 @@ func (s *Store) checkRequested(l *lifecycle, h *snapshot.Header) (*snapshotReque
 	return x, nil
 }
 
-// startGeneration starts the waiting replica from the staged snapshot, and releases the replica's old data (R63).
+// startGeneration starts a sealed replica in its new generation, from the received snapshot. The replica's old data
+// is dropped if other replicas hold all its writes. Otherwise it is kept for an administrator (R63).
 func (r *incomingSnapshot) startGeneration() error {
 	s, x := r.store, r.request
 	f, err := r.loadCreation()
@@ -192,7 +199,7 @@ func (r *incomingSnapshot) startGeneration() error {
 	return nil
 }
 
-// loadCreation checks the staged snapshot and prepares a replica from it.
+// loadCreation checks the received snapshot, and returns the description of a replica that starts from it.
 func (r *incomingSnapshot) loadCreation() (*creation, error) {
 	view, err := r.store.config.Engine.View(r.space)
 	if err != nil {

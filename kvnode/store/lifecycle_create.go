@@ -21,16 +21,15 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A replica is created in steps, and a crash may follow any of them:
+// Two instructions of the placement driver create a replica. A crash may follow any of their steps:
 //
-//	Reserve  the recorder writes an unused replica ID to the catalogue
-//	Form     the worker publishes an empty log for that ID
-//	         the applier creates the space and marks the row running, in one synced batch
+//	Reserve  the store persists a record of the replica, with an unused replica ID
+//	Form     the worker writes an empty log for that ID
+//	         the applier creates the space and marks the record as running, in one synced batch
 //	         the worker starts the replica
 //
-// A row becomes running only after its log is in the segments, so a crash never leaves a new
-// replica without a log. The placement driver repeats an instruction until a report shows it
-// done.
+// The record is marked as running only after the log is in the segments, so a crash never leaves a new replica
+// without a log. The placement driver repeats an instruction until the store reports it as done.
 
 // reserve allocates a replica ID for the shard.
 func (s *Store) reserve(l *lifecycle, promised *metapb.Shard) {
@@ -44,7 +43,7 @@ func (s *Store) reserve(l *lifecycle, promised *metapb.Shard) {
 	})
 }
 
-// recordReserved writes the catalogue row of a replica that has only an ID.
+// recordReserved persists the record of a replica that has an ID, but no data or log yet.
 func (s *Store) recordReserved(l *lifecycle, row *localpb.Replica) {
 	s.become(l, phaseReserving)
 	s.recorder.records.post(record{
@@ -53,11 +52,12 @@ func (s *Store) recordReserved(l *lifecycle, row *localpb.Replica) {
 	})
 }
 
-// form starts a generation on this store. The first generation starts from an empty replica that has only an ID. A
-// later generation starts from a sealed replica at the base (R20).
+// form starts a generation of a shard on this store. The first generation starts from an empty replica. A later
+// generation starts from a sealed replica that has reached the base (R20).
 //
-// Two kinds of replica are sealed first: a replica that missed the end of its generation, and the child of a split
-// that must begin without a local copy of its parent's data (S17).
+// For a later generation, the replica may not be sealed yet. It may have missed the end of its generation. Or it may
+// be a split's child that has no local copy of the parent's data (S17). In both cases this call only seals the
+// replica, and a later call starts it.
 func (s *Store) form(l *lifecycle, promised *metapb.Shard) {
 	h, d := l.running, l.sealed
 	switch row := l.reserved; {
@@ -94,9 +94,9 @@ func emptyState(promised *metapb.Shard) fsm.State {
 	return state
 }
 
-// firstBase is the log position at which a new shard starts. No entry lists the first members, so a replica that is
-// added later must learn them from a snapshot. The log starts after an entry 1 that never existed, which forces Raft
-// to send that snapshot.
+// firstBase returns the log position at which a new shard starts. The index is 1 rather than 0, so Raft believes that
+// entry 1 was compacted. Raft must therefore send a snapshot to any replica that is added later. That replica needs
+// the snapshot to learn the shard's first members, which no log entry lists.
 func firstBase(generation uint32) raftlog.Position {
 	return raftlog.Position{Index: 1, Term: ident.FirstTerm(generation)}
 }
@@ -122,23 +122,25 @@ type creation struct {
 	catalogue *localpb.Replica
 	conf      fsm.Configuration
 	state     fsm.State
-	// space names the space with the replica's data; zero means that a space must be created. The field former names
-	// the space that is being replaced, if any. If writeState is set, the fields state and conf are written into the
-	// replica's space.
+	// "space" holds the new replica's data. If it is zero, a space must be created. "former" holds the old data that
+	// is being replaced, if any. If writeState is set, "state" and "conf" are written into the new replica's space.
 	space, former engine.Space
 	writeState    bool
-	// heldIndex is the index up to which other stores have the data. It is set if an empty space replaces the former
-	// space (R74).
+	// heldIndex is set if the store gives up a replica's old data to free disk space for a snapshot (R74). Other
+	// stores hold the shard's writes up to this log index. The index helps to decide whether the old data may be
+	// deleted.
 	heldIndex    uint64
 	incoming     *incomingSnapshot // the snapshot that supplied the space, if any
-	origin       *splitChild       // the split that supplied the space, if any
-	rejoinReason string            // rejoinReason says why the replica must rejoin its group with a new ID. It is empty otherwise.
+	origin       *splitChild       // set if the replica is a split's child that starts from a local copy
+	rejoinReason string            // rejoinReason is set if the replica must rejoin its group with a new ID, and says why.
 	damage       *localpb.Damage
 	maxVote      uint64
 	late         bool // late says that this replica has missed the generation's first election.
 
-	log               *raftlog.Log // created by the worker
-	view, machineView engine.View  // made by the applier
+	log *raftlog.Log // the new replica's empty Raft log, which the worker creates
+	// Both views read the new replica's data. "view" is for the replicaHandle, and machineView is for the state
+	// machine. The applier opens them.
+	view, machineView engine.View
 }
 
 func (f *creation) identity() shard.Identity {
@@ -159,13 +161,15 @@ func (f *creation) handle(w *worker) {
 		f.fail(w)
 		return
 	}
-	// Cancel any pending removal of a log with the same ID from a failed attempt. The new log replaces that log.
+	// An earlier, failed attempt may have queued the removal of this replica ID's log. Cancel that removal, or it
+	// would delete the new log.
 	w.logs.tombstones = slices.DeleteFunc(w.logs.tombstones, func(g raftlog.Frame) bool { return g.Peer == id.Peer })
 	w.whenPersisted(imagePersisted{f})
 }
 
-// fail restores the replica's previous phase. It triggers no report, because the placement driver would answer by
-// repeating the instruction, which would cause a tight loop.
+// fail restores the replica's previous phase after a failed creation. It deliberately triggers no report to the
+// placement driver. A report would make the driver repeat the instruction at once, and the creation would fail in a
+// tight loop.
 func (f *creation) fail(w *worker) {
 	w.store.update(f.identity().Shard, func(l *lifecycle) { w.store.become(l, l.previous) })
 	if f.incoming != nil {
@@ -173,19 +177,19 @@ func (f *creation) fail(w *worker) {
 	}
 }
 
-// imagePersisted reports that the empty log is persisted and the space may be created.
+// imagePersisted reports that a new replica's empty Raft log is persisted, so the replica's space may now be created.
 type imagePersisted struct{ *creation }
 
 func (e imagePersisted) handle(w *worker) { w.applier.jobs.post(job{task: e.creation}) }
 
-// execute creates the space of a new replica, and records the replica in the store's catalogue.
+// execute creates the space of a new replica, and records the replica in the store's persisted list of replicas.
 func (f *creation) execute(a *applier) bool {
 	a.store.mu.Lock()
 	stopping := a.store.stopping
 	a.store.mu.Unlock()
 	if stopping && f.space == 0 {
-		// Skip the creation, because hundreds of queued creations would delay the stop by minutes. The placement
-		// driver repeats the instruction after the restart, as it does after a crash.
+		// The store is stopping, so skip the creation. Hundreds of queued creations would delay the stop by minutes.
+		// The placement driver repeats the instruction after the restart, as it does after a crash.
 		return true
 	}
 	err := a.prepareSpace(f)
@@ -226,7 +230,7 @@ func (a *applier) prepareSpace(f *creation) error {
 	return err
 }
 
-// commitCreation writes the initial state and the catalogue row in one synced batch.
+// commitCreation writes a new replica's initial state, and the store's record of that replica, in one synced batch.
 func (a *applier) commitCreation(f *creation, space engine.Space) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
@@ -247,7 +251,8 @@ func (a *applier) commitCreation(f *creation, space engine.Space) error {
 	return a.store.config.Engine.Commit(b, true)
 }
 
-// created reports that a new replica's space exists and is in the catalogue, or else why the creation failed.
+// created is an event that tells the worker the result of creating a replica. If "failed" is nil, the replica's space
+// and record are on disk.
 type created struct {
 	*creation
 	failed error
@@ -267,10 +272,12 @@ func (e *created) handle(w *worker) {
 	replica, err := shard.NewReplica(id, e.log, e.state.Applied, e.conf, w.store.firstNumber(), false, w.raftConfig())
 	invariant.NoError(err, "start a new replica")
 	h.raft = replica
-	replica.Durable(e.state.Applied.Index) // commitCreation has synced the state
+	replica.Durable(e.state.Applied.Index) // the state was synced when the replica was created
 	w.addReplica(h)
 	if e.origin != nil {
-		e.origin.begun.Store(true) // Set this flag before the phase changes. Otherwise the split would drop the child's space.
+		// This replica is a split's child, and has taken over a space that the split filled. Tell the split so before
+		// the phase changes below. Otherwise the split would consider the space unused, and drop it.
+		e.origin.begun.Store(true)
 	}
 	phaseReached{id.Shard, phaseRunning, reported{running: h}}.handle(w)
 	if e.incoming != nil {
@@ -282,8 +289,9 @@ func (e *created) handle(w *worker) {
 		w.splits.childBegun(h)
 		return
 	}
-	// The first member campaigns at once, which saves a new group an election timeout. A member that has missed that
-	// first election also campaigns at once.
+	// Campaign at once, so that a new group need not wait for an election timeout. Normally only the first voter in
+	// the list does this. A replica that starts late campaigns too, because the first election may have failed
+	// without its vote.
 	if e.conf.Votes(id.Peer) && (e.late || e.conf.Voters[0] == uint64(id.Peer)) && w.checkPermit(h) {
 		h.raft.Campaign()
 		w.touch(h)

@@ -12,14 +12,16 @@ import (
 )
 
 // A replica that lost its log has a new ID (R6). The new ID is in no Raft configuration, so the replica neither
-// campaigns nor counts towards a quorum. That ends when the leader replaces the old ID with the new ID, in one joint
-// change (R7). Join requests get no reply and are repeated (P-7).
+// campaigns nor counts towards a quorum. The replica sends join requests, which ask the leader to replace the old ID
+// with the new ID in one joint change (R7). These requests get no reply, so the replica repeats them until it has
+// joined (P-7).
 
-// requestJoin asks the other members' stores to add this replica's new ID to the group. It asks at every tick, until
-// the replica has applied a non-joint configuration in which it votes. Requests to one store share a frame.
+// requestJoin asks the other members to add this replica's ID to the Raft group. A replica needs that after losing
+// its log, because it then has a new ID. It asks at every tick, until it has applied a non-joint configuration in
+// which it votes.
 //
-// A new, empty replica asks too: the store's previous replica ID may be a member that lost its log before it received
-// any data.
+// A replica that has no data yet asks too. It may also have lost its log, in which case the group knows only its old
+// ID.
 func (w *worker) requestJoin(h *replicaHandle) {
 	conf := h.raft.Configuration()
 	if h.rejoinReason == "" && h.damage == nil && conf.Index > 0 {
@@ -32,15 +34,16 @@ func (w *worker) requestJoin(h *replicaHandle) {
 		h.rejoinReason = ""
 		fallthrough
 	case joined:
-		// A replica that was still empty when it lost its log has no rejoinReason, but its record of possible data
-		// loss must be cleared too.
+		// The replica has joined its group, so delete any record that says it may have lost data. Do so even without
+		// a rejoinReason. A replica that lost its log while still empty has such a record, but no rejoinReason.
 		w.clearDamage(h)
 		return
 	case h.rejoinReason == "" && conf.Index > 0:
 		return
 	}
 	for _, store := range h.joinTargets() {
-		// Only the store part of the ID matters: see handleJoin.
+		// Only the store in this replica ID matters. The boot and the number are placeholders, which the receiver
+		// ignores.
 		to := ident.NewPeerID(store, 1, 1)
 		o := w.outgoing(store)
 		o.envelopes = append(o.envelopes, transport.Envelope{
@@ -50,7 +53,8 @@ func (w *worker) requestJoin(h *replicaHandle) {
 	}
 }
 
-// joinTargets lists the stores that may host the leader.
+// joinTargets lists the other stores on which the shard's leader may be. Requests to join the group go to all of
+// them.
 func (h *replicaHandle) joinTargets() []ident.StoreID {
 	own, conf := h.raft.Identity().Peer.Store(), h.raft.Configuration()
 	var stores []ident.StoreID
@@ -65,8 +69,9 @@ func (h *replicaHandle) joinTargets() []ident.StoreID {
 	return slices.DeleteFunc(stores, func(id ident.StoreID) bool { return id == own })
 }
 
-// clearDamage deletes the record that the replica may have lost data. By now the replica has applied all entries up
-// to the membership change that added it, so nothing is missing.
+// clearDamage deletes the replica's Damage record, which says that the replica may have lost data. It is called once
+// the replica has joined its group. The replica has then applied all entries up to the membership change that added
+// it, so nothing is missing.
 func (w *worker) clearDamage(h *replicaHandle) {
 	if h.damage == nil {
 		return
@@ -78,13 +83,14 @@ func (w *worker) clearDamage(h *replicaHandle) {
 	})
 }
 
-// damageCleared reports that the record of a replica's possible data loss has been deleted.
+// damageCleared is the event that follows the deletion of a replica's Damage record. That record marked the replica
+// as possibly missing data. The worker ignores the event.
 type damageCleared struct{}
 
 func (damageCleared) handle(*worker) {}
 
-// handleJoin passes a join request to the replica. The addressee is not checked: any leader of
-// the generation may add the sender.
+// handleJoin handles a message in which another replica asks to join the Raft group. It does not check the addressee,
+// m.To, because any leader of the generation may add the sender.
 func (h *replicaHandle) handleJoin(m *transport.Envelope) {
 	if id := h.raft.Identity(); m.Generation == id.Generation && m.From.Store() != id.Peer.Store() {
 		h.raft.Wake()

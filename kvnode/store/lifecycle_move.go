@@ -16,19 +16,23 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// The placement driver moves replicas with instructions (R23). On the target store,
-// Create makes an empty replica, which the leader then adds to the group. On the source
-// store, Discard drops the replica in steps, and a crash may follow any of them:
+// The placement driver moves replicas with instructions (R23). On the target store, Create makes an empty replica,
+// which the leader then adds to the group. On the source store, Discard drops the replica in steps, and a crash may
+// follow any of them:
 //
 //	discard      the worker stops the replica
-//	dropRunning  the applier deletes its row in one synced batch, and then its space,
-//	             unless that must be kept (R63); a start drops any space without a record
-//	dropped      the worker frees its log, and the store stops reporting it
+//	dropRunning  the applier deletes the store's record of the replica in one synced batch,
+//	             and then the replica's space, unless the data must be kept (R63)
+//	dropped      the worker frees the replica's log, and the store stops reporting the replica
 //
-// A sealed replica is dropped the same way, without the first step.
+// If a crash leaves a space without a record, the next start drops that space. A sealed replica is dropped in the
+// same steps, without the first.
 
-// create makes an empty replica that is in no Raft configuration. The replica's ID is written to the catalogue before
-// the store reports the replica. A replica of an earlier generation is dropped first.
+// create makes an empty replica, which the leader can later add to the Raft group. The replica's ID is persisted
+// before the placement driver hears of the replica.
+//
+// The store may still have an old replica of the shard: one from an earlier generation, or one that never started. In
+// that case this call only removes the old replica. The driver then repeats its instruction.
 func (s *Store) create(l *lifecycle, promised *metapb.Shard) {
 	others := coverage.Others{Shard: proto.CloneOf(promised)}
 	switch h, d := l.running, l.sealed; {
@@ -52,8 +56,8 @@ func (s *Store) createEmpty(promised *metapb.Shard) {
 	})
 }
 
-// discard starts to drop a replica, if the replica has the given ID and the shard's record no longer lists this
-// store.
+// discard starts to drop the replica with the given ID, as the placement driver has instructed. It ignores the
+// instruction if instr.Shard still assigns the shard to this store.
 func (s *Store) discard(l *lifecycle, instr *pdpb.Order, peer ident.PeerID) {
 	id := l.shard
 	if slices.Contains(instr.Shard.Stores, uint64(s.config.Store)) {
@@ -61,8 +65,8 @@ func (s *Store) discard(l *lifecycle, instr *pdpb.Order, peer ident.PeerID) {
 		return
 	}
 	others := coverage.Others{Shard: proto.CloneOf(instr.Shard), Index: instr.GetDiscard().GetHeldIndex()}
-	// A placement driver of an older release sends no index. Its instruction implies that other replicas hold all
-	// writes of the generation (R23).
+	// HeldIndex is the log index up to which other replicas hold the shard's writes. A placement driver of an older
+	// release omits the field. In that case, assume that the other replicas hold all writes of the generation (R23).
 	if instr.GetDiscard().HeldIndex == nil {
 		others.Index = math.MaxUint64
 	}
@@ -99,8 +103,9 @@ type discard struct {
 	others coverage.Others
 }
 
-// handle stops the replica and abandons its queued jobs. Nothing happens while a snapshot is being installed, or
-// while the log cannot be written. In these cases the placement driver repeats the instruction later.
+// handle stops the replica, and drops the work that the replica has queued for the applier. If a snapshot is being
+// installed or the log cannot be written, handle does nothing, and the placement driver repeats the instruction
+// later.
 func (e discard) handle(w *worker) {
 	h := w.replicas[e.id]
 	if h == nil || h.raft.Identity().Peer != e.peer || h.raft.Switching() || w.logs.stuck {
@@ -109,7 +114,7 @@ func (e discard) handle(w *worker) {
 	w.store.log.Info("replica discarded", "shard", e.id, "replica", e.peer, "applied", h.appliedIndex.Load())
 	w.store.update(e.id, func(l *lifecycle) { w.store.become(l, phaseDropping) })
 	h.raft.Retire(w.store.noReplica(e.id))
-	w.touch(h) // Collect the replica's output once more, which releases any staged snapshot.
+	w.touch(h) // Collect the replica's Raft output once more, which frees any snapshot that was received but not installed.
 	h.raft.Spilling().Clear()
 	delete(w.replicas, e.id)
 	w.byShard = without(w.byShard, h)
@@ -122,7 +127,7 @@ func without(list []*replicaHandle, h *replicaHandle) []*replicaHandle {
 	return slices.DeleteFunc(list, func(each *replicaHandle) bool { return each == h })
 }
 
-// dropRunning deletes a replica that its worker has stopped.
+// dropRunning is the applier's task that deletes a formerly running replica, after the worker has stopped it.
 type dropRunning struct {
 	replica *replicaHandle
 	others  coverage.Others
@@ -138,7 +143,8 @@ func (t dropRunning) execute(a *applier) bool {
 	return true
 }
 
-// deleteRow removes a replica and its records from the catalogue, and releases its data.
+// deleteRow deletes the store's records about a replica. It also deletes the replica's data, if other replicas
+// provably hold all its writes.
 func (a *applier) deleteRow(id ident.ShardID, others coverage.Others) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
@@ -164,7 +170,7 @@ func (d dropSealed) execute(a *applier) bool {
 	return true
 }
 
-// dropped reports that the replica is removed from the catalogue.
+// dropped tells the worker that the store's record of the replica has been deleted.
 type dropped struct{ replica *replicaHandle }
 
 func (e dropped) handle(w *worker) {
@@ -176,8 +182,8 @@ func (e dropped) handle(w *worker) {
 
 func (e dropped) abandon() { e.replica.view.Release() }
 
-// writeTombstones frees the logs of dropped replicas. If the files are full, a later turn
-// retries.
+// writeTombstones writes the records that mark the Raft logs of dropped replicas as deleted. If the segment files are
+// full, a later turn retries.
 func (w *worker) writeTombstones() {
 	if len(w.logs.tombstones) > 0 && len(w.out.Frames) == 0 && w.logs.write(w.logs.tombstones) == nil {
 		w.logs.tombstones = nil

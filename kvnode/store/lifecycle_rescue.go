@@ -12,15 +12,21 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// ErrCopiedLog says that the store did not start, because its Raft log files are copies of the originals and hold
-// entries that the database lacks.
+// ErrCopiedLog says that the store refuses to start, because its Raft log files are copies of the files that it
+// wrote. A copy may be outdated, so the store cannot trust it. But ignoring these files would lose entries that the
+// database lacks.
 var ErrCopiedLog = errors.New("the Raft log is a copy")
 
-// checkCopiedLogs stops a start that would discard entries which only copied log files hold (R31a). Once a replica
-// has taken a new ID it can never use those entries, so the administrator must decide first.
+// checkCopiedLogs handles Raft log files that are copies of the originals, for example after a move to another disk
+// (R31a). A copy may be outdated, so the store normally ignores it and gives the replicas new IDs.
+//
+// If a copy has entries that the database lacks, ignoring it would lose them. checkCopiedLogs then fails the start.
+// An administrator must choose whether to use or to discard the copy.
 func (s *Store) checkCopiedLogs(recovery *segment.Recovery, rows []*localpb.Replica) error {
-	// The entries are of no use if the database has lost synced data (R39). They are not needed under SyncAlways,
-	// where every acknowledged write was synced to a database.
+	// Skip the check in two cases, where it is safe to ignore log files that are copies of the originals:
+	//
+	//   - The database has lost synced data. No log can be used then anyway (R39).
+	//   - The policy is SyncAlways. Every acknowledged write is then in some store's database.
 	if s.config.Suspect != nil || s.config.Sync == SyncAlways {
 		return nil
 	}
@@ -43,8 +49,8 @@ func (s *Store) checkCopiedLogs(recovery *segment.Recovery, rows []*localpb.Repl
 	return nil
 }
 
-// quarantineLogs keeps a copy of the previous boot's segments, unless all Raft logs in them are carried over into the
-// new segments (R39c).
+// quarantineLogs saves a copy of the previous boot's segment files if any Raft log in them is unusable. The originals
+// are removed later in the startup (R39c).
 func (s *Store) quarantineLogs(former segment.Manifest, recovery *segment.Recovery, renamed []*localpb.Replica) error {
 	later, err := s.config.Segments.HasLaterFiles()
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 // After a restart, a replica with an intact log keeps its ID. A replica that lost its log must take a new ID, because
 // it may have acknowledged entries that it no longer has (R30, P-1).
 
-// resume loads the catalogue, the applied state and the logs of the previous boot. It copies
+// resume loads the list of replicas, their applied state and their logs, as the previous boot left them. It copies
 // all logs into new segments before it removes the old ones (R29a).
 func (s *Store) resume() error {
 	rows, err := s.config.Local.Replicas()
@@ -89,7 +89,8 @@ func inCatalogue(rows []*localpb.Replica, space engine.Space) bool {
 	return false
 }
 
-// resumeRow loads the replica that one catalogue row describes. It reports whether it has given the replica a new ID.
+// resumeRow loads one replica at startup, given the store's record of it. It reports whether it has given the replica
+// a new ID.
 func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k replicaRecords) (renamed bool, err error) {
 	id := ident.ShardID(row.Shard.Id)
 	switch row.State {
@@ -118,8 +119,8 @@ func (s *Store) resumeRow(row *localpb.Replica, recovery *segment.Recovery, k re
 	return uint64(h.raft.Identity().Peer) != former, nil
 }
 
-// resumeUnstarted loads a replica whose ID Raft has never used. If the disk may have lost synced data, the ID may
-// have been used after all, so the replica gets a new ID (R39).
+// resumeUnstarted loads a replica that has an ID but, according to its record, has never run. If the disk may have
+// lost synced data, the replica may have run after all, so it gets a new ID (R39).
 func (s *Store) resumeUnstarted(row *localpb.Replica, p phase, k replicaRecords) (renamed bool) {
 	id := ident.ShardID(row.Shard.Id)
 	if s.config.Suspect != nil {
@@ -130,8 +131,9 @@ func (s *Store) resumeUnstarted(row *localpb.Replica, p phase, k replicaRecords)
 	return s.config.Suspect != nil
 }
 
-// resumeSealed loads a sealed replica, which normally keeps its unused ID. If the disk may have lost synced data, the
-// replica gets a new ID, because the record that the old ID was used may be lost too.
+// resumeSealed loads a sealed replica at startup. Sealing gave the replica a fresh ID for its next generation, and it
+// normally keeps that ID. But if the disk may have lost synced data, the replica may already have run under that ID.
+// It then gets another one.
 func (s *Store) resumeSealed(row *localpb.Replica, k replicaRecords) (renamed bool, err error) {
 	id := ident.ShardID(row.Shard.Id)
 	if s.config.Suspect != nil {
@@ -159,7 +161,8 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	removed := conf.Left(ident.PeerID(row.Peer))
 	switch {
 	case lost != nil && removed:
-		// The replica can no longer vote, and waits to be discarded.
+		// Give a removed replica an empty log under its old ID. It can no longer vote, and only waits to be
+		// discarded.
 		log = raftlog.New(ident.ShardID(row.Shard.Id), state.Generation, ident.PeerID(row.Peer), state.Applied, conf.ConfState, ident.FirstTerm(state.Generation))
 	case lost != nil:
 		s.notePossibleLoss(k, ident.ShardID(row.Shard.Id))
@@ -174,7 +177,8 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	if err != nil {
 		return nil, err
 	}
-	replica.Durable(state.Applied.Index) // the state is synced no later than in beginSegments
+	// The state counts as durable, because beginSegments syncs it before the replica runs.
+	replica.Durable(state.Applied.Index)
 	if lost != nil && removed {
 		replica.Retire(s.noReplica(id.Shard))
 	}
@@ -187,7 +191,7 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 	h.restoreVote(k, log.HardState())
 	switch {
 	case removed || conf.Index == 0:
-		// The replica does not rejoin: it was removed, or has never been a member.
+		// Set no rejoinReason for a replica that was removed from its group, or has never been a member.
 	case lost != nil:
 		h.rejoinReason = lost.Error()
 	case !slices.Contains(conf.Members(), id.Peer):
@@ -256,8 +260,8 @@ func (s *Store) recordResumed(rows []*localpb.Replica, k replicaRecords) error {
 	return nil
 }
 
-// beginSegments writes the logs into new files, records them in the manifest, and only then
-// removes the old files. No message is sent before it returns.
+// beginSegments writes the Raft logs into new segment files at startup. It saves the list of these files in the
+// engine, and only then removes the old files. The store sends no message until beginSegments has returned.
 func (s *Store) beginSegments() error {
 	manifest := segment.Manifest{Boot: s.config.Boot, Sequences: make([]segment.Span, len(s.workers))}
 	for i, w := range s.workers {
@@ -284,7 +288,7 @@ func (s *Store) beginSegments() error {
 		}
 	}
 	s.recorder.manifest = manifest
-	// The state that the previous boot applied may not be synced.
+	// Request a sync, in case the previous boot left applied state unsynced.
 	s.syncNow.notify()
 	return s.config.Segments.Sweep()
 }

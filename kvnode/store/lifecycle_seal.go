@@ -17,26 +17,26 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// When a shard loses a majority of its replica IDs, its generation ends. Each replica is stopped permanently before
-// it reports its state (R19). Otherwise a later Raft response of the replica could let a leader acknowledge writes
-// that no report includes.
+// A shard's generation ends when a majority of its replicas have lost their logs. The placement driver then recovers
+// the shard from the states that the replicas report. Each replica must stop for good before it reports (R19).
+// Otherwise it could still help a leader to commit writes that no report includes.
 //
 //	sealRequest  the worker stops the replica and drops its unsent messages
 //	writeSeal    the applier applies the queued entries and syncs the seal
 //	sealWritten  the store reports the sealed state
 //
-// A sealed replica has a new ID that Raft has never used. The replica stays stopped, across restarts, until its shard
-// is recovered or the recovery attempt is canceled.
+// Sealing gives the replica a fresh ID, under which it will run next. The replica stays stopped, across restarts,
+// until its shard is recovered or the recovery attempt is canceled.
 
-// sealedReplica is a replica that is stopped because its generation has ended. A value is immutable: each change
-// creates a new value.
+// sealedReplica is a replica that is stopped because its generation has ended. The struct is immutable: to change it,
+// make a copy.
 type sealedReplica struct {
 	row    *localpb.Replica
 	state  fsm.State // zero if the replica has no data
 	conf   fsm.Configuration
 	damage *localpb.Damage
-	// caughtUp says that the replica had to fetch entries before it could start the next generation. It has then
-	// probably missed that generation's first election.
+	// caughtUp is set once the replica has reached the next generation's base by fetching missing entries. Such a
+	// replica starts late, and has probably missed the first election. So it campaigns when it starts.
 	caughtUp bool
 }
 
@@ -66,7 +66,7 @@ func (s *Store) seal(l *lifecycle, promised *metapb.Shard, generation uint32, at
 	default:
 		row := &localpb.Replica{Shard: proto.CloneOf(promised)}
 		if l.reserved != nil {
-			row.Peer = l.reserved.Peer // Raft has never used the reserved ID
+			row.Peer = l.reserved.Peer // reuse the reserved ID, since Raft has never used it
 		} else {
 			row.Peer = uint64(s.newReplicaID())
 		}
@@ -94,7 +94,8 @@ type sealRequest struct {
 // handle stops the replica permanently.
 func (e *sealRequest) handle(w *worker) {
 	h := e.replica
-	if w.replicas[h.shard] != h { // the replica is being discarded
+	// If the replica has already left the worker, the store is discarding the replica, and no seal is needed.
+	if w.replicas[h.shard] != h {
 		return
 	}
 	w.submitCommitted(h) // Apply the committed entries first, because a recovery keeps only what some replica has applied.
@@ -111,7 +112,7 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	h.raft.Spilling().Clear()
 	w.byShard = without(w.byShard, h)
 	w.store.update(h.shard, func(l *lifecycle) {
-		if l.running == h { // otherwise a new handle has already replaced this handle
+		if l.running == h { // do nothing if a new handle has already replaced h
 			l.running = nil
 		}
 	})
@@ -134,7 +135,7 @@ func (w *worker) retire(h *replicaHandle, why *kvpb.ErrorDetail) {
 	}
 	h.raft.Retire(why)
 	w.txns.closeReplica(h, why)
-	w.touch(h) // Collect the replica's output once more, which releases any staged snapshot.
+	w.touch(h) // Collect the replica's Raft output once more, which frees any snapshot that was received but not installed.
 }
 
 // writeSeal is the applier's task that persists a seal, after the replica's queued entries have been applied. Syncing
@@ -190,8 +191,8 @@ func (s *Store) unseal(l *lifecycle, attempt uint64) {
 	}
 	row := proto.CloneOf(d.row)
 	if generation := row.Seal.Generation; generation > 1 && d.state.Generation < generation {
-		// The replica never started the generation whose seal is lifted. The replica may now start that generation,
-		// but earlier generations stay sealed.
+		// The canceled seal ended generation N, but this replica never started N. It must not run again in an older
+		// generation. So keep it sealed, but only up to N-1. It can then still start N later.
 		row.Seal.Generation--
 		next := *d
 		next.row = row
@@ -226,7 +227,7 @@ func (s *Store) loadSealed(row *localpb.Replica, damage *localpb.Damage) (*seale
 	}
 	defer view.Release()
 	d.state, d.conf, err = fsm.Load(view)
-	// Treat an unreadable state as possible data loss, as resumedState does for a running replica.
+	// If the applied state is corrupt, treat the replica as empty, and note that it may have lost data.
 	if errors.Is(err, engine.ErrDamaged) {
 		d.state = fsm.State{Generation: row.Seal.GetGeneration()}
 		d.damage = &localpb.Damage{PowerLost: damage.GetPowerLost(), Suspect: "its applied state is unreadable: " + err.Error()}

@@ -16,13 +16,14 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A clean stop saves the unapplied tail of every log in the database (R9). Replica IDs thus survive a planned reboot,
-// which erases segments in memory. They also survive a move to another disk (R31a). The next boot prefers valid
-// segments to the saved tails, because segments also hold older entries for followers.
+// The tail of a Raft log is its unapplied entries. A clean stop saves each tail in the database (R9). Replicas thus
+// keep their logs and IDs across a planned reboot, even if the segments were only in memory. They also keep them
+// across a move to another disk (R31a). The next boot prefers valid segments to the tails, because segments also hold
+// older entries for followers.
 //
-// One synced batch writes all tails. The next boot deletes them in the batch that records its own segments, before it
-// sends any message, so a tail is never used twice. A start that fails before that batch has acknowledged nothing,
-// and leaves the tails in place.
+// One synced batch writes all tails. A tail must never be used twice. So the next boot deletes the tails before it
+// sends any message, in the batch that records its new segments. If that boot fails before the batch, it has
+// acknowledged nothing, and the tails remain valid.
 
 // saveTails saves the unapplied end of each replica's log in the database. It runs after the loops have ended. If it
 // fails, the logs remain only in the segment files.
@@ -65,10 +66,13 @@ func (s *Store) applyRemaining() {
 	}
 }
 
-// handleFinished handles the appliers' last results before the log tails are saved. A newly created replica is
-// already in the catalogue, so its tail must be saved too. After a snapshot install, the log matches the state only
-// once the worker has handled the event. An unfinished creation needs nothing: it is not in the catalogue, and the
-// placement driver repeats the instruction.
+// handleFinished makes the workers handle two kinds of result from their appliers, before a stopping store saves the
+// unapplied log entries:
+//
+//   - A replica was created. It is already recorded on disk, so its log must be saved too.
+//   - A snapshot was installed. The replica's log matches its state only once the worker knows that.
+//
+// An unfinished creation needs nothing: it is not recorded, and the placement driver repeats the instruction.
 func (s *Store) handleFinished() {
 	for _, w := range s.workers {
 		for _, e := range w.inbox.extractFinished() {
@@ -77,16 +81,22 @@ func (s *Store) handleFinished() {
 	}
 }
 
-// saveTail writes the unapplied end of one replica's log, and returns the size written. It skips a rejoining replica,
-// because no quorum depends on the new ID yet. It also skips a replica that is installing a snapshot, because the log
-// does not match the state until the install ends.
+// saveTail adds the unapplied entries of one replica's log to b, and returns their size. It skips a replica in these
+// cases:
+//
+//   - The replica is still rejoining its group under a new ID. No quorum depends on its log yet.
+//   - The replica is installing a snapshot. Its log does not match its data until the installation ends.
+//   - The entries exceed maxTailBytes or "room".
 func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
 	if h.rejoinReason != "" || h.raft.Switching() {
 		return 0
 	}
 	id, state := h.raft.Identity(), h.machine.State()
 	replica := h.raft
-	if h.isRestarting() { // the state may come from a snapshot, which this handle's log does not match
+	// The repair of a suspended replica may just have replaced the data with a snapshot. The log matches the new data
+	// only after the repair's last step, which restarts the Raft replica. Take that step now, before the log is
+	// saved.
+	if h.isRestarting() {
 		var err error
 		replica, err = replica.Restart(state.Applied, h.machine.Configuration())
 		invariant.NoError(err, "restart a suspended replica")
@@ -160,7 +170,7 @@ func (s *Store) addTails(recovery *segment.Recovery, rows []*localpb.Replica) er
 		}
 		state, err := s.loadState(engine.Space(row.Space))
 		if errors.Is(err, engine.ErrDamaged) {
-			continue // the replica gets a new ID
+			continue // The saved entries are of no use without a readable state. The replica will get a new ID.
 		}
 		if err != nil {
 			return fmt.Errorf("read the state of shard %d: %w", row.Shard.Id, err)

@@ -6,39 +6,46 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// For applier.go.
+// Limits on applying committed entries (applier.go).
 const (
-	// maxQueuedBatches bounds the applier's queue. A few batches are enough to keep the applier busy. The rest waits
-	// in the worker's applyQueue, where urgent jobs can go first.
+	// maxQueuedBatches is the capacity of the applier's queue, in engine batches. A few batches are enough to keep
+	// the applier busy. Further entries wait in the worker's applyQueue, where leaders' entries can overtake those of
+	// followers.
 	maxQueuedBatches = 4
 )
 
-// For applier_pause.go.
+// Limits on pausing a slow shard to apply the entries of others (applier_pause.go).
 const (
-	// The applier pauses a long op each time that the op has read pauseBatches*TurnBytes bytes of collection nodes.
-	// That reading takes about 5 ms, so the extra commit of a pause costs comparatively little.
+	// pauseBatches sets how often the applier pauses a long op to serve other shards. It pauses each time the op has
+	// read pauseBatches*TurnBytes bytes of its collection, which is about every 5 ms. Each pause may need an extra
+	// engine commit, which is cheap in comparison.
 	pauseBatches = 2
-	// maxPaused bounds the jobs that are paused at once, and so the memory of unfinished ops. At this limit, a slow
-	// job runs without pausing.
+	// An applier can pause a slow op to serve other shards. maxPaused is the most ops that one applier may have
+	// paused at the same time. It bounds the memory of these unfinished ops. At the limit, the next slow op runs
+	// without a pause.
 	maxPaused = 2
 )
 
-// yieldPause is how long a worker does not yield to other goroutines after a slow yield (worker_yield.go). It is
-// long, because the first yield after the pause may delay a heartbeat again.
+// A worker yields the CPU before each turn, so that more requests can arrive (worker_yield.go). In an overloaded
+// process, a yield can take long enough to delay Raft heartbeats. After such a yield, the worker stops yielding for
+// yieldPause. The pause is long, because each new try risks another delay.
 const yieldPause = 30 * time.Second
 
-// For applyqueue.go.
+// Limits on the committed entries that wait to be applied (applyqueue.go).
 const (
-	maxDeferredEntries = 64 // maxDeferredEntries bounds the committed entries that one follower may put off applying.
+	// A follower defers applying committed entries, because applying them together is cheaper. maxDeferredEntries is
+	// the most entries that one follower may defer.
+	maxDeferredEntries = 64
 	// maxDeferredBytes bounds the size of the committed entries that all followers of one worker may put off
 	// applying.
 	maxDeferredBytes = 1 << 20
-	// maxDeferredTicks bounds how long an entry waits in a follower's log before it is applied. That limits the age
-	// of stale reads, and the writes that only the leader has applied. An entry that has already waited this long
-	// when its commit becomes known is applied at once.
+	// maxDeferredTicks is how long a follower may defer applying a committed entry. The time counts from the entry's
+	// arrival in the log, not from its commit. The limit keeps stale reads on followers recent. It also bounds the
+	// writes that only the leader has applied.
 	maxDeferredTicks = shard.MaxAgeTicks
-	// A follower defers applying its entries beyond the next tick only while they are below these limits. A larger
-	// batch gains little by waiting, and would then delay the entries of the store's leaders.
+	// A follower batches committed entries before it applies them. A batch may wait for more than one tick only while
+	// it is below both of these limits. A larger batch gains little by growing further, and applying it would delay
+	// the shards that this store leads.
 	smallRunEntries, smallRunBytes = 16, 8 << 10
 
 	// maxUrgentBytes is the largest batch of a leader's committed entries that may be applied ahead of the waiting
@@ -46,44 +53,45 @@ const (
 	maxUrgentBytes = 256 << 10
 )
 
-// For clocks.go.
+// Limits on comparing the stores' clocks (clocks.go).
 const (
 	// minClocks is the number of stores' clocks that must be compared to tell which clock is wrong. With fewer
 	// clocks, the result of the previous comparison stays in force.
 	minClocks = 3
 )
 
-// For collection_fetch.go.
+// Limits on sending parts of a collection to a router (collection_fetch.go).
 const (
-	// maxFetchBytes bounds the nodes that a FetchNodes returns in addition to the requested node.
+	// maxFetchBytes bounds the read-ahead when a router fetches one stored part of a collection. The response carries
+	// up to this many bytes of further parts.
 	maxFetchBytes = 4 << 20
 )
 
-// For collection_nodes.go.
+// Limits on reading a collection (collection_nodes.go).
 const (
-	// shortReadNodes is the most collection nodes that a read may load while it shares a batch with gets. It allows a
-	// few paths from root to leaf in a large collection. A read that needs more nodes starts over, and is served
-	// after the gets of its batch, like a page of a scan.
+	// shortReadNodes separates short reads of a collection from long ones. A large collection is stored as a tree,
+	// and a short read loads at most this many nodes: a few paths from root to leaf. A read that needs more starts
+	// over, and is served after the gets of its batch, so that it does not delay them.
 	shortReadNodes = 32
-	// A long read lets other goroutines run each time it has loaded this many bytes of collection nodes.
+	// readYieldBytes is how much of a collection a long read loads before it lets other goroutines run.
 	readYieldBytes = 256 << 10
 )
 
-// For cost.go.
+// Limits on reporting a request's cost to the router (cost.go).
 const (
-	// leastReportedWork is the least work, in bytes, that a response reports. Routers charge nothing for smaller
-	// amounts, and omitting the figure keeps small responses short.
+	// leastReportedWork is the smallest cost, in bytes processed, that a response reports to the router. Routers do
+	// not count smaller costs against quotas, and omitting the figure keeps small responses short.
 	leastReportedWork = 64 << 10
 )
 
-// For host_feed.go.
+// Limits on reading changes for watches (host_feed.go).
 const (
-	// shortPageBytes is the size of a page of changes when the store's memory for replies has no room for a full
-	// page.
+	// shortPageBytes is the reduced size limit of a response to a watch. It applies when the store's memory for
+	// replies has no room for a full page of changes.
 	shortPageBytes = 64 << 10
 )
 
-// For inbox.go.
+// Limits on a worker's queued input (inbox.go).
 const (
 	// Bounds of an inbox.
 	maxMessages     = 16 << 10
@@ -91,94 +99,99 @@ const (
 	maxRequests     = 64 << 10
 )
 
-// For lifecycle_adopt.go.
+// Timing of a sealed replica's requests for missing data (lifecycle_adopt.go).
 const (
-	// requestEveryTicks is the interval between two requests for a snapshot.
+	// requestEveryTicks is the interval at which a replica repeats its request for a snapshot or for missing entries.
 	requestEveryTicks = 4
 )
 
-// For journal_fetch.go and journal_send.go.
+// Limits on fetching entries from another store's journal (journal_fetch.go, journal_send.go).
 const (
-	// journalOnlyTicks is how long a sealed replica asks the members in turn for journal entries only. After that
+	// journalOnlyTicks is how long a sealed replica asks for journal entries without accepting a snapshot. After that
 	// time, a member that lacks the entries may send a snapshot instead.
 	journalOnlyTicks = 8 * requestEveryTicks
-	// excerptBatches bounds the entries of one response, as a multiple of TurnBytes. maxQueuedExcerptBytes bounds the
-	// fetched entries that wait for an applier.
+	// excerptBatches bounds the size of an excerpt (one response with journal entries), as a multiple of TurnBytes.
+	// maxQueuedExcerptBytes bounds the fetched entries that wait for an applier.
 	excerptBatches        = 4
 	maxQueuedExcerptBytes = 8 << 20
 	maxJournalRequests    = 1024
 	holdJournalEveryTicks = 20
 )
 
-// For lifecycle_stop.go.
+// Limits on what a clean stop saves (lifecycle_stop.go).
 const (
-	// These bound the unapplied log entries that a clean stop saves, per replica and in total. A replica whose
-	// entries do not fit gets a new ID after a reboot.
+	// A clean stop saves each replica's unapplied log entries in the database. maxTailBytes is the limit for one
+	// replica, and maxTailsBytes the limit for the store. If a replica's entries do not fit, a reboot may lose its
+	// log. The replica must then rejoin with a new ID.
 	maxTailBytes  = 16 << 20
 	maxTailsBytes = 64 << 20
 )
 
-// For logs.go.
+// Limits on the Raft log files (logs.go).
 const (
-	// minRoomBytes is the free space in the log files below which a worker refuses new entries. It is twice the input
-	// of one turn.
+	// A worker refuses new entries when its log files have less than minRoomBytes of free space. The value leaves
+	// room for the entries of two turns.
 	minRoomBytes = 4 << 20
 )
 
-// For overload.go.
+// Limits above which an overloaded store refuses requests (overload.go).
 const (
 	// maxQueuedWrites bounds the writes of one shard that wait to be put into a Raft entry.
 	maxQueuedWrites = 16 << 10
-	// maxReservedBytes bounds the requests that are admitted despite a full queue because they end a transaction
-	// (see useReserve). It is enough for thousands of them.
+	// maxReservedBytes is the size of a reserve for requests that end a transaction. Such requests use the reserve
+	// when a queue is full (see useReserve). It is enough for thousands of them.
 	maxReservedBytes = 2 << 20
 )
 
-// For pages.go.
+// Limits on one page of a scan (pages.go).
 const (
-	// Bounds of a page. maxPageRows also counts the expired records that were skipped.
+	// These bound one page of a scan. maxPageRecords counts the records returned, whereas maxPageRows also counts the
+	// expired records that were skipped.
 	maxPageBytes   = 4 << 20
 	maxPageRecords = 64 << 10
 	maxPageRows    = 128 << 10
-	// sizedPerPageByte applies to a scan that returns only the sizes of values. It bounds the bytes of values read,
-	// as a multiple of the page's size limit.
+	// A scan can ask for the sizes of values instead of the values. The store must still read each value. To bound
+	// that work, every sizedPerPageByte bytes read count as one byte towards the page's size limit.
 	sizedPerPageByte = 16
 )
 
-// For problems.go.
+// Thresholds for reporting a health problem (problems.go).
 const (
 	// backpressureTicks is how long the log or the engine may hold writes back before the store reports a problem. A
 	// shorter delay counts as a burst of load. The value is 10 s at the default tick.
 	backpressureTicks = 200
 )
 
-// For quiesce.go.
+// Timing of idle Raft groups, heartbeats and status updates (quiesce.go).
 const (
-	// quiesceAfter is for how many ticks a leader is idle before its group quiesces.
+	// quiesceAfter is the default number of ticks that a leader must be idle before its group quiesces.
 	quiesceAfter   = 20
 	heartbeatEvery = 2
-	// statusTicks is the interval at which a replica publishes its progress. The store's reports, which read the
-	// progress, are a second apart. A new leader or configuration is published at the next tick.
+	// statusTicks is the interval at which a replica publishes its Raft status for other goroutines. That is often
+	// enough, because the store reports to the placement driver only once a second. A change of leader or
+	// configuration is published sooner, at the next tick.
 	statusTicks = 4
-	// acknowledgedEveryTicks is the interval at which followers record how far their leaders have synced (R64). Under
-	// load a leader announces that with every fifth heartbeat, so a shorter interval gains little.
+	// A leader tells its followers up to which log index it has synced (R64). acknowledgedEveryTicks is the interval
+	// at which followers save that index. A shorter interval would gain little: under load, only every fifth
+	// heartbeat brings a new index.
 	acknowledgedEveryTicks = 4
 )
 
-// For reader.go.
+// Limits on batching reads (reader.go).
 const (
 	// maxReadBatch bounds one reader's batch, so that the other readers get work.
 	maxReadBatch = 128
-	// Gets of one space share an engine call. The first call is small, so that large values are sent
-	// while the next ones are read.
+	// A reader goroutine serves several gets of one space with one engine call. Its first call reads at most
+	// firstMultiGet keys. If the values average more than largeValueBytes, the next call has the same limit.
+	// Otherwise the limit rises to maxReadBatch. Small calls let large values be sent while the next ones are read.
 	firstMultiGet   = 16
 	largeValueBytes = 64 << 10
 )
 
-// For replies.go.
+// Limits on the memory for replies (replies.go).
 const (
-	// freeReplyBytes is the size up to which a reply need not reserve memory. The limit on a router's calls bounds
-	// the memory of such replies.
+	// freeReplyBytes is the size up to which a reply need not reserve memory. The total memory of such replies is
+	// still bounded, because each router may have only a limited number of calls in flight.
 	freeReplyBytes = 1 << 10
 	// smallReplyBytes is the most that one request may reserve in the pool for small replies.
 	smallReplyBytes = 256 << 10
@@ -190,19 +203,21 @@ const (
 	reservationRetryMs = 50
 )
 
-// For replies_reservation.go.
+// Constants for estimating the memory that a reply needs (replies_reservation.go).
 const (
-	// recordOverhead is the memory of a record in a page or a Fetch, beside its key and value.
+	// recordOverhead is the memory that each record takes in the reply to a scan or a multi-key read, in addition to
+	// its key and value.
 	recordOverhead = 160
-	// reservationGrowth is the factor by which a read enlarges its reservation of reply memory when it starts over.
-	// With this factor, all earlier attempts together cost a third of the last attempt.
+	// reservationGrowth is the factor by which a read enlarges its reservation when it runs out of reserved memory
+	// and starts over. With a factor of 4, the failed attempts add at most a third (1/4 + 1/16 + ...) to the cost of
+	// the final attempt.
 	reservationGrowth = 4
-	// opSizeLifetimeMs is how long the store remembers that an op needed a large reply. If the collection has shrunk,
-	// the op queues with the large replies for at most this long.
+	// opSizeLifetimeMs is how long the store remembers the memory that a large op has needed. During that time, a
+	// repeat of the op reserves that much memory up front, even if the collection has shrunk.
 	opSizeLifetimeMs = 10_000
 )
 
-// For scan_shards.go.
+// Limits on a scan page that covers several shards (scan_shards.go).
 const (
 	// maxOthers bounds the additional shards in one scan request, each of which needs an iterator. Routers stay below
 	// this limit.
@@ -211,115 +226,130 @@ const (
 	shardOverhead = 80
 )
 
-// For sessions.go.
+// Limits on the timestamps of clients' writes (sessions.go).
 const (
-	// maxAhead bounds how far a write's first_sent field may be ahead of the leader's time, in ms. When a full
-	// session table evicts a write, the shard stops applying unknown writes that were first sent no later than the
-	// evicted write. A time far in the future would thus block new writes for long.
+	// Each write carries the time at which it was first sent. maxAhead is how far that time may be ahead of the
+	// leader's clock, in ms.
+	//
+	// The limit protects the detection of retries. A shard remembers recent writes, but forgets some when it runs out
+	// of room. After forgetting a write with time T, it rejects all unknown writes with times up to T, since they
+	// might be retries. If T were far in the future, the shard would reject new writes for a long time.
 	maxAhead = 1000
 )
 
-// For snapshots.go.
+// Limits on receiving snapshots (snapshots.go).
 const (
 	// maxIncomingSnapshots bounds the snapshots that are received at once.
 	maxIncomingSnapshots = 4
 )
 
-// For split_follow.go.
+// Limits on replaying a shard's recent writes during a split (split_follow.go).
 const (
-	// maxReplayBytes bounds the parent's writes that one batch replays into the children of a split. The last record
-	// of a batch may exceed the bound.
+	// During a split, the parent shard keeps taking writes, which are later replayed into the children.
+	// maxReplayBytes limits how much is replayed in one engine batch. The batch's last record may exceed the limit.
 	maxReplayBytes = 1 << 20
 )
 
-// For txn_drain.go.
+// Limits on draining a shard's transactions before a split or a backup (txn_drain.go).
 const (
-	// A drain is a period in which a shard refuses to prepare transactions. Afterwards the shard accepts them for
-	// restFactor times as long. So drains take at most one second in five.
+	// During a drain, a shard refuses to prepare new transactions, so that the open ones can finish. After a drain of
+	// length T, the next drain must wait for restFactor*T. Drains thus take at most a fifth of the time.
 	restFactor = 4
 )
 
-// For response_sync.go and response_unsynced.go.
+// Limits on holding responses until their writes are synced (response_sync.go, response_unsynced.go).
 const (
-	// unsyncedSlots is the size of an applier's hash table of unsynced keys, 128 KiB. With 500 unsynced keys,
-	// collisions make 3 % of the reads of other keys wait for a sync too.
+	// Under SyncAlways, a read waits for a sync if its key has an unsynced write. Each applier tracks such keys in a
+	// hash table with unsyncedSlots slots of 8 bytes. With 500 keys in the table, collisions make 3 % of other reads
+	// wait needlessly.
 	unsyncedSlots = 16 << 10
-	// maxBackgroundWaitMs bounds how long the response to a TxnFinish waits for a sync that happens anyway, before it
-	// triggers a sync itself. The value is above defaultSyncEvery, and far below the age at which a transaction
-	// counts as abandoned (X9).
+	// A router may send a TxnFinish in the background, with no client waiting for it. The response then tries to
+	// share a sync that is needed anyway. After maxBackgroundWaitMs, it triggers a sync of its own. The value is
+	// above defaultSyncEvery, and far below the age at which a transaction counts as abandoned (X9).
 	maxBackgroundWaitMs = 250
-	// maxGather bounds how long a sync is put off so that it also covers the writes that are already proposed. It is
-	// about two syncs of a fast disk.
+	// maxGather bounds how long a sync waits for writes that are already proposed, in order to cover them too. It is
+	// about the time that a fast disk takes for two syncs.
 	maxGather = 2 * time.Millisecond
 )
 
-// For worker.go.
+// Limits and intervals of a worker's loop (worker.go).
 const (
-	// maxPasses bounds how often a worker collects Raft's output in one turn. A turn needs several passes, because
-	// Raft sends messages to itself. A pass collects entries and the replies that acknowledge them (Outbox.Replies).
-	// Once the entries are persisted, releaseReplies passes those replies to the replica. The replica may then commit
-	// the entries, which is output for the next pass. A third pass is rare.
+	// maxPasses bounds how often a worker collects Raft's output in one turn. Handling the output can produce more
+	// output. For example, the first pass persists new entries, and tells Raft so. Raft may then commit the entries,
+	// and a second pass collects them. A third pass is rare.
 	maxPasses = 4
-	// checkTicks is the interval at which a worker checks its files.
+	// checkTicks is the interval at which a worker looks for missing Raft log files and corrupt engine files, and
+	// refreshes its list of peer stores.
 	checkTicks = 100
 )
 
-// For room_rebuild.go.
+// Limits for snapshots that do not fit on the disk (room_rebuild.go).
 const (
-	// shortageReportedMs is how long a lack of disk space is reported after the last offer of a snapshot. It is well
-	// above the pause between two offers.
+	// shortageReportedMs is how long a store keeps reporting that its disk has no room for a snapshot. The time
+	// counts from the sender's last try. Senders retry much more often than this, so the report lasts as long as they
+	// keep trying.
 	shortageReportedMs = 60_000
-	// shortageRetryMs is the time after which a snapshot that did not fit the disk is tried again, in case it is
-	// smaller than estimated.
+	// After a snapshot has run out of disk space, the store refuses further tries while it estimates that they would
+	// fail too. The estimate may be wrong, so the store allows another try after shortageRetryMs.
 	shortageRetryMs = 600_000
-	// A snapshot may be larger than its estimated size by the fraction 1/snapshotErrorParts.
+	// snapshotErrorParts allows for the error in a snapshot's estimated size. When a store checks whether the
+	// snapshot fits on its disk, it adds size/snapshotErrorParts to the estimate.
 	snapshotErrorParts = 4
 )
 
-// For room.go.
+// Limits for followers whose disks are almost full (room.go).
 const (
-	// roomReviewTicks is how long a follower that is short of disk space may lag before it is offered a snapshot.
+	// A follower with an almost full disk drops new entries, and so misses deletions too. A snapshot lets it skip to
+	// the smaller, current data. Every roomReviewTicks, the leader offers a snapshot to each such follower that lags
+	// by a whole interval.
 	roomReviewTicks = 100
-	// maxScarceSnapshotBytes is the size of the largest shard whose snapshot is offered to a follower that is short
-	// of disk space. It is about what fits into the space that a store keeps free on a large disk.
+	// A follower with an almost full disk can catch up through a snapshot, but only if the snapshot fits in its
+	// remaining space. So the leader arranges this only for shards of up to maxScarceSnapshotBytes. That is roughly
+	// the space that a store keeps free on a large disk.
 	maxScarceSnapshotBytes = 512 << 20
 )
 
-// For spill.go and spiller.go.
+// Limits on spilled entries (spill.go, spiller.go).
 const (
-	// spillBlocksPerRead is how many blocks of spilled entries a follower gets per round trip. A block has TurnBytes
-	// bytes, so the append message is as large as an entry of the maximum size. That sustains the default transfer
-	// rate for round trips of up to 15 ms.
+	// spillBlocksPerRead is how many blocks of spilled entries a follower gets per round trip. With the default block
+	// size (TurnBytes), that makes 1 MiB, about as much as the largest single entry. This is enough to sustain the
+	// default transfer rate if a round trip takes up to 15 ms.
 	spillBlocksPerRead = 4
-	// spillReviewTicks is the interval at which a worker looks at the spills of all its replicas.
+	// spillReviewTicks is the interval at which a worker frees the spilled entries that are no longer needed, or take
+	// too much space.
 	spillReviewTicks = 20
-	// A spill may grow to spillLimitPerShardByte times the stored size of its shard. The factor allows for the stored
-	// data being compressed, whereas a snapshot is not. There is a minimum, because the size of a small shard is only
-	// a rough estimate.
+	// A spill may grow to spillLimitPerShardByte times its shard's size on disk. Beyond that, sending a snapshot is
+	// cheaper. The factor is above 1 because data on disk is compressed, whereas a snapshot is not. The limit is at
+	// least minSpillLimitBytes, because the size of a small shard is only a rough estimate.
 	spillLimitPerShardByte = 2
 	minSpillLimitBytes     = 64 << 20
 )
 
-// For damage_rebuild.go and snapshots.go.
+// Limits on rebuilding a replica and on retrying snapshots (damage_rebuild.go, snapshots.go).
 const (
-	// rebuildRequestTicks is how long a frozen replica asks for a snapshot before it goes on with its old copy.
+	// rebuildRequestTicks is how long a frozen replica keeps asking for a snapshot. If none arrives, the replica
+	// restarts with its old data.
 	rebuildRequestTicks = 40
 	// maxRepairPauseTicks bounds the pause between two attempts to rebuild a suspended replica.
 	maxRepairPauseTicks = 200
-	// minFrozenEntries is how far a frozen replica's log may be ahead of its state, whatever the size of the entries.
+	// minFrozenEntries is how many unapplied entries a frozen replica always accepts, however large they are. It
+	// accepts more only while its log fits its share of memory.
 	minFrozenEntries = 8
-	// maxSnapshotPauseTicks bounds the pause after a failed snapshot, unless the failed transfer itself took longer.
+	// The pause before resending a snapshot doubles with each failure. It grows up to maxSnapshotPauseTicks or the
+	// duration of the failed transfer, whichever is longer.
 	maxSnapshotPauseTicks = 100
 )
 
-// For eviction.go and eviction_recency.go.
+// Limits on evicting keys (eviction.go, eviction_recency.go).
 const (
-	// cacheLeaseMs is how long a store keeps the eviction state of a cache after the cache's last Evict request.
-	// Routers send such a request every few seconds.
+	// cacheLeaseMs is how long a store keeps a namespace's eviction state after the last Evict request for that
+	// namespace. Routers send such a request every few seconds.
 	cacheLeaseMs = 60_000
-	// evictionTicks is the interval at which a worker drops the state that has outlived cacheLeaseMs.
+	// evictionTicks is the interval at which a worker drops the eviction state of namespaces that have had no Evict
+	// request for cacheLeaseMs.
 	evictionTicks = 200
-	// maxTrackedNamespaces bounds the cache namespaces that a store tracks, and the namespaces for which a leader
-	// counts evicted and expired keys. It is above the number of namespaces that a cluster can have.
+	// maxTrackedNamespaces bounds the number of namespaces for which a store tracks when keys were last used. It also
+	// bounds the number for which evicted and expired keys are counted. It is above the number of namespaces that a
+	// cluster can have.
 	maxTrackedNamespaces = 4096
 )

@@ -13,27 +13,30 @@ import (
 // logs holds a worker's segment files and the writes pending for them.
 type logs struct {
 	writer *segment.Writer
-	// stuck is set while frames cannot be written because the log is full. The replicas are paused meanwhile.
+	// stuck is set while the segment files are too full to take pending writes. The worker's replicas are paused
+	// meanwhile.
 	stuck bool
-	// admitted counts the bytes accepted in this turn.
+	// admitted counts the bytes that this turn has accepted for writing to the log.
 	admitted int64
-	// slackBytes is how much more can be written before the logs may exceed their budget. While it is positive, a
-	// turn skips compaction, which would visit every replica.
+	// slackBytes is how much the worker's Raft logs can still grow before they may exceed their memory limit. While
+	// it is positive, a turn skips compaction, which would visit every replica.
 	slackBytes int
-	// overLimit is set while the logs exceed their memory and cannot be compacted.
+	// overLimit makes the worker refuse new entries. It is set while the Raft logs use too much memory because their
+	// compaction is waiting for a sync of the applied state.
 	overLimit bool
-	// disk is set for a log on disk, whose writes count only once they are synced. The field syncing says that a sync
-	// is in progress. The field afterSync holds the events that wait for the next sync.
+	// disk is set if the Raft log is on disk rather than in memory. Writes to the log then count as persisted only
+	// once they are synced. "syncing" is set while such a sync runs, and afterSync holds the events that wait for the
+	// next one.
 	disk      bool
 	syncing   bool
 	afterSync []event
-	// tombstones are the frames that remove the logs of discarded replicas. They wait here until the segment files
-	// have room.
+	// tombstones are log records that mark the logs of discarded replicas as deleted. They wait here until the
+	// segment files have room.
 	tombstones []raftlog.Frame
 	// lowRoomTicks counts the ticks for which the free space in the segment files has been below minRoomBytes.
 	lowRoomTicks int
-	// rewriting is set while segment files are missing and the logs are being written again. The field rewritingTicks
-	// counts how long that has lasted.
+	// rewriting is set if segment files have disappeared, until the logs have been written from memory to new files.
+	// rewritingTicks counts how long that has lasted.
 	rewriting      bool
 	rewritingTicks int
 	errors         logErrors
@@ -49,8 +52,8 @@ func (l *logs) write(frames []raftlog.Frame) error {
 	return l.writer.Write(frames)
 }
 
-// admit reports whether the log can accept this many more bytes. It keeps minRoomBytes free for entries that are
-// already accepted.
+// admit reports whether the log can take new entries, and if so counts their bytes. It refuses once the log files
+// have less than minRoomBytes free. That margin is for entries that were accepted earlier, but are not written yet.
 func (l *logs) admit(bytes int) bool {
 	if l.overLimit || l.writer.Room()-l.admitted < minRoomBytes {
 		return false
@@ -59,8 +62,8 @@ func (l *logs) admit(bytes int) bool {
 	return true
 }
 
-// admitReserved is like the method admit, for a request that ends a transaction. Such a request may use half of
-// minRoomBytes, so that a full log cannot keep locks from being released (X8).
+// admitReserved is like the method admit, for a request that ends a transaction. Such a request may use half of the
+// space that admit keeps free. A full log thus cannot prevent the release of locks (X8).
 func (l *logs) admitReserved(bytes int) bool {
 	if l.writer.Room()-l.admitted-int64(bytes) < minRoomBytes/2 {
 		return false
@@ -75,8 +78,8 @@ func (l *logs) close() {
 	}
 }
 
-// maintainLogs bounds the size of the Raft logs. It compacts the largest logs in memory, and rewrites the logs that
-// keep the oldest segment file from being removed.
+// maintainLogs bounds the size of the Raft logs. It compacts the largest logs in memory. It also copies the logs that
+// are still in the oldest segment file to a newer file, so that the oldest file can be removed.
 func (w *worker) maintainLogs() {
 	w.compact()
 	w.writeTombstones()
@@ -89,8 +92,9 @@ func (w *worker) maintainLogs() {
 	}
 }
 
-// images returns the whole log of each replica. It compacts the logs first, because the previous boot may have had
-// fewer workers or more memory for logs.
+// images returns the whole log of each replica, to be written to new segments at startup. It first compacts the logs
+// to fit this worker's share of memory. They may exceed that share if the previous boot had fewer workers or more
+// memory for logs.
 func (w *worker) images() []raftlog.Frame {
 	w.compactLargest(w.logBytes(), w.logBudget(), (*shard.Replica).Compact)
 	images := make([]raftlog.Frame, len(w.byShard))
@@ -100,7 +104,7 @@ func (w *worker) images() []raftlog.Frame {
 	return images
 }
 
-// logBudget is this worker's share of RetainBytes.
+// logBudget is the memory for this worker's Raft logs: an equal share of Config.RetainBytes.
 func (w *worker) logBudget() int { return int(w.store.config.RetainBytes) / len(w.store.workers) }
 
 func (w *worker) logBytes() int {
@@ -111,9 +115,11 @@ func (w *worker) logBytes() int {
 	return total
 }
 
-// compact frees memory once the logs exceed the worker's share of RetainBytes. A follower that is receiving a
-// snapshot will need the entries after that snapshot. If these entries cannot be spilled, they may use
-// ReservedLogBytes more. Beyond that they are compacted too, and the follower needs another snapshot (R26).
+// compact drops old entries from memory once the Raft logs exceed the worker's share of RetainBytes.
+//
+// A follower that is receiving a snapshot will need the entries after that snapshot. If they cannot be spilled, they
+// stay in memory, and the limit rises by the worker's share of ReservedLogBytes. Above the raised limit they are
+// dropped too, and the follower needs another snapshot (R26).
 func (w *worker) compact() {
 	if w.logs.slackBytes > 0 {
 		return
@@ -127,9 +133,9 @@ func (w *worker) compact() {
 		limit += reserved
 		total = w.compactLargest(total, limit, (*shard.Replica).CompactUnreserved)
 	}
-	// Only durably applied entries can be compacted (R28). So if the logs are too large and a sync would help, new
-	// entries are refused until that sync. If only uncommitted entries fill the logs, appends must still be accepted,
-	// or those entries would never commit.
+	// If the logs are still far too large, refuse new entries until the next sync. Applied entries can be compacted
+	// only after a sync (R28). But do not refuse if no log is waiting for a sync. The logs may then be full of
+	// uncommitted entries, which need further appends in order to commit.
 	w.logs.overLimit = total > limit+max(share/4, minRoomBytes) &&
 		slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.raft.AwaitsSync() })
 	w.logs.slackBytes = share - total
@@ -138,8 +144,9 @@ func (w *worker) compact() {
 	}
 }
 
-// compactMatched drops entries that no follower waits for. It leaves small logs alone. Compacting them would free
-// little, and a member that has lost its log may catch up from their entries without a snapshot.
+// compactMatched drops old entries that no follower is waiting for. It leaves each log a minimum size, because
+// shrinking a small log would free little memory. The remaining entries can spare a member a snapshot if that member
+// loses its log.
 func (w *worker) compactMatched(r *shard.Replica, keep int) {
 	r.CompactMatched(max(keep, w.logBudget()/4/len(w.byShard)))
 }
@@ -156,7 +163,8 @@ func (w *worker) compactReplicated() {
 	}
 }
 
-// hasReservedLog reports whether a follower will need the entries after a snapshot.
+// hasReservedLog reports whether any replica must keep entries in memory for a follower to which it is sending a
+// snapshot.
 func (w *worker) hasReservedLog() bool {
 	return slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.raft.ReservesLog() })
 }
@@ -174,7 +182,7 @@ func (w *worker) compactLargest(total, limit int, compact func(*shard.Replica, i
 			break
 		}
 		before := h.raft.LogBytes()
-		// Compact at least an eighth, so that compactions stay rare.
+		// Try to drop at least an eighth of this log, so that compactions stay rare.
 		compact(h.raft, max(0, before-max(before/8, total-limit)))
 		if w.logs.writer != nil { // the writer is nil while the store starts
 			w.logs.writer.Compacted(h.raft.Identity().Peer, h.raft.LogBase())
@@ -194,8 +202,8 @@ func (s *Store) syncIfCompactable(replicas []*replicaHandle) {
 	}
 }
 
-// dropLog frees the log of a replica ID that will never be used again, by writing a tombstone frame. If the segment
-// files are full, the tombstone is written with the next frames.
+// dropLog frees the log of a replica ID that will never be used again, by writing a tombstone to the segment files.
+// If the files are full, the tombstone is added to the worker's next write.
 func (w *worker) dropLog(r *shard.Replica) {
 	frame := tombstone(r.Identity())
 	if err := w.logs.write([]raftlog.Frame{frame}); err != nil {
@@ -203,7 +211,7 @@ func (w *worker) dropLog(r *shard.Replica) {
 	}
 }
 
-// tombstone is the frame that removes a replica from the segment files.
+// tombstone returns the segment record that marks a replica's log as deleted.
 func tombstone(id shard.Identity) raftlog.Frame {
 	return raftlog.Frame{Kind: raftlog.Forget, Shard: id.Shard, Generation: id.Generation, Peer: id.Peer}
 }
@@ -228,10 +236,12 @@ func (w *worker) freeOldest() {
 	}
 }
 
-// trimHolder compacts the part of a large log that is in the oldest segment file. Only followers far behind need that
-// part, and copying it to a newer file would stall the worker. trimHolder reports whether the log must still be
-// copied now. Entries that cannot be compacted are copied whatever their size, unless a sync would make them
-// compactable.
+// trimHolder shrinks a holder, which is a Raft log that still has entries in the oldest segment. Each holder must be
+// copied to a newer segment before the oldest can be removed. Copying a large log would stall the worker. So
+// trimHolder drops a large log's entries in that segment, which only followers far behind would need.
+//
+// The result says whether the caller should copy the log now. It is false if the log no longer needs the segment. It
+// is also false if a sync would let the log shrink further; trimHolder then requests that sync.
 func (w *worker) trimHolder(h *replicaHandle, holder segment.Holder) bool {
 	perishable := h.raft.Shed(w.store.config.TurnBytes, holder.Last)
 	w.logs.writer.Compacted(holder.Peer, h.raft.LogBase())
@@ -267,7 +277,8 @@ func (s *Store) syncState() {
 		return
 	}
 	markSynced(s.appliers, covered)
-	// Measure this sync too. Otherwise a store without leaders would report no sync latency.
+	// Include this sync in the store's measured sync latency. A store that leads no shard never syncs for a response,
+	// and would otherwise have no measurements.
 	if runs != s.syncedRuns && s.Durability.syncsAlways() {
 		s.syncs.observe(time.Since(began))
 	}
@@ -279,7 +290,7 @@ func (s *Store) syncState() {
 	}
 }
 
-// markApplied notes how far each replica has applied.
+// markApplied stores the applied index of each running replica in marks, which has one map per worker.
 func (s *Store) markApplied(marks []map[*replicaHandle]uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -302,7 +313,7 @@ func (e stateSynced) handle(w *worker) {
 	for h, index := range e {
 		news := h.quiescence.quiesced && h.raft.Perishable()
 		h.raft.Durable(index)
-		if news { // a quiesced replica gets no tick that would publish its new status
+		if news { // Publish a quiesced replica's new status here, because the replica gets no tick that would do so.
 			h.publishStatus()
 		}
 	}

@@ -7,20 +7,20 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// A log in memory counts as persisted when its frames are written, and a log on disk when they are synced (R31). A
-// worker never waits for the disk. Its log syncer runs the sync, and the worker then handles the events that waited
-// for the sync. One sync covers all earlier turns.
+// A Raft log in memory counts as persisted once it is written. A log on disk must also be synced (R31). A worker
+// never waits for that sync, but leaves it to a goroutine, the log syncer. One sync covers the writes of all earlier
+// turns. Afterwards the worker handles the events that waited for the sync.
 //
-// Queued messages leave before the sync begins, so that a leader and its followers sync at the same time. The syncer
-// waits for that explicitly, because a sync holds its Go processor. On a store with one core, the sending goroutines
-// would otherwise run only after the sync.
+// Before each sync, the syncer lets the network goroutines send the queued Raft messages. A leader and its followers
+// can then sync at the same time. On a store with one core, the sync would otherwise keep those goroutines from
+// running.
 
 // logSyncer syncs a worker's log.
 type logSyncer struct {
 	store  *Store
 	worker *worker
 	jobs   mailbox[*logSync]
-	// syncing times the current sync, from the moment when the worker requests it.
+	// syncing measures how long the current sync has taken since the worker requested it.
 	syncing inFlightTimer
 }
 
@@ -36,7 +36,7 @@ func (ls *logSyncer) run(ctx context.Context) {
 	}
 }
 
-// runOnce is one turn of the loop.
+// runOnce performs the requested syncs of the Raft log, and tells the worker when each is done.
 func (ls *logSyncer) runOnce() {
 	for _, job := range ls.jobs.drain(nil) {
 		ls.store.config.Network.AwaitSenders()
@@ -58,7 +58,7 @@ func (e *logSync) handle(w *worker) {
 	}
 }
 
-// whenPersisted handles the event once all log frames written so far are persisted.
+// whenPersisted handles the event once everything written to the Raft log so far is persisted.
 func (w *worker) whenPersisted(e event) {
 	if !w.logs.disk {
 		e.handle(w)
@@ -78,12 +78,12 @@ func (w *worker) startLogSync() {
 	w.logs.syncing = true
 }
 
-// replies are the Raft responses that require a persisted log.
+// replies holds Raft responses that may be sent only once the log is persisted.
 type replies []shard.Reply
 
 func (e replies) handle(w *worker) {
 	for _, reply := range e {
-		// A sealed replica acknowledges nothing more (R19).
+		// Drop the reply if its replica no longer runs. A sealed replica must acknowledge nothing more (R19).
 		if h := w.replicas[reply.Replica.Identity().Shard]; h != nil && h.raft == reply.Replica {
 			reply.Replica.Persisted(reply, &w.out)
 			w.touch(h)
@@ -91,7 +91,9 @@ func (e replies) handle(w *worker) {
 	}
 }
 
-// releaseReplies hands the collected Raft responses back to their replicas once the log is persisted.
+// Raft replies, such as acknowledgements of entries, must be held until the log is persisted. releaseReplies lets the
+// replicas deliver the held replies. With a log in memory that happens at once, and with a log on disk after the next
+// sync.
 func (w *worker) releaseReplies() {
 	switch {
 	case len(w.out.Replies) == 0:

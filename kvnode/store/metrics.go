@@ -45,7 +45,8 @@ func newRepairMetrics(r prometheus.Registerer) repairMetrics {
 	}
 }
 
-// collectionMetrics describe the work for collections that is not in the log's metrics.
+// collectionMetrics count two things: the stored parts of collections that were freed after deletions, and the reads
+// of collections that started over because of a concurrent write.
 type collectionMetrics struct{ reclaimed, rereads prometheus.Counter }
 
 func newCollectionMetrics(s *Store) collectionMetrics {

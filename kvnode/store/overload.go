@@ -28,7 +28,8 @@ func (w *worker) logsAdmit(r *Request) bool {
 	return w.logs.admit(bytes) || r.useReserve() && w.logs.admitReserved(bytes)
 }
 
-// checkOverload refuses a request that would wait too long, before it enters a log.
+// checkOverload refuses a request with BUSY if the shard or the store is too overloaded to serve it soon. The check
+// runs before a write is proposed.
 func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	limit := w.store.config.MaxShardBytes
 	switch waiting := h.inFlight.Load(); {
@@ -46,8 +47,8 @@ func (w *worker) checkOverload(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	return nil
 }
 
-// checkSyncLag refuses a write while the followers are too far behind with their syncs. That bounds the acknowledged
-// writes that are durable only on this store's disk (R52).
+// checkSyncLag refuses a write while the followers are too far behind with syncing to disk. Until they sync, an
+// acknowledged write is durable only on the leader's disk. The check keeps such writes from piling up (R52).
 func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.ErrorDetail {
 	s := w.store
 	if !s.Durability.rules.Load().boundsLag || r.isRead() {
@@ -56,22 +57,26 @@ func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.
 	if !h.raft.SyncLag().Exceeds(uint64(s.config.MaxSyncLag.Milliseconds()), nowMs) || w.eligibility.waivesSyncLag(h) || r.useReserve() {
 		return nil
 	}
-	w.touch(h) // Wake the leader, which may have quiesced before the limit on the lag took effect.
+	// Wake the leader. It learns of its followers' syncs only through heartbeats, so a quiesced leader would refuse
+	// writes forever. It can be quiesced here if the durability settings have changed while it was idle.
+	w.touch(h)
 	s.metrics.syncLagRefusals.Inc()
 	return busy(h.shard, 20, "most replicas of shard %v have not synced its writes for %v; it accepts writes again when their disks have caught up",
 		h.shard, s.config.MaxSyncLag)
 }
 
-// awaitsFollowerSyncs reports whether a leader must not quiesce yet, because it has sync progress to learn or to
-// announce. Followers report their syncs only in heartbeat responses, and the leader announces its own syncs only in
-// heartbeats (R64).
+// awaitsFollowerSyncs reports whether a leader must stay awake to exchange news about disk syncs. The leader must
+// learn that its followers have synced its writes. It must also tell them how far it has synced itself (R64). Both
+// need heartbeats, which a quiesced leader does not send.
 func (w *worker) awaitsFollowerSyncs(h *replicaHandle) bool {
 	return w.store.Durability.rules.Load().boundsLag && (h.raft.SyncLag().Pending() || h.raft.SyncLag().Unannounced())
 }
 
-// useReserve reports whether a request may exceed a queue limit. Only the steps that end a transaction may do so
-// (X8). The requests that wait for the transaction's locks can fill every queue, and only these steps release the
-// locks.
+// useReserve tries to admit a request despite a full queue, and reports whether it succeeded. The request then counts
+// against a separate limit, maxReservedBytes.
+//
+// Only requests that end a transaction qualify (X8). This prevents a deadlock: the queues may be full of requests
+// that wait for that transaction's locks.
 func (r *Request) useReserve() bool {
 	if r.reserved {
 		return true

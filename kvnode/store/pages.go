@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// errUndecided says that a record has expired by the leader's clock, but not yet by the shard's replicated time.
+// errUndecided says that a record has expired by the leader's clock, but not yet by the timestamp of the last applied
+// log entry. The read must wait for a newer entry.
 var errUndecided = errors.New("a record may have expired")
 
 func (r *Request) scanPage() {
@@ -27,8 +28,8 @@ func (r *Request) scanPage() {
 	finishReads([]*Request{r})
 }
 
-// readPage reads one page. It uses a single iterator, which sees one point in time, so the source may be a live view
-// as well as a snapshot.
+// readPage reads one page of a scan. It uses a single iterator, so the page shows one point in time even while the
+// shard is being written.
 func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at readTime) (*kvpb.ScanPageResponse, error) {
 	it, err := from.Iterate(keys.DataBounds(ask.Start, ask.End))
 	if err != nil {
@@ -49,7 +50,8 @@ func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at r
 		return nil, errReplyBudgetFull
 	}
 	if it.Err() != nil && b.rows > 0 {
-		// The next page reports the error, so a scan yields every record before a damaged block.
+		// Return the records read so far, and leave the error to the request for the next page. A scan thus yields
+		// every record that precedes a damaged block.
 		b.page.More = true
 		return b.page, nil
 	}
@@ -70,7 +72,7 @@ func stepOn(it engine.Iterator, reverse bool) bool {
 	return it.Next()
 }
 
-// pageBuilder fills a page with rows of the engine.
+// pageBuilder builds one page of a scan's result from the engine's rows (key-value pairs).
 type pageBuilder struct {
 	request *Request
 	ask     *kvpb.ScanPageRequest
@@ -97,7 +99,7 @@ func (b *pageBuilder) reserveRow(key, value []byte) bool {
 	return b.request.reserveReply(recordOverhead + len(key) + len(value))
 }
 
-// add copies the record of a row into the page, unless the record has expired.
+// add decodes a key and value from the engine, and appends the record to the scan page unless it has expired.
 func (b *pageBuilder) add(key, value []byte, at readTime) error {
 	ask, page := b.ask, b.page
 	b.rows++

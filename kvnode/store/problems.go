@@ -25,8 +25,8 @@ const (
 	logSteps
 )
 
-// logErrors holds the latest error of each step, so that the success of one step
-// never hides the failure of another. The worker writes, any goroutine reads.
+// logErrors holds the latest error of each kind of operation on the Raft log files, so that the success of one kind
+// never hides the failure of another. Only the worker writes it, and any goroutine may read it.
 type logErrors [logSteps]atomic.Pointer[error]
 
 func (l *logErrors) set(step logStep, err error) {
@@ -37,8 +37,8 @@ func (l *logErrors) set(step logStep, err error) {
 	}
 }
 
-// checkLogs runs at each tick. It notices a log that stays at its size limit, and
-// files that were removed under the running store.
+// checkLogs runs at each tick. It detects a Raft log that stays at its size limit, and log files that were deleted
+// while the store was running.
 func (w *worker) checkLogs() {
 	l := &w.logs
 	if l.writer.Room() >= minRoomBytes {
@@ -48,8 +48,9 @@ func (w *worker) checkLogs() {
 		l.lowRoomTicks++
 	}
 	if l.lowRoomTicks >= backpressureTicks {
-		// Rotate now. The current file may have grown to the limit while no next file could be created. The full file
-		// can be freed only after a rotation, but the writes that usually trigger a rotation are being refused.
+		// Start a new segment file if the current one is full, so that the full file can be freed. Normally the next
+		// write does this. But writes are being refused for lack of room, so the log could otherwise stay full
+		// forever.
 		l.writer.RotateIfDue()
 		l.errors.set(admitEntries, fmt.Errorf("%w: its files have reached their size limit", segment.ErrFull))
 	}
@@ -85,7 +86,7 @@ func (w *worker) noteMissingFiles() {
 
 const stopCleaning = "stop what cleans that directory (systemd: RemoveIPC=no)"
 
-// logStuck reports whether a worker cannot write its frames.
+// logStuck reports whether any worker is unable to write to its Raft log files.
 func (s *Store) logStuck() bool {
 	return slices.ContainsFunc(s.workers, func(w *worker) bool { return w.logs.errors[writeFrames].Load() != nil })
 }

@@ -12,25 +12,26 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// A quiesced group sends no Raft heartbeats (R32). Instead each pair of stores exchanges one heartbeat for all its
-// groups. A replica wakes, and gets ticks again, when:
+// A quiesced group sends no Raft heartbeats (R32). Instead, each pair of stores exchanges one heartbeat for all the
+// groups that they share. A quiesced replica wakes, and gets ticks again, in these cases:
 //
-//   - a request or a message arrives;
-//   - the replica is the leader, and records expire;
-//   - the leader's store times out or restarts;
-//   - a store returns that was down when the group quiesced.
+//   - A request or a message arrives.
+//   - The replica leads, and has expired keys to remove.
+//   - The leader's store times out or restarts.
+//   - A member's store was down when the group quiesced, and is now back.
 
-// quiescence holds whether a replica is quiesced and what wakes it.
+// quiescence records whether a replica is quiesced, and which events must wake it.
 type quiescence struct {
 	quiesced bool
-	// notified is set when a follower receives its leader's message that the group quiesces. The follower's next tick
-	// clears it.
+	// notified is set when the leader tells this follower that the group quiesces. If the follower is still awake at
+	// the next tick, it wakes the leader again, and clears the flag.
 	notified bool
-	// ticking is set while the replica is in liveness.ticking.
+	// ticking is set while the replica is in liveness.ticking, the worker's list of replicas that get Raft ticks.
 	ticking bool
-	leader  ident.StoreID   // the replica wakes if this store times out
-	dead    []ident.StoreID // the replica wakes if one of these stores returns
-	due     uint64          // the tick at which the replica wakes to remove expired records
+	leader  ident.StoreID // leader is the store of the group's leader. The replica wakes if that store times out.
+	// dead lists the stores that were down when the group quiesced. The replica wakes if one of them returns.
+	dead []ident.StoreID
+	due  uint64 // the tick at which the replica wakes to remove expired records
 }
 
 // peerStore is a store that this one shares groups with.
@@ -52,7 +53,8 @@ type liveness struct {
 	// due is the earliest tick at which a quiesced replica may have to wake to remove expired records.
 	due   uint64
 	peers []*peerStore // peers lists the other stores, in the order of their first heartbeats.
-	// stale is set when worker.peerStores may be incomplete.
+	// stale is set when the list of stores that get heartbeats, worker.peerStores, may be incomplete. The next tick
+	// rebuilds the list.
 	stale bool
 }
 
@@ -85,7 +87,7 @@ func (w *worker) quiesce(h *replicaHandle, leader ident.StoreID, dead []ident.St
 	h.quiescence.quiesced = true
 	h.quiescence.leader = leader
 	h.quiescence.dead = dead
-	if len(dead) == 0 { // all members have the whole log
+	if len(dead) == 0 { // If no member is down, all members have the whole log, so none needs the spilled entries.
 		h.raft.Spilling().Clear()
 	}
 	h.unapplied = nil // the slice is empty; free its memory
@@ -132,7 +134,9 @@ func (w *worker) tickReplicas() {
 	w.checkLiveness()
 	w.store.LocalReads.leaders.tick(w)
 	ticking := v.ticking
-	v.ticking = nil // replicas woken during the loop are appended
+	// Empty v.ticking, so that it collects only the replicas that wake during the loop. After the loop, they are
+	// merged with the replicas that stayed awake.
+	v.ticking = nil
 	awake := ticking[:0]
 	for _, h := range ticking {
 		if w.replicas[h.shard] == h && !h.quiescence.quiesced && w.tickOne(h) {
@@ -172,13 +176,16 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		h.publishStatus()
 	}
 	if h.status.Load().Conf.Index != h.peersConf {
-		w.liveness.stale = true // the new member's store needs heartbeats, or it would report a broken link
+		// The members have changed, so rebuild the list of stores that get heartbeats. Without heartbeats, a new
+		// member's store would report that its link to this store is broken.
+		w.liveness.stale = true
 	}
 	return true
 }
 
-// wakeLeader asks a leader that may be quiesced to resume its heartbeats, on behalf of a follower that is awake.
-// Otherwise the follower would time out, and vote for a replica that merely cannot reach the leader.
+// wakeLeader asks the leader to resume its heartbeats. A follower calls it if the leader may have quiesced while the
+// follower stayed awake. Without heartbeats, the follower would think that the leader is gone. It might then vote for
+// another replica, and help to depose a healthy leader.
 func (w *worker) wakeLeader(h *replicaHandle) {
 	m, ok := h.raft.LeaderWakeUp()
 	if !ok {
@@ -262,7 +269,7 @@ func (w *worker) handleHeartbeat(m *transport.Envelope) {
 	}
 }
 
-// checkLiveness wakes the quiesced replicas whose leader's store has timed out, or whose records have expired. It
+// checkLiveness wakes a quiesced replica if its leader's store has timed out, or if it has expired keys to remove. It
 // also sends the store's heartbeats.
 func (w *worker) checkLiveness() {
 	for _, n := range w.liveness.peers {
@@ -285,7 +292,8 @@ func (w *worker) checkLiveness() {
 	w.eligibility.tick()
 }
 
-// publishPeerStores publishes which stores this worker's replicas share groups with.
+// publishPeerStores updates w.peerStores, the list of other stores that have a member in any of this worker's Raft
+// groups.
 func (w *worker) publishPeerStores() {
 	var met []ident.StoreID
 	for _, h := range w.byShard {
@@ -302,8 +310,8 @@ func (w *worker) publishPeerStores() {
 	w.peerStores.Store(&met)
 }
 
-// sendHeartbeats sends one heartbeat to each peer store. It sends none while the log is stuck or a worker is
-// blocked, so that the groups elect other leaders.
+// sendHeartbeats sends one heartbeat to each peer store. It sends none while the Raft log cannot be written or a
+// worker is blocked, so that the groups elect other leaders.
 func (s *Store) sendHeartbeats() {
 	if s.logStuck() || s.watchdog.WorkerIsBlocked() {
 		return

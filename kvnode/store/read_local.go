@@ -16,13 +16,13 @@ import (
 
 // LocalReads serves reads on the goroutines of a router in the store's process (R82). It is safe for concurrent use.
 //
-// A leader with a lease needs no message for a read, so most of the cost is in the hand-offs to the worker, to a
-// reader and back. A local read avoids these hand-offs. It takes three steps, and the process may pause for any time
-// between them:
+// A leader with a lease can read without sending any message. Most of a read's cost is then in switching goroutines:
+// from the router to the worker, then to a reader, then back. A local read avoids these switches. It takes three
+// steps, and stays correct however long the process stalls between them:
 //
-//  1. Begin does the worker's part. It finds the shard's leaderRecord and checks that the lease was granted. Only
-//     then does it check the epoch, whether the replica is suspended, the shard's time and the locks. The order
-//     matters: before the lease is granted, the leader may not have applied what earlier leaders acknowledged.
+//  1. Begin does the worker's part. It finds the shard's leaderRecord, and checks that the lease was granted. Only
+//     then does it look at the replica's state, such as the epoch and the locks. The order matters: before the lease
+//     is granted, the leader may not have applied what earlier leaders acknowledged.
 //  2. Run does the reader's part, with the same code.
 //  3. Finish checks that the lease holds (R17), that the term has not changed (R12b), and that the result depends on
 //     no write that must be synced first (R14).
@@ -32,16 +32,17 @@ import (
 // needs (R83).
 type LocalReads struct {
 	store *Store
-	// wanted is set by the first local read. Until then the workers publish no leaderRecord.
+	// wanted is set when a router in this process first tries to read through LocalReads. Until then the workers
+	// leave the field "leaders" empty, to avoid needless work.
 	wanted  atomic.Bool
 	leaders leaderRecords
-	// slots bounds the number of local reads in progress, and thus their memory. Each read occupies one slot, which
-	// the disk watchdog monitors.
+	// slots limits how many reads can run on the router's goroutines at once, and thus their memory. Each read
+	// occupies one slot, through which the disk watchdog sees whether the read hangs.
 	slots  []LocalRead
 	served prometheus.Counter
 }
 
-// LocalRead is a slot for one read at a time.
+// LocalRead holds the state of one read that runs directly on a router's goroutine. It is reused for later reads.
 type LocalRead struct {
 	reads *LocalReads
 	// inUse is held from Begin to Finish, and guards the fields below.
@@ -94,8 +95,8 @@ func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
 	if l == nil {
 		return nil
 	}
-	// Retain the view only while holding the slot. LocalReads.close waits for all slots, and thus also until the view
-	// is released.
+	// Take a reference to the replica's data. This must happen after takeSlot has locked l.inUse. LocalReads.close
+	// waits on that mutex to be sure that no read still holds a reference.
 	if !leader.tryRetain() {
 		l.inUse.Unlock()
 		return nil
@@ -135,14 +136,18 @@ func (l *LocalRead) admit() bool {
 	case r.prepare() != nil, r.isPage():
 		return false
 	case (r.txnRead != nil || r.readsCollection()) && h.level.load() < level.Collections:
-		return false // Decline here. To refuse this read, checkRead would use Raft state that only the worker may access.
+		// The shard's feature level is too low, so leave this read to the worker. checkRead must not run here: to
+		// build its error, it would use Raft state that only the worker may access.
+		return false
 	}
 	return h.checkRead(r) == nil
 }
 
-// confirm notes the shard's time and version, and then checks the transaction locks, in the same order as
-// worker.confirm. It returns false if any key of the shard is locked, because searching the lock table would need
-// that table's mutex.
+// confirm prepares the read, and reports whether it may proceed. It takes the same steps as worker.confirm, in the
+// same order.
+//
+// The result is false if a transaction has locked any key of the shard, even an unrelated key. Looking up a specific
+// key would need the lock table's mutex, and a LocalRead must never wait.
 func (l *LocalRead) confirm() bool {
 	r := &l.request
 	r.read.Term, r.read.View = l.leader.term, &l.leader.view
@@ -153,8 +158,8 @@ func (l *LocalRead) confirm() bool {
 	return !l.leader.locks.Locked()
 }
 
-// Run reads from the engine. After an error, Finish returns nil. The router then submits the request in the normal
-// way, and a reader goroutine reports any damaged data.
+// Run reads from the engine. If the read fails, the later call of Finish returns nil. The router then submits the
+// request in the normal way, and a reader goroutine reports any damaged data.
 func (l *LocalRead) Run() {
 	var err error
 	switch r := &l.request; {
@@ -192,7 +197,7 @@ func (l *LocalRead) Finish() *kvpb.Response {
 	return r.found
 }
 
-// account updates the same metrics, costs and statistics as a submitted read does.
+// account updates the same metrics, costs and statistics as a read that goes through Store.Submit.
 func (l *LocalRead) account() {
 	r, s := &l.request, l.reads.store
 	if !l.leader.used.Load() {
@@ -214,7 +219,7 @@ func (l *LocalRead) release() {
 	l.inUse.Unlock()
 }
 
-// close waits for the reads in progress, and makes later ones decline. The workers must have ended.
+// close waits for the reads in progress. Later calls of Read return nil. The workers must have ended.
 func (p *LocalReads) close() {
 	p.leaders.close()
 	for i := range p.slots {

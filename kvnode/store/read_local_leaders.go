@@ -11,10 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// leaderRecord holds the part of a leader's state that a local read needs. Only its atomic fields change.
+// leaderRecord lets a router in this process read from a leader without going through the worker. Only its atomic
+// fields change.
 //
-// An outdated record is harmless, because its lease has ended. A replica ends its lease before it gets another term,
-// view or table of locks, and before it is removed from its worker.
+// The record can serve reads only while its read lease holds. The replica ends that lease before anything in the
+// record becomes outdated, and before the replica leaves its worker.
 type leaderRecord struct {
 	replica *replicaHandle
 	lease   *shard.Lease
@@ -25,11 +26,12 @@ type leaderRecord struct {
 	// holders is a reference count: one for the worker, and one for each read in progress. The view is released when
 	// the count reaches zero (R33).
 	holders atomic.Int64
-	// used says that a read was served since the last tick.
+	// used says that a router has read through this leaderRecord since the last tick.
 	used atomic.Bool
 }
 
-// tryRetain fails if the view has been released.
+// tryRetain takes a reference to the record, which keeps r.view readable. It returns false if the last reference has
+// already been released.
 func (r *leaderRecord) tryRetain() bool {
 	for n := r.holders.Load(); n > 0; n = r.holders.Load() {
 		if r.holders.CompareAndSwap(n, n+1) {
@@ -48,21 +50,21 @@ func (r *leaderRecord) release() {
 // cachedView is a view that fails instead of reading from the disk.
 type cachedView struct{ engine.View }
 
-// GetMany implements engine.View.
+// GetMany reads keys from the engine's memory, and fails if that would need the disk. It implements engine.View.
 func (v *cachedView) GetMany(keys [][]byte, found func(int, []byte, bool)) error {
 	return v.GetCached(keys, found)
 }
 
-// Iterate implements engine.View.
+// Iterate always fails, because an iterator might read from the disk. It implements engine.View.
 func (*cachedView) Iterate(_, _ []byte) (engine.Iterator, error) { return nil, engine.ErrNotCached }
 
-// leaderRecords has a record for each leader that is serving reads. A read that goes through the worker creates the
-// record. Local reads keep the leader's lease renewed, and the record is removed when the lease has ended. So an idle
-// shard costs nothing.
+// leaderRecords lists the leaders from which a router in this process can read directly, without going through a
+// worker. A leader is added when it serves a read through its worker. Direct reads then keep its read lease renewed.
+// The leader is removed when that lease has ended, so an idle shard costs nothing.
 type leaderRecords struct {
 	// byShard maps an ident.ShardID to its *leaderRecord. A lookup takes no lock.
 	byShard sync.Map
-	// byWorker lists the replicas that have a record. Each worker owns its element.
+	// byWorker lists, for each worker, the replicas that have a leaderRecord. Each worker accesses only its own list.
 	byWorker [][]*replicaHandle
 }
 
@@ -72,8 +74,11 @@ func (t *leaderRecords) find(id ident.ShardID) *leaderRecord {
 	return record
 }
 
-// publish makes a leader with a lease available to local reads. It runs on the worker, which must call w.touch for
-// the replica afterwards. If the record of an earlier lease still exists, that record stays until the next tick.
+// publish creates a leaderRecord, through which a router in this process can read directly from a leader. The leader
+// needs a read lease. If the replica already has a record, publish does nothing, even if that record's lease has
+// ended. The next tick removes such a record.
+//
+// publish runs on the worker, which must then call w.touch to collect the replica's Raft output.
 func (t *leaderRecords) publish(w *worker, h *replicaHandle) {
 	if h.leader != nil {
 		return
@@ -89,7 +94,8 @@ func (t *leaderRecords) publish(w *worker, h *replicaHandle) {
 	t.byWorker[w.index] = append(t.byWorker[w.index], h)
 }
 
-// tick renews the worker's leases that are in use, and removes the records whose leases have ended.
+// tick renews the read leases of the worker's leaders that have served a LocalRead since the last tick. It removes
+// each leaderRecord whose lease has ended.
 func (t *leaderRecords) tick(w *worker) {
 	if len(t.byWorker[w.index]) == 0 {
 		return
@@ -109,7 +115,8 @@ func (t *leaderRecords) tick(w *worker) {
 }
 
 func (t *leaderRecords) withdraw(h *replicaHandle) {
-	t.byShard.CompareAndDelete(h.shard, h.leader) // a newer handle of the shard may have published its own record
+	// Delete only this replica's record. A newer replica of the same shard may have replaced it in the map.
+	t.byShard.CompareAndDelete(h.shard, h.leader)
 	h.leader.release()
 	h.leader = nil
 }

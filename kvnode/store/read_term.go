@@ -7,16 +7,19 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// A view is not a snapshot: a confirmed read also sees the writes that are applied while it waits for a reader
-// goroutine. After a leader change, these can be writes that the new leader has not applied. A recovery without this
-// store would lose such writes (R22), so the read must not show them (R12b).
+// This file keeps a read from showing writes of a later Raft term (R12b).
+//
+// After its leadership check, a read may wait for a reader goroutine. An engine.View is not a snapshot, so the read
+// also sees the writes that are applied during this wait. If the leader changes meanwhile, this replica may apply a
+// write before the new leader does. A recovery without this store would lose that write (R22), although a client has
+// seen it.
 
 // publishTerm makes the replica's Raft term visible to the reader goroutines. The worker must call this method before
 // passing entries or a snapshot to the applier.
 func (h *replicaHandle) publishTerm() { h.term.Store(h.raft.Term()) }
 
-// endReads makes the pending reads of a removed replica fail. That is needed because the shard's next replica on this
-// store may write to the same space.
+// endReads makes the pending reads of a removed replica fail, by making their Raft term look outdated. Otherwise the
+// reads could see writes of the shard's next replica on this store, which may use the same space.
 func (h *replicaHandle) endReads() { h.term.Store(math.MaxUint64) }
 
 // showsState reports whether a response to a read depends on the data.
@@ -30,8 +33,8 @@ func (r *Request) outlastedItsTerm() bool {
 	if r.merged != nil {
 		return slices.ContainsFunc(r.merged.shards, func(p pageShard) bool { return p.term != 0 && p.replica.term.Load() > p.term })
 	}
-	// The request is a step of a backup's cut. Its response describes a snapshot that was taken before the ReadIndex
-	// round, so later entries cannot affect it.
+	// If r.replica is nil, the request confirms a backup's snapshot. That snapshot was taken before the leadership
+	// check, so no later change of leader can affect it.
 	if r.replica == nil {
 		return false
 	}

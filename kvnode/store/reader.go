@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// readers is the pool of goroutines that serve confirmed reads. Each read arrives with a view of the engine that the
-// worker has retained for it.
+// readers is the pool of goroutines that read from the engine. A worker passes a read to them once Raft allows it to
+// be served, together with a reference to the replica's data.
 type readers struct {
 	jobs mailbox[*Request]
 	disk *iowait.Detector
@@ -70,7 +70,8 @@ func (p *readers) serve(batch []*Request, step *watchdog.Step) {
 		n := 1
 		step.Begin()
 		batch[0].reader = step
-		batch[0].reservation.used = 0 // the read may be starting over
+		// Reset the size of the reply. This read may be a retry, which builds its reply again from the start.
+		batch[0].reservation.used = 0
 		switch {
 		case batch[0].late():
 			batch[0].releaseView()
@@ -144,7 +145,8 @@ func (p *readers) getMany(batch []*Request) (bytes int) {
 	return bytes
 }
 
-// get builds the response to a get, or returns expiryPending or reservationPending.
+// get builds the response to a get. If the read must wait, get returns a placeholder instead: expiryPending to wait
+// until the key's expiry is committed, or reservationPending to wait for memory.
 func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 	// One allocation for the response and its parts.
 	var a struct {
@@ -177,14 +179,15 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 	return &a.response
 }
 
-// addShardState adds the leader's time and the shard's feature level, which a router needs to run ops on
-// collections itself.
+// addShardState puts the leader's time and the shard's feature level into the response. A router needs both to run
+// ops on collections itself.
 func (r *Request) addShardState(response *kvpb.GetResponse) {
 	response.NowMs, response.Level = r.at.leader, uint32(r.replica.level.load())
 }
 
-// fill copies a record into the response to a get. Only routers get the head record of a collection (C23). The result
-// is false if the reply budget has no memory for the value.
+// fill copies a record into the response to a get. For a collection, the record's value is the root of the tree that
+// stores the elements. That value is copied only if the router sets WithHead (C23). The result is false if no memory
+// can be reserved for the value.
 func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvpb.GetRequest) bool {
 	r.describe(record, response)
 	if record.Type == collection.String {
@@ -212,8 +215,9 @@ func (r *Request) describe(record *keys.Record, response *kvpb.GetResponse) {
 	}
 }
 
-// readFault is the response when the engine cannot read. If the data is damaged, the replica is suspended, and the
-// router retries at the next leader.
+// readFault returns the error for a request whose read from the engine has failed. If the data is corrupt, the
+// replica is suspended. The error then makes the router try another replica, provided that the shard has other
+// voters. A backup's read gets CUT_LOST instead, because no other replica has its snapshot.
 func readFault(r *Request, err error) *kvpb.ErrorDetail {
 	r.store.noteDamagedSpace(r.readSpace(), err)
 	if errors.Is(err, engine.ErrDamaged) && r.pin != nil {
@@ -236,5 +240,5 @@ func (r *Request) readSpace() engine.Space {
 	case r.read.View != nil:
 		return r.read.View.Space()
 	}
-	return engine.Local // a space that belongs to no replica
+	return engine.Local // The read has used no data, so return a space that belongs to no replica.
 }

@@ -24,13 +24,14 @@ type recorder struct {
 	spare    []record
 }
 
-// record is one write and the event that follows it, if any.
+// record is a queued write of the store's own metadata, such as a Raft vote. If "done" is set, that event is posted
+// to the worker after the write.
 type record struct {
 	write func(*recorder, engine.Batch)
-	// sync makes the write durable before the event in the field done is posted.
+	// sync says that the write must be durable before the worker is told of it.
 	sync bool
-	// isVote makes the write durable only if the policy is SyncAlways. The recorder checks the policy when it
-	// writes, because the policy may change after the record is posted.
+	// isVote marks the write of a Raft vote. A vote is synced only under SyncAlways. The policy may change while the
+	// write is queued, so the caller cannot simply set "sync" in advance.
 	isVote bool
 	worker *worker
 	done   event
@@ -42,7 +43,7 @@ func (c *recorder) run(ctx context.Context) {
 	}
 }
 
-// runOnce is one turn of the loop.
+// runOnce writes the store's queued metadata, such as Raft votes, in one batch, and then notifies the workers.
 func (c *recorder) runOnce() {
 	c.changeDurability()
 	records := c.records.drain(c.spare)
@@ -94,22 +95,24 @@ func (w *worker) recordVote(v shard.Vote) {
 	})
 }
 
-// voteRecorded releases the messages that waited for a vote's record.
+// voteRecorded tells the worker that a Raft vote has been saved in the engine. The messages that waited for this may
+// now be sent.
 type voteRecorded struct {
 	replica *shard.Replica
 	hard    raftpb.HardState
 }
 
 func (e voteRecorded) handle(w *worker) {
-	// A sealed replica does not vote any more (R19).
+	// Drop the vote if its replica no longer runs. A sealed replica must not vote any more (R19).
 	if h := w.replicas[e.replica.Identity().Shard]; h != nil && h.raft == e.replica {
 		e.replica.VoteRecorded(e.hard, &w.out)
 		w.touch(h)
 	}
 }
 
-// recordSpan writes the range of this worker's segment files to the manifest (R29a). The write is synced only for a
-// log on disk, because files in memory do not survive a reboot anyway.
+// recordSpan writes the range of this worker's segment files to the manifest, the store's saved list of valid Raft
+// log files (R29a). The write is synced only for a log on disk, because files in memory do not survive a reboot
+// anyway.
 func (w *worker) recordSpan(span segment.Span) {
 	w.store.recorder.records.post(record{
 		worker: w,
@@ -122,13 +125,14 @@ func (w *worker) recordSpan(span segment.Span) {
 	})
 }
 
-// spanWritten reports that the worker's log writes so far are persisted. The new range of segment files may now be
-// recorded in the manifest.
+// A worker's span is the range of segment files that it uses. When the span changes, the store must save it, but only
+// after the log writes so far are persisted. spanWritten is the event that says that they are.
 type spanWritten struct{ span segment.Span }
 
 func (e spanWritten) handle(w *worker) { w.recordSpan(e.span) }
 
-// spanRecorded reports that the manifest lists the worker's files.
+// spanRecorded tells the worker that its span (its range of segment files) has been saved in the store's list of
+// valid Raft log files.
 type spanRecorded struct{ span segment.Span }
 
 func (e spanRecorded) handle(w *worker) {

@@ -15,18 +15,18 @@ import (
 
 // replyBudget bounds the memory of a store's replies, from before they are built until they are sent.
 //
-// A request of a few bytes can have a reply of megabytes, and only the data shows which request does. So each request
-// has a reservation, which it enlarges as it learns what it needs:
+// A request of a few bytes can have a reply of megabytes. The size is not known until the data is read. So each
+// request has a reservation, which grows as the request learns what it needs:
 //
-//   - A read reserves memory while a reader builds its reply (replies_reservation.go). If the budget is full, the read
-//     drops its partial reply, waits in the queue, and starts over with the reservation that it has asked for.
+//   - A read reserves memory while a reader builds its reply (replies_reservation.go). If the budget is full, the
+//     read drops its partial reply, waits in the queue, and starts over with the reservation that it has asked for.
 //   - A write reserves memory before it is proposed (replies_writes.go). An entry in the log never waits and is never
 //     refused, so the budget changes no outcome on any replica.
-//   - A response keeps a reservation of its size until it is sent. That is never refused, because a write has taken
-//     effect by then. It can overdraw the budget if the data has grown since the proposal.
+//   - A finished response reserves its actual size until it is sent. This reservation always succeeds, because a
+//     write has already taken effect by then. It can overdraw the budget if the data has grown since the proposal.
 //
-// The budget has two pools. A quarter is for small replies, which need the queue only when their own pool is full, and
-// so overtake any number of large replies. The rest is for large replies.
+// The budget has two pools: a quarter for small replies, and the rest for large ones. A small reply queues only if
+// its own pool is full, so it normally does not wait behind large replies.
 //
 // Invariants:
 //
@@ -40,8 +40,8 @@ type replyBudget struct {
 	small budget.Budget
 	// maxLarge is the size of the pool for large replies, in bytes.
 	maxLarge int
-	// maxQueuedBytes bounds the total size of the waiting requests, so that they do not use up a shard's limit on
-	// unanswered requests.
+	// maxQueuedBytes limits the total size of the requests that wait for memory. Without it, they could use up their
+	// shard's limit on unanswered requests, and so keep all other requests out.
 	maxQueuedBytes int64
 	// sizes remembers how much memory large ops have recently needed.
 	sizes    opSizes
@@ -49,7 +49,7 @@ type replyBudget struct {
 
 	// mu guards the fields below.
 	mu sync.Mutex
-	// large is the number of bytes reserved in the large pool.
+	// large is the number of bytes that are reserved in the memory pool for large replies.
 	large int
 	// queue has the requests that wait for a reservation, and queuedBytes is their total size.
 	queue       []*Request
@@ -76,8 +76,8 @@ func newReplyBudget(c *Config) *replyBudget {
 	return b
 }
 
-// tryGrow enlarges a reservation to the given size, and reports whether enough memory was free. It uses the small
-// pool if it can.
+// tryGrow enlarges a request's memory reservation to the given size, and reports whether enough memory was free. It
+// prefers the pool for small replies to the pool for large ones.
 func (b *replyBudget) tryGrow(r *replyReservation, bytes int) bool {
 	if r.local && bytes > largeValueBytes {
 		return false
@@ -141,8 +141,9 @@ func (b *replyBudget) wait(r *Request) {
 	}
 }
 
-// enqueue releases the reservation of a request and adds the request to the queue. It fails if the queue is full or
-// closed. A request whose large reservation was too small has already had its turn, so it goes to the front.
+// enqueue releases the memory that a request has reserved, and queues the request to wait for more. It fails if the
+// queue is full or closed. A request that already held memory in the pool for large replies goes to the front, so
+// that it does not lose its place.
 func (b *replyBudget) enqueue(r *Request) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -162,12 +163,12 @@ func (b *replyBudget) enqueue(r *Request) bool {
 	return true
 }
 
-// queuedBytes returns how much the request counts towards maxQueuedBytes. The minimum is for a watch's page request,
-// whose field bytes is zero because it does not count as an unanswered request.
+// queuedBytes returns how much the request counts towards maxQueuedBytes while it waits for memory. That is normally
+// r.bytes. A watch's request has r.bytes set to zero but still takes memory, so it counts as requestOverhead.
 func (r *Request) queuedBytes() int64 { return max(r.bytes, requestOverhead) }
 
-// grant gives the requests at the front of the queue their reservations and resumes them, as far as the large pool
-// allows. The caller holds mu.
+// grant reserves memory for the waiting requests in order, and resumes them. It stops at the first request that does
+// not fit in the pool for large replies. The caller holds mu.
 func (b *replyBudget) grant() {
 	for len(b.queue) > 0 {
 		r := b.queue[0]
@@ -194,7 +195,8 @@ func (r *Request) resume() {
 	r.store.workerOf(r.shard()).inbox.post(writeReserved{r})
 }
 
-// expire refuses the requests whose time to wait has run out. The store calls it at each tick.
+// expire refuses the requests that have waited too long for memory for their replies. The store calls it at each
+// tick.
 func (b *replyBudget) expire(nowMs uint64) {
 	for _, r := range b.remove(func(r *Request) bool { return r.reservation.untilMs <= nowMs }) {
 		if r.isStepOfLongCall() {
@@ -205,8 +207,8 @@ func (b *replyBudget) expire(nowMs uint64) {
 	}
 }
 
-// isStepOfLongCall reports whether the request is one step of a scan, a watch or a backup. The router retries such a
-// step after a refusal, because the client would have to repeat the whole call.
+// isStepOfLongCall reports whether the request is one step of a scan, a watch or a backup. If such a step is refused
+// for lack of memory, the router is asked to retry it, so that the client need not repeat the whole call.
 func (r *Request) isStepOfLongCall() bool {
 	switch request.KindOf(r.Call) {
 	case request.ScanPage, request.FeedPage, request.PinPage, request.PinGet:

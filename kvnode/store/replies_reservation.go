@@ -20,13 +20,13 @@ type replyReservation struct {
 	used int
 	// target is the size of the reservation that the request waits for.
 	target int
-	// untilMs is the time, on the store's Elapsed clock, at which the request stops waiting. It is zero before the
-	// first wait.
+	// untilMs is when the request gives up waiting for memory, on the store's monotonic clock. It is zero until the
+	// request first has to wait.
 	untilMs uint64
-	// measured says that a write has reserved all the memory that it needs, and may be proposed.
+	// measured says that a write's need for memory has been determined and reserved, so the write may be proposed.
 	measured bool
-	// local marks a read on a router's goroutine (see LocalReads). Such a read may reserve only a little memory, and
-	// only from the pool for small replies, which needs no lock.
+	// local marks a read that a router in this process runs on its own goroutine (see LocalReads). Such a read may
+	// reserve only a little memory, and only from the pool for small replies, which needs no lock.
 	local bool
 }
 
@@ -37,10 +37,10 @@ var (
 	reservationPending = &kvpb.Response{}
 )
 
-// reserveReply reserves memory for bytes that are about to be added to the reply. If it returns false, the request
-// must wait for a reservation, or end its page early.
+// reserveReply reserves memory for bytes that are about to be added to the reply. It returns false if not enough
+// memory is free. The request must then wait for memory, or return a shorter page.
 func (r *Request) reserveReply(bytes int) bool {
-	// Reserve an extra eighth, so that a growing page seldom takes the mutex of the replyBudget.
+	// Reserve an extra eighth, so that a reply that grows record by record seldom takes the mutex of the replyBudget.
 	total, ahead := r.reservation.used+bytes, r.reservation.used/8
 	if !r.hasReserved(total) && !r.store.replies.tryGrow(&r.reservation, total+ahead) {
 		r.reservation.target = reservationGrowth*r.reservation.used + bytes
@@ -79,27 +79,28 @@ func (r *Request) releaseReservation() {
 	r.store.replies.resize(&r.reservation, 0)
 }
 
-// Sent frees the memory that was reserved for the response, for a request that has AwaitsSent set. The caller must
-// not use the response afterwards.
+// Sent tells the store that the response has been sent, which frees the memory reserved for it. It must be called if
+// AwaitsSent is set. The caller must not use the response afterwards.
 func (r *Request) Sent() { r.releaseReservation() }
 
 // opMeter reserves memory for an op on a collection while the op runs. It implements collection.Meter.
 type opMeter struct {
 	request *Request
 	key, op []byte
-	// If the field limit is not zero, the meter reserves no memory. Instead it aborts an op that needs more than this
-	// many bytes.
+	// limit, if not zero, makes the meter abort an op that needs more than this many bytes. A meter with a limit only
+	// measures, and never reserves memory.
 	limit int
 
 	// peak is the most memory that the op has asked for. It is zero while the op is too small to need a reservation.
 	peak int
-	// id is a hash of the fields key and op. It identifies the op in the opSizes cache, and is set when the field
-	// peak is first set.
+	// id is a hash of the key and the op, under which opSizes remembers how much memory the op needs. It is set when
+	// the op first has to reserve memory.
 	id uint32
 }
 
 // Allow reserves memory for an op whose total need has grown to the given size, or fails with errReplyBudgetFull. A
-// small op needs no reservation, because each reader runs only one op at a time.
+// small op needs no reservation: only one op runs on each reader goroutine, so all small ops together use little
+// memory.
 func (m *opMeter) Allow(bytes int) error {
 	if bytes <= max(m.peak, budget.FreeBytes) {
 		return nil
@@ -126,10 +127,11 @@ func (m *opMeter) Allow(bytes int) error {
 	return errReplyBudgetFull
 }
 
-// estimateOpSize returns how much memory an op should wait for, after it has failed to reserve the given size. A
-// large op asks at once for enough to hold the largest possible reply, plus the collection nodes from which the reply
-// is built. If reservations grew in smaller steps, many large ops would run together, and all would have to start
-// over.
+// An op that fails to reserve memory must wait, and then start over with a larger reservation. estimateOpSize returns
+// the size of that reservation, given the size that failed.
+//
+// A large op jumps straight to the worst case: the largest possible reply, plus the data from which it is built. With
+// smaller steps, many large ops would run together, run out of memory halfway, and all start over.
 func estimateOpSize(bytes int) int {
 	if bytes <= smallReplyBytes {
 		return reservationGrowth * bytes
@@ -137,8 +139,8 @@ func estimateOpSize(bytes int) int {
 	return max(reservationGrowth*bytes, 2*collection.MaxReply)
 }
 
-// reserve reports whether the op may use the given number of bytes. If the reservation must grow, the parameter ahead
-// says how many extra bytes to ask for.
+// reserve makes sure that the op has the given bytes of memory, and reports whether it succeeded. If the request's
+// reservation must grow, the second argument is added as a margin. A meter with a limit only checks that limit.
 func (m *opMeter) reserve(bytes, ahead int) bool {
 	if m.limit > 0 {
 		return bytes <= m.limit
@@ -155,9 +157,10 @@ func (m *opMeter) finish() {
 	}
 }
 
-// opSizes is a small cache of the memory that large ops have recently needed. Hundreds of clients may wait to read
-// one collection. Without the cache, each request would read a part of the collection only to learn the same size. A
-// wrong size costs only time. The cache is safe for concurrent use.
+// opSizes is a small cache of the memory that large ops have recently needed. It lets a repeated op reserve enough
+// memory at once. Without the cache, hundreds of requests for one collection could each begin to read it, run out of
+// memory and start over. A wrong size can delay an op, but does not change its result. The cache is safe for
+// concurrent use.
 type opSizes struct {
 	mu    sync.Mutex
 	slots [1024]opSize

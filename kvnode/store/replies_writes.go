@@ -10,21 +10,20 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// A write can return or rewrite far more than it carries: the values that a transaction reads, a
-// previous value, the value that it appends to. Once it is in the log, every replica must build all
-// that. So the leader reserves memory for the write before it proposes it:
+// A small write can need much memory. For example, it may return a key's previous value, append to a large value, or
+// read values in a transaction. Once the write is in the log, every replica must apply it, whatever memory that
+// takes. So the leader reserves memory before it proposes the write:
 //
-//	if                                it reserves
-//	the write needs no stored value   nothing, or the reply of a pop
-//	half of the large pool is free    the most that the write can need
-//	otherwise                         what a reader measures from the current values
+//   - A write that needs no stored value reserves nothing, except that a pop such as LPOP reserves its reply.
+//   - Any other write reserves its worst case, if half of the memory for large replies is free.
+//   - Otherwise a reader goroutine measures the current values, and the write reserves what these need.
 //
-// Always reserving the most would allow only a few writes in flight, and always measuring would add a read to
+// Always reserving the worst case would allow only a few writes in flight, and always measuring would add a read to
 // each write.
 
-// parkForReservation reserves memory for an admitted write. It reports true if the write must first wait for memory,
-// or have its need estimated by a reader. In that case the write has left the worker, and returns later as a
-// writeReserved event.
+// parkForReservation reserves memory for an admitted write. It returns true if the write cannot be proposed yet:
+// either no memory is free, or a reader goroutine must first estimate how much is needed. Such a write comes back to
+// the worker later, as a writeReserved event.
 func (w *worker) parkForReservation(h *replicaHandle, r *Request) bool {
 	if r.isRead() || r.reservation.measured || !h.raft.Leads() {
 		return false
@@ -44,8 +43,9 @@ func (w *worker) parkForReservation(h *replicaHandle, r *Request) bool {
 	return true
 }
 
-// outputOf returns upper bounds of the memory that a command needs beyond its own bytes. The first result follows
-// from the command alone. The second is the worst case of the part that depends on stored values.
+// outputOf returns the most memory that applying a command can need, not counting the command itself. "known" is the
+// part that follows from the command alone. "unknown" is the part that depends on the stored values, assuming that
+// they are as large as possible.
 func outputOf(c *command.Command) (known, unknown int) {
 	popped := 0
 	for op := range operations(c) {
@@ -54,7 +54,9 @@ func outputOf(c *command.Command) (known, unknown int) {
 		case op.Kind == command.CollectionRead:
 			unknown += collection.MaxReply
 		case op.Kind == command.Collection && op.Number == 0 && collection.CodeOf(op.Value).Reads():
-			popped = fsm.MaxOutcomeBytes // this limit holds for all pops of the command together (C12)
+			// This op pops elements. MaxOutcomeBytes limits the total size of the replies to all pops in a command,
+			// so add that limit once and not for each op (C12).
+			popped = fsm.MaxOutcomeBytes
 		}
 		unknown += valueCopies(op) * command.MaxValue
 	}
@@ -76,20 +78,19 @@ func operations(c *command.Command) iter.Seq[*command.Command] {
 	}
 }
 
-// valueCopies returns how many copies of its key's stored string an operation may hold in memory until its entry is
-// applied.
+// valueCopies returns how many copies of the key's string value may be in memory while the operation is applied.
 func valueCopies(op *command.Command) (n int) {
 	if op.ReturnPrevious || op.Kind.IsWrite() && op.Condition.Guard != command.Unguarded {
 		n++
 	}
 	if op.Kind.RewritesString() {
-		n += 2 // one copy is the new value, and another is in the engine's batch
+		n += 2 // one copy to build the new value, and one in the engine's write batch
 	}
 	return n
 }
 
-// beginMeasuring passes a write, with the shard's current view, to the readers. A reader then calls measureWrite to
-// estimate the memory that the write needs.
+// beginMeasuring passes a write to the reader goroutines, with a reference to the shard's data. A reader then calls
+// measureWrite to estimate the memory that the write needs.
 func (w *worker) beginMeasuring(h *replicaHandle, r *Request) {
 	c := &r.proposal.Command
 	r.long = len(c.Writes) > firstMultiGet
@@ -123,8 +124,11 @@ func (r *Request) measureWrite() {
 		reply, opWork := r.measureOp(op)
 		bytes += reply
 		work += opWork
-		if work >= command.MaxTxnReturned { // measuring the remaining ops would take too long, so assume the most
-			bytes += 2 * command.MaxTxnReturned // the replies, and the nodes that they come from
+		// Running ops just to measure their replies is expensive. So stop once their work reaches MaxTxnReturned, the
+		// maximum that a transaction may return. Reserve memory for that maximum instead.
+		if work >= command.MaxTxnReturned {
+			// Double the maximum, to cover both the replies and the data that is read to build them.
+			bytes += 2 * command.MaxTxnReturned
 		}
 	}
 	r.releaseView()
@@ -142,8 +146,9 @@ func (r *Request) valueLength(key []byte) (bytes int) {
 	return bytes
 }
 
-// measureOp runs a reading op, and returns the size of its reply and the work that it took. It stops an op that needs
-// more than smallReplyBytes, and then returns so much work that measureWrite assumes the worst case.
+// measureOp runs a read-only op, and returns the size of its reply and its cost. The cost is roughly the bytes read
+// and returned. An op that needs more than smallReplyBytes is aborted. Its cost is then reported as MaxTxnReturned,
+// which makes the caller assume the worst case.
 func (r *Request) measureOp(c *command.Command) (replyBytes, work int) {
 	op, err := collection.ParseOp(c.Value)
 	if err != nil || op.Code.Writes() {

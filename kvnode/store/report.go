@@ -145,7 +145,8 @@ func peers(c *fsm.Configuration) []*metapb.Peer {
 func (s *Store) Rejoining() []string {
 	var texts []string
 	for _, r := range s.Report() {
-		// Skip a replica whose shard has split, because such a shard admits no new members.
+		// Leave out a replica whose shard has split. It will never rejoin, because such a shard admits no new
+		// members.
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING && r.End.GetParent() != r.Shard {
 			texts = append(texts, fmt.Sprintf("shard %d, replica %v: %s", r.Shard, ident.PeerID(r.Peer), r.Reason))
 		}

@@ -15,20 +15,22 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Request is a call on its way through the store. It has one owner at a time:
-// the submitter, the worker, the applier or a reader, then Respond.
+// Request is a call on its way through the store. It has one owner at a time. It passes from the caller of Submit to
+// the worker, then to the applier or a reader goroutine, and finally to the callback Respond.
 type Request struct {
 	Call *kvpb.Request
 	// Respond is called once with the response. It must not block.
 	Respond func(*Request, *kvpb.Response)
-	// Context holds any state of the submitter. If it implements Origin, a Wait ends when the submitter is gone.
+	// Context holds any state that the caller of Submit wants to attach. If it implements Origin, a request that
+	// waits for a key to change ends once Origin.Gone returns true.
 	Context any
-	// AwaitsSent makes the response count against the store's memory for replies until the submitter calls Sent.
+	// AwaitsSent keeps the response's memory reserved after Respond is called. The caller of Submit must then call
+	// Sent to release it.
 	AwaitsSent bool
 
 	replica *replicaHandle
 	bytes   int64
-	work    int64 // work is the total work of the collection ops that a reader has run for this request.
+	work    int64 // work is the total cost of the collection ops run for this request, roughly the bytes read and returned.
 	// deadline is in milliseconds of the store's monotonic clock, Config.Raft.Elapsed. Zero means no deadline.
 	deadline uint64
 	store    *Store
@@ -43,24 +45,26 @@ type Request struct {
 	// reaps is the command that removes the expired hash fields which a read has met (see noteExpiry).
 	reaps *command.Command
 	wait  *lockWait // nil until the request has run into a transaction's lock
-	pin   *cuts.Pin // the backup's snapshot that is read instead of read.View
+	// pin is set if the request reads for a backup. It is the snapshot to read instead of the shard's current data.
+	pin *cuts.Pin
 	// reserved is set if the request was admitted despite a full queue, and so counts against maxReservedBytes.
 	reserved bool
-	// expected is set while the write is counted in responseSyncer.coming, which makes the next sync wait for the
-	// write. The steps of transactions are always counted, and do not use this flag.
+	// A disk sync may wait briefly so that more writes can share it. expected is true while this write is one that
+	// syncs wait for. Transaction steps such as TxnPrepare do not use the flag, because syncs always wait for them.
 	expected bool
-	// long is set once a read has turned out to need many nodes of a collection. The read is then scheduled like a
-	// page (see isPage).
+	// long is set once a read has turned out to need a large part of a collection. It is then scheduled as a slow
+	// read, like a page of a scan (see isPage).
 	long bool
-	// sawExpired is set once a read has met an expired record. The read's result then depends on the shard's time,
-	// which any entry may have advanced.
+	// sawExpired is set once a read has met an expired record. Every log entry advances the shard's time, so a write
+	// to any key may have caused the expiry. If the response needs a sync, that sync must therefore cover all writes
+	// of the shard.
 	sawExpired bool
 	// reservation is the request's share of the store's memory for replies.
 	reservation replyReservation
-	// reader shows the progress of the goroutine that serves the read to the disk watchdog. A long read reports
-	// progress here, so that the watchdog does not conclude that the disk hangs.
+	// reader lets the disk watchdog see that this read is making progress. A long read must call Advance on it
+	// repeatedly. Otherwise the watchdog would conclude that the disk hangs.
 	reader *watchdog.Step
-	// bytesSinceYield is the size of the collection nodes that the read has loaded since it last let other goroutines run.
+	// bytesSinceYield is how much collection data the read has loaded since it last let other goroutines run.
 	bytesSinceYield int
 }
 
@@ -82,7 +86,7 @@ func (r *Request) respond(response *kvpb.Response) {
 
 func (r *Request) refuse(d *kvpb.ErrorDetail) { r.send(kvpb.ErrorResponse(d)) }
 
-// send ends the request.
+// send passes the response to r.Respond, and stops counting the request as in flight.
 func (r *Request) send(response *kvpb.Response) {
 	response.Id = r.Call.Id
 	r.reportCost(response)
@@ -98,8 +102,8 @@ func (r *Request) send(response *kvpb.Response) {
 	} else {
 		r.releaseReservation()
 	}
-	// Free the outcome now. The request itself cannot be garbage collected while other requests from the same message
-	// are in use.
+	// Drop the write's result now, so that its memory can be freed. The Request itself cannot be garbage collected
+	// while other requests that arrived in the same message are in use.
 	if r.proposal != nil {
 		r.proposal.Outcome = effect.Outcome{}
 	}
@@ -116,7 +120,9 @@ func (r *Request) releaseView() {
 		r.pin.Snapshot().Release()
 		return
 	}
-	if r.read.View != nil { // a write has a view only while a reader estimates its memory
+	// The request may be a write, which normally has no view. A write gets one only while a reader goroutine
+	// estimates its need for memory.
+	if r.read.View != nil {
 		r.read.View.Release()
 	}
 }
@@ -127,7 +133,7 @@ func (r *Request) late() bool { return r.deadline > 0 && r.deadline <= r.store.c
 // isRead reports whether the call is served without the log.
 func (r *Request) isRead() bool { return request.IsRead(r.Call) }
 
-// isPage reports whether the read may take as long as many gets.
+// isPage reports whether the read may be much slower than a get. A page of a scan is the typical example.
 func (r *Request) isPage() bool {
 	if r.page != nil || r.pin != nil || r.long {
 		return true
@@ -164,7 +170,9 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 	if err := c.Validate(); err != nil {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "%v", err)
 	}
-	// This check is not part of Validate, because old log entries must pass Validate too.
+	// AnsweredBelow says that the session's writes below that sequence number have been answered. Refuse the write if
+	// that would include the write itself. Validate cannot make this check, because it also runs on existing log
+	// entries, which must stay valid.
 	if s := &c.Session; s.AnsweredBelow > s.Sequence {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(),
 			"write %d of the session says that those below %d are answered, itself included", s.Sequence, s.AnsweredBelow)
@@ -193,7 +201,9 @@ func (r *Request) expectSync() {
 func writeDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	if r.expected {
-		r.expected = false // Clear the flag, because a write that has run into a lock is proposed again.
+		// The next disk sync may be waiting briefly in order to cover this write too. End that wait. Clear the flag,
+		// because writeDone runs a second time if the write hits a lock and is proposed again.
+		r.expected = false
 		defer r.store.responseSyncer.arrive()
 	}
 	if p.Failure != nil {
@@ -207,8 +217,8 @@ func writeDone(p *fsm.Proposal) {
 	r.respond(responseOf(r, &p.Command, &p.Outcome))
 }
 
-// readFailed answers a read that its replica refused. Accepted reads come back in Outbox.Reads instead (see
-// worker.confirm).
+// readFailed answers a read that the Raft replica has refused. It is not called for accepted reads, which continue in
+// worker.confirm.
 func readFailed(q *shard.Read) { q.Owner.(*Request).refuse(q.Failure) }
 
 func refused(reason kvpb.Reason, shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {

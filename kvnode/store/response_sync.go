@@ -14,25 +14,28 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// responseSyncer holds responses until the state that they depend on is durable. With SyncAlways these are all
-// responses that acknowledge or show an unsynced write (R14). With the other policies they are the responses to the
-// steps of transactions (X22).
+// responseSyncer holds responses back until the state that they depend on is durable. Under SyncAlways, it holds
+// every response that acknowledges or shows an unsynced write (R14). Under the other policies, it holds only the
+// responses to the steps of transactions (X22).
 //
-// One sync covers the responses of all workers that were queued before the sync began, because the engine logs a
-// batch before anything can read the batch. Appliers and other requests do not wait for the sync.
+// One sync covers all responses that were queued before it began. That is because a write is in the engine's
+// write-ahead log before any request can see it. Appliers and other requests do not wait for the sync.
 //
 // In a power failure, shards lose their unsynced writes independently of each other. So each step of a transaction
-// must be durable before the router takes the next step. The prepared parts must be durable before the decision, the
-// decision before a part is finished, and the finished parts before the decision is forgotten. A step that changes
-// nothing waits too, because it reports the effect of an earlier entry that may not be synced yet.
+// must be durable before the router takes the next step. The steps are: each shard prepares, one shard records the
+// decision to commit, each shard finishes, and the decision is deleted. A step that changes nothing waits too,
+// because it reports the effect of an earlier entry that may not be synced yet.
 //
 // The steps for which no client waits cause no sync. The response to a background TxnFinish waits for a sync that has
-// another cause, such as a read of its keys, the next write or the state syncer. TxnForget needs no sync.
+// another cause, such as a read of its keys, the next write or the periodic sync. TxnForget needs no sync.
 //
-// A sync is put off briefly while a log holds further writes that will also need a sync. That saves syncs, and the
-// clients' next requests then share messages and entries. With 64 and 256 callers, this reduces the CPU of a put to
-// 0.88 and 0.93 on an AMD EPYC, and to 0.96 and 0.99 on a slower Intel Xeon (medians of seven and of nine pairs of
-// runs). A lone write never waits.
+// A sync waits briefly for further writes that are already in a Raft log. A lone write never waits. The wait saves
+// syncs. It also answers clients together, so their next requests share messages and entries. The table shows the CPU
+// of a put with the wait, relative to a put without it:
+//
+//	                   64 callers  256 callers  median of
+//	AMD EPYC           88%         93%          seven pairs of runs
+//	slower Intel Xeon  96%         99%          nine pairs of runs
 type responseSyncer struct {
 	store *Store
 	// held queues the responses that need a sync. The store's limit on unanswered requests bounds it.
@@ -40,13 +43,14 @@ type responseSyncer struct {
 	// coming counts the admitted writes that will need a sync, and are neither applied nor failed.
 	coming     atomic.Int64
 	noneComing signal
-	// txnSyncOff is true if the setting txn.sync is off. A store that has not received the setting yet syncs.
+	// txnSyncOff is true if the setting txn.sync is off, so that transaction steps need no sync of their own. It is
+	// false until the store has received the setting.
 	txnSyncOff atomic.Bool
 	syncing    inFlightTimer
 	disk       *iowait.Detector
 
-	// awaitsTick is set while some responses wait for a sync that they do not trigger themselves. Each tick then
-	// wakes the response syncer to check these responses.
+	// Responses that are not urgent trigger no sync at first, but hope to share one, such as the periodic sync.
+	// awaitsTick is set while there are such responses. Each tick then wakes the response syncer to check them.
 	awaitsTick atomic.Bool
 
 	// The response syncer's goroutine owns the fields below.
@@ -58,8 +62,8 @@ type heldResponse struct {
 	request  *Request
 	response *kvpb.Response
 	needs    syncPoint
-	// dueMs is the time, on the store's monotonic clock, at which the response stops waiting for other syncs and
-	// triggers its own. It is zero, which means at once, if a client waits for the response.
+	// dueMs is when this response triggers a sync, on the store's monotonic clock. It is normally zero, which means
+	// at once. A background request gets a later time, in the hope that another sync covers it first.
 	dueMs uint64
 }
 
@@ -67,13 +71,14 @@ func newResponseSyncer(s *Store) *responseSyncer {
 	return &responseSyncer{store: s, held: newMailbox[heldResponse](), noneComing: newSignal()}
 }
 
-// SetTxnSync says whether the steps of transactions over shards are synced before their responses.
+// SetTxnSync sets whether the store syncs each step of a cross-shard transaction to disk before it answers that step.
 func (s *Store) SetTxnSync(on bool) { s.responseSyncer.txnSyncOff.Store(!on) }
 
-// expect announces a write that is about to be proposed.
+// expect counts a write that is about to be proposed, so that the next sync can wait briefly and cover that write
+// too.
 func (t *responseSyncer) expect() { t.coming.Add(1) }
 
-// arrive ends the wait for a write that was announced with the method expect. It must be called once the write's
+// arrive undoes one call of "expect", so that syncs no longer wait for that write. It must be called once the write's
 // response is sent or queued.
 func (t *responseSyncer) arrive() {
 	if t.coming.Add(-1) == 0 {
@@ -93,8 +98,9 @@ func (t *responseSyncer) respondToStep(r *Request, response *kvpb.Response) {
 // sendWhenSynced sends a response at once, unless it may depend on a write that is not synced.
 func (t *responseSyncer) sendWhenSynced(r *Request, response *kvpb.Response) {
 	needs := r.syncPoint()
-	// TxnForget needs no sync. If a power failure brings the deleted decision back, the shard lists the transaction
-	// as abandoned, and a router sends TxnForget again (X9).
+	// Send the response at once if its writes are synced. A TxnForget needs no sync at all, because losing it is
+	// harmless. It only deletes the commit record of a finished transaction. If a power failure brings the record
+	// back, a router sends TxnForget again (X9).
 	if needs.reached() || response.GetTxnForget() != nil {
 		r.send(response)
 		return
@@ -106,8 +112,8 @@ func (t *responseSyncer) sendWhenSynced(r *Request, response *kvpb.Response) {
 	t.held.post(h)
 }
 
-// tick wakes the response syncer if responses are waiting. A periodic sync may have covered them, or their time to
-// wait may be over.
+// tick wakes the response syncer to check the waiting responses again. A periodic sync may have made their writes
+// durable, or they may have waited long enough to trigger a sync of their own.
 func (t *responseSyncer) tick() {
 	if t.awaitsTick.Load() {
 		t.held.signal.notify()
@@ -127,9 +133,11 @@ func (t *responseSyncer) run(ctx context.Context) {
 	}
 }
 
-// gatherLimit is how long a sync may wait for writes that are proposed but not yet applied. Under SyncAlways the
-// limit is at most the duration of two average syncs. With a steady load there are always such writes, and a fixed
-// limit would multiply the latency on a fast disk.
+// gatherLimit returns how long a sync may wait for writes in flight, so that they can share the sync.
+//
+// Under a steady load some write is always in flight, so each sync waits for the full limit. On a fast disk, a fixed
+// wait could take several times as long as the sync itself. So under SyncAlways the limit is at most twice the
+// average duration of a sync.
 func (t *responseSyncer) gatherLimit() time.Duration {
 	if !t.store.Durability.syncsAlways() {
 		return maxGather
@@ -137,7 +145,8 @@ func (t *responseSyncer) gatherLimit() time.Duration {
 	return min(maxGather, 2*time.Duration(t.store.syncs.micros.Load())*time.Microsecond)
 }
 
-// gather waits until all announced writes have been applied or have failed, or until the given timer fires.
+// gather delays a sync until the writes in flight have been applied or have failed, so that one sync covers them all.
+// It returns early if the given timer fires.
 func (t *responseSyncer) gather(limit <-chan time.Time) {
 	for t.coming.Load() > 0 {
 		select {
@@ -148,17 +157,20 @@ func (t *responseSyncer) gather(limit <-chan time.Time) {
 	}
 }
 
-// runOnce is one turn of the loop.
+// runOnce sends the held responses whose writes are already durable. If one of the remaining responses has reached
+// its deadline, runOnce syncs the engine, and sends them all.
 func (t *responseSyncer) runOnce() { t.respondBy(t.store.config.Raft.Elapsed()) }
 
-// flush syncs and sends all waiting responses. It is called after the loop has ended.
+// flush syncs and sends all waiting responses. It is called at shutdown, after the response syncer's goroutine has
+// ended.
 func (t *responseSyncer) flush() { t.respondBy(math.MaxUint64) }
 
-// respondBy syncs if any response is due at the given time, and sends all responses that are then durable.
+// respondBy sends the waiting responses whose writes are durable. If the deadline (dueMs) of any other response is at
+// or before nowMs, respondBy syncs and sends the rest too.
 func (t *responseSyncer) respondBy(nowMs uint64) {
 	t.spare = t.held.drain(t.spare)
 	t.waiting = sendSynced(append(t.waiting, t.spare...))
-	clear(t.spare) // an idle store must not keep the responses in memory
+	clear(t.spare) // Drop the references, so that an idle store does not keep the responses in memory.
 	if slices.ContainsFunc(t.waiting, func(h heldResponse) bool { return h.dueMs <= nowMs }) {
 		t.syncAndSend(t.waiting)
 		t.waiting = spare.Reset(t.waiting)
@@ -176,8 +188,8 @@ func (t *responseSyncer) syncAndSend(held []heldResponse) {
 	}
 }
 
-// sendSynced sends the responses whose writes are already durable, and returns the other responses. The previous sync
-// may have covered a response that was queued after that sync began.
+// sendSynced sends the responses whose writes are already durable, and returns the others. Even a newly queued
+// response may be ready. A sync that covers its write may have finished while the response was in the queue.
 func sendSynced(held []heldResponse) []heldResponse {
 	waiting := held[:0]
 	for _, h := range held {
@@ -191,8 +203,8 @@ func sendSynced(held []heldResponse) []heldResponse {
 	return waiting
 }
 
-// sync makes all committed batches durable, by committing an empty batch with a sync. It avoids Engine.Sync, which
-// spends a second fsync on the mark that lets a starting store detect lost data (R39).
+// sync makes all committed batches durable, by committing an empty batch with a sync. That costs one fsync.
+// Engine.Sync would cost two, because it also syncs a marker file for detecting lost data at the next start (R39).
 func (t *responseSyncer) sync() bool {
 	s := t.store
 	if s.faulted.Load() {
@@ -219,7 +231,8 @@ func (t *responseSyncer) sync() bool {
 	return true
 }
 
-// abandon answers requests whose results may not be durable.
+// abandon fails the held requests when the sync that they wait for will never happen. A read is refused. A write gets
+// an error which says that its outcome is unknown.
 func (t *responseSyncer) abandon(held []heldResponse) {
 	id := t.store.config.Store
 	for _, h := range held {
@@ -235,5 +248,6 @@ func (t *responseSyncer) abandon(held []heldResponse) {
 	}
 }
 
-// close refuses the requests whose responses are still held after the response syncer's loop has ended.
+// close fails the requests whose responses still wait for a sync. It is called after the response syncer's goroutine
+// has ended.
 func (t *responseSyncer) close() { t.abandon(slices.Concat(t.waiting, t.held.drain(nil))) }

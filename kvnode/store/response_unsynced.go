@@ -8,27 +8,31 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// unsyncedWrites knows which writes of one applier may not be synced yet, so that a read waits only for
-// the sync of the keys that it has read.
+// unsyncedWrites tracks which writes of one applier may not be synced yet. A read can thus wait for just the sync
+// that covers its own keys.
 //
-// The applier numbers its batches from 1. For each write, it stores the number of the open batch in two
-// slots of a hash table: that of the key, and that of the whole space. A read looks at the slots after it
-// has read. Keys that share a slot only cause a needless wait.
+// The applier numbers its batches from 1. Each write stores its batch's number in two slots of a hash table: one for
+// the key, and one for the whole space. A read first reads its data, and then looks up its slots. It responds once
+// the batches in those slots are synced. A hash collision only causes a needless wait.
 //
 // Invariants:
 //
-//   - A slot is set before its batch is committed, so it covers all that a read can have seen.
-//   - Slots are set under every policy, because the policy can change while a batch is open.
-//   - A write to a collection also writes its head, so the slot of a key covers its nodes.
+//   - A slot is set before its batch is committed. So a read that has seen a write also finds that write's batch
+//     number, or a later one.
+//   - Slots are set under every sync policy, because the policy can change while a batch is being filled.
+//   - Every write to a collection updates the record of the collection's key. So that key's slot covers the whole
+//     collection.
 type unsyncedWrites struct {
 	slots [unsyncedSlots]atomic.Uint64
-	// latest is the number of the last batch that has a write. That batch may not be committed yet.
+	// latest is the number of the applier's newest write batch. That batch may not be committed to the engine yet.
 	latest atomic.Uint64
-	// committed is the number of the last batch that was committed to the engine. The field synced is the number of
-	// the last durable batch.
+	// committed is the number of the last batch that was committed to the engine, and "synced" that of the last
+	// durable batch.
 	committed, synced atomic.Uint64
 
-	tracked trackedBatch // owned by the applier
+	// tracked wraps the applier's current write batch, to note each write as unsynced. The applier owns it, and
+	// reuses it for each batch.
+	tracked trackedBatch
 }
 
 // track wraps the applier's open batch, so that each write to the batch is also noted as unsynced.
@@ -40,29 +44,31 @@ func (u *unsyncedWrites) track(open engine.Batch) engine.Batch {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// slot returns the slot of a user's key, or that of the whole space for a nil key. The hash has no
-// random seed, so that simulated runs repeat.
+// slot returns the hash table entry that holds the number of the last batch that wrote the given key. With a nil key,
+// it returns the entry for any write to the space. The hash has no random seed, so that simulated runs are
+// reproducible.
 func (u *unsyncedWrites) slot(space engine.Space, key []byte) *atomic.Uint64 {
 	return &u.slots[crc32.Update(uint32(space), castagnoli, key)%unsyncedSlots]
 }
 
-// trackedBatch is a batch that notes each of its writes in the hash table of unsyncedWrites.
+// trackedBatch wraps an engine batch, and marks each written key as unsynced. A later read of the key can thus tell
+// whether it must wait for a sync.
 type trackedBatch struct {
 	engine.Batch
 	writes *unsyncedWrites
 	number uint64
-	// lastSpace is the space of the previous write. Its zero value is engine.Local, to which no state machine
-	// writes.
+	// lastSpace is the space of the previous write, so that consecutive writes to one space mark it as unsynced only
+	// once. The zero value safely stands for no previous write: it is engine.Local, to which no state machine writes.
 	lastSpace engine.Space
 }
 
-// Put implements engine.Batch.
+// Put adds a write to the batch, and notes the key as unsynced.
 func (b *trackedBatch) Put(space engine.Space, key, value []byte) {
 	b.note(space, key)
 	b.Batch.Put(space, key, value)
 }
 
-// Delete implements engine.Batch.
+// Delete adds a deletion to the batch, and notes the key as unsynced.
 func (b *trackedBatch) Delete(space engine.Space, key []byte) {
 	b.note(space, key)
 	b.Batch.Delete(space, key)
@@ -78,8 +84,8 @@ func (b *trackedBatch) note(space engine.Space, key []byte) {
 	}
 }
 
-// syncPoint names the batch of an applier that must be durable before a response is sent. The zero syncPoint
-// stands for all committed batches, so its response always waits for the next sync.
+// syncPoint identifies the write batch that must be durable before a response is sent. The zero value stands for all
+// committed batches of all appliers, and always makes the response wait for the next sync.
 type syncPoint struct {
 	of    *unsyncedWrites
 	batch uint64
@@ -87,8 +93,8 @@ type syncPoint struct {
 
 func (p syncPoint) reached() bool { return p.of != nil && p.batch <= p.of.synced.Load() }
 
-// syncPoint returns the last batch on which the response to a request can depend. The request must have
-// finished reading.
+// syncPoint returns the newest write batch that the response may depend on, and that must therefore be synced first.
+// The request must have finished reading.
 func (r *Request) syncPoint() syncPoint {
 	u := &r.store.workerOf(r.shard()).applier.unsynced
 	switch {
@@ -111,7 +117,8 @@ func (r *Request) syncPoint() syncPoint {
 	return syncPoint{u, last}
 }
 
-// syncPointOfAll returns the syncPoint of a read whose shards belong to several appliers.
+// syncPointOfAll returns what must be synced before the store answers a read of many shards. If any applier has
+// unsynced writes, the result is the zero syncPoint, which waits for the next sync.
 func syncPointOfAll(appliers []*applier) (p syncPoint) {
 	for _, a := range appliers {
 		p = syncPoint{&a.unsynced, a.unsynced.latest.Load()}

@@ -18,26 +18,32 @@ const (
 	roomScarce = peerpb.DiskRoom_DISK_ROOM_SCARCE
 )
 
-// workerRoom keeps the replicas from filling their disks. Stores tell each other in their heartbeats how much room
-// they have. A shard is out of space if it has no majority without the voters that are low on disk.
+// workerRoom keeps the replicas from filling their disks. Each store announces its free disk space in its heartbeats:
+// enough, low or, worst, scarce. What a shard does depends on its voters:
 //
-//   - The leader of such a shard refuses new data, with an error that routers do not retry.
-//   - Any other shard accepts writes. A follower whose disk space is scarce drops the new entries and falls behind.
-//   - That follower cannot get later deletions through the log, because the entries before the deletions do not fit
-//     on its disk. It catches up with a snapshot instead, once the snapshot is smaller than its own copy.
+//   - If no majority has enough space, the shard is out of space. Its leader refuses new data, with an error that
+//     routers do not retry.
+//   - If a majority has enough space, writes go on. A follower with scarce space drops the new entries, and falls
+//     behind.
 //
-// These rules only refuse requests, drop messages and compact logs, so outdated knowledge of a disk is safe.
+// Later deletions cannot reach such a follower through the log, because the entries before them do not fit on its
+// disk. It catches up with a snapshot instead, once the snapshot is smaller than its own data.
+//
+// These rules only refuse requests, drop messages and compact logs. So they are safe even if the knowledge of a disk
+// is outdated.
 type workerRoom struct {
 	feature
 }
 
-// replicaRoom is the state of workerRoom for one replica.
+// replicaRoom holds a replica's state for coping with almost full disks (see workerRoom).
 type replicaRoom struct {
-	// keepsUp says that the follower receives new entries, and not a backlog. The flag is set by an append that has
-	// an uncommitted entry, and cleared when an append is dropped.
+	// keepsUp is true if this follower gets entries as soon as the leader creates them. It is false if the follower
+	// is behind. An append with an uncommitted entry sets the flag, because only the newest entries are uncommitted.
+	// Dropping an append for lack of disk space clears it.
 	keepsUp bool
-	// skipTo is the index up to which the next call of workerRoom.review drops log entries. It is the leader's
-	// applied index at the last call, if a voter was short of disk space at that time.
+	// skipTo lets a leader make a follower skip entries that do not fit on the follower's disk. Each call of
+	// workerRoom.review sets it to the applied index. The next call compacts the log up to that index, so Raft must
+	// send a snapshot instead. skipTo is zero unless a voter's disk is almost full.
 	skipTo uint64
 }
 
@@ -61,7 +67,7 @@ func (s *Store) diskRoom() peerpb.DiskRoom {
 type shardRoom struct {
 	outOfSpace bool
 	fullest    ident.StoreID
-	least      peerpb.DiskRoom // the disk room of the fullest store
+	least      peerpb.DiskRoom // whether the fullest store's free disk space is enough, low or scarce
 }
 
 func (wr *workerRoom) of(h *replicaHandle) (s shardRoom) {
@@ -110,16 +116,19 @@ func (wr *workerRoom) checkWrite(h *replicaHandle, r *Request) *kvpb.ErrorDetail
 	case !request.OnlyDeletesOrExpires(r.Call):
 		return refused(kvpb.Reason_REASON_QUOTA_EXCEEDED, h.shard,
 			"the disk of store %v is almost full, so shard %v accepts no new data: delete data, make room on the disk, or add stores", s.fullest, h.shard)
-	case s.least >= roomScarce: // changing a TTL rewrites the value, which needs disk space
+	// Refuse a change of TTL if disk space is very scarce, because the change rewrites the value.
+	case s.least >= roomScarce:
 		return busy(h.shard, 100, "the disk of store %v is almost full: a TTL can be set when compactions have made room; deletions work now", s.fullest)
 	}
 	return nil
 }
 
-// admitAppend reports whether a follower accepts the entries of an append message. A follower with scarce disk space
-// accepts entries only if the whole shard is out of space, because the leader then refuses new data and the new
-// entries are deletions. The older entries that a lagging follower lacks may add data, so this exception does not
-// cover them.
+// admitAppend reports whether a follower accepts the entries of an append message. A follower with an almost full
+// disk normally drops them.
+//
+// But if no majority of the voters has enough disk space, the shard needs this follower in order to commit deletions.
+// The leader refuses new data in that state, so the follower can safely accept newly proposed entries. It still drops
+// older entries, because those may add data.
 func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftpb.Message) bool {
 	current := m.Commit < m.Index+uint64(len(m.Entries))
 	switch {
@@ -130,13 +139,19 @@ func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftpb.Message) bool {
 		h.room.keepsUp = false
 	case !h.room.keepsUp:
 		h.room.keepsUp = current && m.Index <= h.appliedIndex.Load()
-		return current // Raft rejects the append if earlier entries are missing
+		// Accept the append only if it includes an entry that is not committed yet. If the follower lacks the
+		// preceding entries, Raft rejects the append anyway.
+		return current
 	}
 	return h.room.keepsUp
 }
 
-// review drops the log entries that a follower with scarce disk space has not accepted since the last review, so that
-// Raft offers that follower a snapshot. The entries stay if the shard's snapshot cannot fit.
+// review helps followers that have fallen behind because their disks are almost full. They have no room to replay the
+// missed entries. But after deletions, a snapshot may be small enough to fit.
+//
+// Every roomReviewTicks, the leader compacts its log up to the applied index of the previous review. Raft must then
+// offer such followers a snapshot. Shards above maxScarceSnapshotBytes are skipped, because their snapshots would not
+// fit.
 func (wr *workerRoom) review() {
 	w := wr.worker
 	if w.ticks%roomReviewTicks != 0 {
@@ -156,8 +171,8 @@ func (wr *workerRoom) review() {
 	}
 }
 
-// checkRoom aborts a snapshot at a store with scarce space, once the snapshot is as large as the copy that it
-// would replace.
+// checkRoom applies to a snapshot whose transfer began on an almost full disk. It aborts the transfer once the
+// snapshot is as large as the replica's old data. Installing such a snapshot would free no space.
 func (r *incomingSnapshot) checkRoom() error {
 	if r.replica == nil || !r.beganScarce || r.bytes.Load() < r.replica.reportedBytes.Load() {
 		return nil

@@ -15,17 +15,20 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// A snapshot is staged beside the copy that it replaces. If the disk cannot hold both, the old copy is given up first
-// (R74). A crash may follow any of the steps:
+// An incoming snapshot is normally written to disk while the replica's old data still exists. If the disk cannot hold
+// both, the old data is given up first (R74). That takes three steps, and a crash may follow any of them:
 //
-//	noteFailure  a snapshot runs out of space, and the replica reports its shortage
-//	seal         the placement driver has the other copies verified, and then stops the replica;
-//	             the driver lifts the seal if the shortage ends or the verification no longer holds
-//	makeRoom     one synced batch replaces the replica by an empty one, which rejoins with a new ID (R7)
+//  1. A snapshot fails on a full disk. The replica reports how many bytes are missing (noteFailure).
+//  2. The placement driver verifies that a majority has good data without this replica, and then seals this replica.
+//     It cancels the seal if the disk gains enough room, or if that majority is lost.
+//  3. makeRoom replaces the replica by an empty one, in one synced batch. The empty replica rejoins with a new ID
+//     (R7).
 
-// shortage says that a snapshot would fit on the disk only if the replica's old data were deleted first. Sizes are
-// estimates, so a shortage is reported only once a snapshot has really failed. The times are on the store's monotonic
-// clock.
+// shortage says that a snapshot would fit on the disk only if the replica's old data were deleted first. "bytes" is
+// the missing disk space. It is only an estimate, so the store reports it only after a transfer has really failed.
+//
+// failedMs is the time of that failure, and offeredMs the time of the sender's last try. Both are on the store's
+// monotonic clock.
 type shortage struct {
 	space               engine.Space
 	bytes               uint64
@@ -43,8 +46,8 @@ func (l *lifecycle) copySpace() engine.Space {
 	return 0
 }
 
-// roomNeeded returns how many bytes the disk lacks for the replica's snapshot. It returns zero once snapshots
-// are no longer offered. The caller holds Store.mu.
+// roomNeeded returns how many more free bytes the disk needs to receive the replica's snapshot. It returns zero if
+// the last attempt to send the snapshot was more than shortageReportedMs ago. The caller holds Store.mu.
 func (l *lifecycle) roomNeeded(nowMs uint64) uint64 {
 	if l.shortage.space != l.copySpace() || l.incoming == nil && nowMs > l.shortage.offeredMs+shortageReportedMs {
 		return 0
@@ -52,8 +55,8 @@ func (l *lifecycle) roomNeeded(nowMs uint64) uint64 {
 	return l.shortage.bytes
 }
 
-// checkShortage refuses a snapshot that would run out of disk space as an earlier one did. Filling the disk again
-// would harm the store's other replicas.
+// checkShortage refuses a snapshot if a recent one ran out of disk space, and the space is still lacking. Filling the
+// disk again would harm the store's other replicas.
 func (r *incomingSnapshot) checkShortage() (err error) {
 	s, now := r.store, r.store.config.Raft.Elapsed()
 	s.update(r.header.Shard, func(l *lifecycle) { r.shortage.space = l.copySpace() })
@@ -89,11 +92,11 @@ func (r *incomingSnapshot) missingBytes() uint64 {
 	}
 	view, err := c.Engine.View(r.shortage.space)
 	if err != nil {
-		return 0 // the old copy has just been replaced
+		return 0 // the old data has just been replaced, so there is nothing to drop
 	}
 	defer view.Release()
 	if state, _, err := fsm.Load(view); err == nil && state.Applied.Index == 0 {
-		return 0 // the old copy is empty already
+		return 0 // the replica is empty, so dropping its data would free nothing
 	}
 	if free+view.Size().Bytes < r.header.Bytes+reserve.Floor() {
 		return 0
@@ -101,8 +104,8 @@ func (r *incomingSnapshot) missingBytes() uint64 {
 	return ample - free
 }
 
-// noteFailure records the estimated lack of disk space for the store's next report, if the snapshot has really failed
-// on a full disk.
+// noteFailure handles the error of an incoming snapshot. If the disk was full, it saves the estimate of the missing
+// bytes, which the store then reports to the placement driver.
 func (r *incomingSnapshot) noteFailure(err error) {
 	if !errors.Is(err, diskspace.ErrFull) || r.shortage.bytes == 0 {
 		return
@@ -113,9 +116,11 @@ func (r *incomingSnapshot) noteFailure(err error) {
 	r.store.changed()
 }
 
-// makeRoom replaces a sealed replica by an empty replica, to free disk space for a snapshot. KeptCopies decides as
-// usual whether the old data is deleted or kept (R63). An instruction from before a recovery is ignored, because it
-// must not undo that recovery's seal (R19).
+// makeRoom carries out an instruction to free disk space for a snapshot. It replaces a sealed replica by an empty
+// one. The old data is deleted only if other replicas provably hold all its writes (R63).
+//
+// A recovery may have sealed the replica again since the instruction was issued. The replica must then stay sealed
+// (R19), so makeRoom does nothing.
 func (s *Store) makeRoom(l *lifecycle, promised *metapb.Shard, instr *pdpb.MakeRoom) {
 	d := l.sealed
 	if d == nil || d.row.Peer != instr.Peer || d.row.Space == 0 {
@@ -128,8 +133,8 @@ func (s *Store) makeRoom(l *lifecycle, promised *metapb.Shard, instr *pdpb.MakeR
 	row := proto.CloneOf(promised)
 	s.beginForming(&creation{
 		row: row, writeState: true, state: fsm.State{Generation: promised.Generation},
-		// The empty replica gets a new ID. A recovered generation may list the sealed ID as a member, and no member
-		// may start below that generation's base (R20).
+		// Give the empty replica a new ID. A recovery may have made the old ID a member of the new generation. Under
+		// that ID, the replica would count as holding all data up to the base (R20).
 		catalogue: &localpb.Replica{Shard: row, Peer: uint64(s.newReplicaID()), State: localpb.ReplicaState_REPLICA_STATE_RUNNING},
 		former:    engine.Space(d.row.Space), heldIndex: instr.HeldIndex,
 		damage: d.damage, maxVote: d.row.Seal.GetMaxTerm(),

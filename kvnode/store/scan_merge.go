@@ -31,16 +31,16 @@ func (r *Request) serveMergedPage() {
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}})
 }
 
-// read merges the records of the shards into one page. Each shard is read as of the moment at which its iterator is
-// opened. If a shard has an error, the shard and all its records are left out. The router then asks that shard alone,
-// and that request handles the error. The result is nil if the reply budget has no memory for a first record.
+// read merges the records of the shards into one page. It returns nil if there is no memory for even one record. If
+// reading a shard fails, the page omits that shard. The router then asks the shard separately, and gets the error
+// there.
 //
-// All iterators are open at once, and each holds a block, which may have a large value. So the remaining shards are
-// left out too when the engine's cache is full of such blocks.
+// Each shard needs an open iterator, which holds a block in the engine's cache. Blocks can be large. Once the cache
+// is full, the page omits the shards that have no iterator yet.
 //
-// A shard's leadership may have been confirmed long before its iterator is opened. The iterator also shows the writes
-// since the confirmation, and such a write may have followed a transaction or an expiry. So the locks and the shard's
-// time are read again here.
+// An iterator shows its shard as of the moment when it is opened. That may be long after the leadership check.
+// Transactions may have locked keys since then, and keys may have expired. So this method checks the locks and the
+// shard's time again.
 func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageResponse {
 	ask := b.ask
 	h := &shardHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.shards))}

@@ -13,43 +13,44 @@ import (
 
 // mergedPage is a page of a scan over many shards of this store (docs/internals/storage.md).
 //
-// The worker of the request's target shard shares the page with the workers of the other shards. Each worker admits
-// its own shards, confirms their leadership and retains their views. The last worker to finish passes the page to a
-// reader.
+// The worker of the request's target shard shares the page with the workers of the other shards. Each worker checks
+// that its own shards may be read, confirms their leadership and takes a reference to their data. The last worker to
+// finish passes the page to a reader goroutine.
 //
-// Only the common case is served here. A shard is left out if its read would be refused, or would wait for a lock or
-// an expiry. The router then sends a separate request to that shard. Refusing and waiting are thus implemented only
-// once, for single shards.
+// Only the common case is served here. A shard is left out if its read would be refused, or would wait for a lock, or
+// for a key's expiry to be committed. The router then sends a separate request to that shard. Refusing and waiting
+// are thus implemented only once, for single shards.
 type mergedPage struct {
-	// Each element of the field shards is owned by that shard's worker, until the counter in the field workers
-	// reaches zero.
+	// shards has one element for each shard of the page, and "workers" counts the workers that are still preparing
+	// theirs. Until that count is zero, each element belongs to its shard's worker.
 	shards  []pageShard
 	workers atomic.Int32
 }
 
-// pageShard is one shard of a merged page.
+// pageShard is the state of one shard in a scan page that covers several shards.
 type pageShard struct {
 	shard      ident.ShardID
 	version    uint64
 	generation uint32
 	needsRound bool
-	worker     *worker // never changes, so all workers may read it
+	worker     *worker // worker is the shard's worker. The field never changes, so all workers may read it.
 
 	replica *replicaHandle
-	// view is nil until the shard's read is confirmed. It is also nil if the shard is left out of the page.
+	// view reads the shard's data. It is set once the shard has passed its checks. If the scan page omits the shard,
+	// view is nil.
 	view  engine.View
 	locks *fsm.Txns // the transaction locks on the data in the view
 	at    readTime
 	term  uint64 // term is the Raft term in which the shard's leadership was confirmed. It is 0 for a stale read.
 }
 
-// workerScans does one worker's share of the scan pages that span several shards. It admits the worker's shards and
-// confirms their leadership.
+// workerScans prepares one worker's shards for scan pages that cover several shards. It checks that these shards may
+// be read, and confirms their leadership.
 type workerScans struct{ feature }
 
-// beginMergedPage starts a merged page, if the admitted request lists further shards and can be served together with
-// them. Otherwise it returns false, and the request reads only its target shard. If that shard refuses the request,
-// the refusal tells the router where to go.
+// beginMergedPage starts to read one scan page from several shards. It returns false if the request has no valid list
+// of further shards, or if this replica cannot serve the read. The caller then handles the request as a scan of this
+// shard alone, so that a refusal can redirect the router as usual.
 func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 	ask := r.Call.GetScanPage()
 	if !validOthers(ask.GetOthers(), h.shard) || h.suspended() || !h.raft.Leads() && !ws.isFresh(h, ask.Stale) {
@@ -111,8 +112,9 @@ func (m *mergedPage) shardsOf(w *worker) iter.Seq[*pageShard] {
 	}
 }
 
-// admitShards handles this worker's shards of the page. It retains the view of each shard that can serve a stale
-// read at once. If other shards must first confirm their leadership, it queues the page for termChecks.
+// admitShards checks this worker's shards for a scan page that covers several shards. If the scan allows stale data,
+// a replica that is recent enough is included at once. Any other replica must prove that it leads. In that case, the
+// request is queued for the next round of leadership checks.
 func (ws *workerScans) admitShards(r *Request) {
 	ask, needsRound := r.Call.GetScanPage(), false
 	for one := range r.merged.shardsOf(ws.worker) {
@@ -140,9 +142,9 @@ func (ws *workerScans) isFresh(h *replicaHandle, stale *kvpb.Stale) bool {
 	return stale != nil && h.locks.Loaded() && ws.worker.age(h.time.Load()) <= uint64(stale.MaxAgeMs)
 }
 
-// confirmShards runs when the other stores have been asked to confirm the Raft terms of the page's shards (see
-// termChecks). It retains the view of each shard whose term a majority has confirmed, and whose read index is
-// applied.
+// confirmShards adds this worker's shards to a scan page, once their leadership checks have ended (see termChecks).
+// It adds only the shards that passed. A shard passes if a majority has confirmed the leader's Raft term, and the
+// read index is applied.
 func (ws *workerScans) confirmShards(r *Request) {
 	ask := r.Call.GetScanPage()
 	for one := range r.merged.shardsOf(ws.worker) {
@@ -154,9 +156,10 @@ func (ws *workerScans) confirmShards(r *Request) {
 	r.workerDone()
 }
 
-// retainView does for one shard of the page what worker.confirm does for a read. The shard is left out if it has
-// split (S13) or has a lock in the scanned range (X6). The caller must read the shard's time before this method
-// checks the locks.
+// retainView includes the shard in the scan page, by taking a reference to its data. It leaves the shard out if the
+// shard has split (S13), or if a transaction has a lock in the scanned range (X6).
+//
+// "at" decides which keys have expired. As in worker.confirm, these times must be read before the locks are checked.
 func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 	h := p.replica
 	p.locks, p.at = h.locks, at
@@ -172,14 +175,15 @@ func (p *pageShard) isLocked(ask *kvpb.ScanPageRequest) bool {
 	return p.locks.Locked() && len(p.locks.BlockingRange(ask.Start, ask.End, p.at.shard, nil)) > 0
 }
 
-// workerDone ends one worker's share of a merged page. That worker must not use the page afterwards.
+// workerDone records that one worker has prepared its shards for a scan page that covers several shards. The last
+// call passes the request to a reader goroutine. The worker must not use the request afterwards.
 func (r *Request) workerDone() {
 	if r.merged.workers.Add(-1) == 0 {
 		r.store.readers.jobs.post(r)
 	}
 }
 
-// leaveOut excludes a shard from the page, by releasing the shard's view.
+// leaveOut excludes the shard from the scan page, and releases the reference to the shard's data.
 func (p *pageShard) leaveOut() {
 	if p.view != nil {
 		p.view.Release()

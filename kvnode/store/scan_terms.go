@@ -11,44 +11,45 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// termChecks confirms the leadership of all shards in a merged scan page with one message for each peer store (R12a).
-// A ReadIndex round would cost four messages for each shard, and keep all groups awake.
+// termChecks confirms that this store still leads the shards that one scan page covers. It needs only one message for
+// each peer store (R12a). A ReadIndex round would cost four messages for each shard, and keep all groups awake.
 //
 // A round of checks has these steps:
 //
 //  1. The worker takes all queued pages. For each of their shards it notes a shard.ReadPoint, which has the leader's
 //     term and the index to read at.
 //  2. The worker asks each store whether that store's voters are still in these terms.
-//  3. A read point holds once a majority has confirmed its term, and its index is applied.
-//  4. When all read points are decided, or the round times out, the pages go on. They leave out the shards whose read
-//     points do not hold, and a router sends separate requests to these shards. So nothing is retried here.
+//  3. A shard may be read once a majority has confirmed the term, and the index is applied.
+//  4. When every check has succeeded or failed, or the round times out, the pages are read. They leave out the shards
+//     whose checks did not succeed, and a router sends separate requests to these shards. So nothing is retried here.
 //
-// One round is in flight at a time. A page that arrives meanwhile never joins that round, because the round's read
-// points and answers may be older than the page.
+// One round is in flight at a time. A page that arrives meanwhile never joins that round, because the round's indexes
+// and answers may be older than the request for the page.
 //
 // The worker owns this state.
 type termChecks struct {
 	feature
 	queued   []*Request
 	inFlight []*Request
-	round    uint64           // the number of the newest round
+	round    uint64           // the number of the newest round of leadership checks
 	open     []*replicaHandle // the replicas whose leadership is not confirmed yet
-	endTick  uint64           // the tick at which the round times out
+	endTick  uint64           // the tick at which the current round of leadership checks times out
 }
 
-// confirmation is the state of a replica's leadership check, from the newest round of termChecks that included the
-// replica.
+// A scan of several shards must check that each replica still leads (see termChecks). confirmation holds the progress
+// of one replica's latest check.
 type confirmation struct {
 	shard.ReadPoint
 	round   uint64
 	awaited []ident.StoreID // the stores that were asked and have not answered
-	missing int             // the confirmations that a majority still needs
+	missing int             // missing is how many more voters must confirm the leader's Raft term to make a majority.
 	holds   bool
-	at      readTime // when the read point became confirmed and applied
+	// at is the time at which the leadership check succeeded. The scan uses it to decide which keys have expired.
+	at readTime
 }
 
-// advance ends the current round of term checks if its outcome is known, and starts the next round. It runs once in a
-// turn.
+// advance drives the leadership checks for scans. It ends the current round once all results are known or the round
+// has timed out. If more scans are waiting, it then starts the next round. The worker calls it once in each turn.
 func (tc *termChecks) advance() {
 	for {
 		if len(tc.inFlight) > 0 && !tc.endRound() {
@@ -85,8 +86,9 @@ type termQuestion struct {
 	check *peerpb.TermCheck
 }
 
-// addReplica adds a replica to the current round of term checks. It extends the questions to the stores of the
-// shard's other voters, and returns all questions.
+// addReplica adds a leader to the current round of leadership checks. A majority of the voters must confirm the
+// leader's Raft term. "questions" has one request for each store to be asked. addReplica adds the term to the
+// requests for the other voters' stores, and returns the updated list.
 func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []termQuestion {
 	round := tc.round
 	made, ok := h.raft.ReadPoint()
@@ -115,14 +117,14 @@ func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []t
 	return questions
 }
 
-// answers reports whether a store is likely to answer a term check. The store must be live, and its heartbeats must
-// say that its release supports term checks.
+// answers reports whether a store is likely to answer a request to confirm Raft terms. The store must be live, and
+// its heartbeats must say that its release supports such requests.
 func (tc *termChecks) answers(store ident.StoreID) bool {
 	return tc.worker.isLive(store) && tc.worker.liveness.of(store).checksTerms
 }
 
-// send queues the question or the answer of a term check. For an answer, the shard ID determines which worker of the
-// receiving store gets the message.
+// send queues a message that asks another store to confirm Raft terms, or that answers such a request. For an answer,
+// the shard ID determines which worker of the receiving store gets the message.
 func (tc *termChecks) send(store ident.StoreID, id ident.ShardID, check *peerpb.TermCheck) {
 	from, to := ident.NewPeerID(tc.store.config.Store, tc.store.config.Boot, 1), ident.NewPeerID(store, 1, 1)
 	o := tc.worker.outgoing(store)
@@ -131,8 +133,8 @@ func (tc *termChecks) send(store ident.StoreID, id ident.ShardID, check *peerpb.
 	})
 }
 
-// isTermQuestion reports whether the envelope holds the question of a term check. All workers must get such an
-// envelope.
+// isTermQuestion reports whether the envelope asks this store to confirm the Raft terms of some shards. All workers
+// must get such an envelope, because each answers for its own shards.
 func isTermQuestion(m *transport.Envelope) bool { return len(m.TermCheck.GetShards()) > 0 }
 
 func (tc *termChecks) receive(m *transport.Envelope) {
@@ -141,13 +143,14 @@ func (tc *termChecks) receive(m *transport.Envelope) {
 		return
 	}
 	if m.TermCheck.Round != tc.round {
-		return // the round has ended
+		return // ignore an answer to an earlier round of leadership checks
 	}
 	tc.countAnswers(m.From.Store(), m.TermCheck.Confirmed, 1)
 	tc.countAnswers(m.From.Store(), m.TermCheck.Denied, 0)
 }
 
-// answer confirms or denies the Raft terms in another store's question, for the shards that belong to this worker.
+// answer tells another store whether this worker's replicas are still in the Raft terms that the store has asked
+// about.
 func (tc *termChecks) answer(m *transport.Envelope) {
 	question := m.TermCheck
 	answer := &peerpb.TermCheck{Round: question.Round}
@@ -164,7 +167,8 @@ func (tc *termChecks) answer(m *transport.Envelope) {
 	}
 }
 
-// countAnswers counts a store's answer once for each shard, even if the answer arrives several times.
+// countAnswers records a store's answer to the leadership checks of the given shards. "confirmations" is 1 if the
+// store has confirmed their Raft terms, and 0 if it has denied them. A duplicate answer is ignored.
 func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirmations int) {
 	for _, id := range shards {
 		h := tc.worker.replicas[ident.ShardID(id)]
@@ -178,8 +182,8 @@ func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirma
 	}
 }
 
-// endRound ends the current round of term checks and lets its scan pages go on. It returns false if some checks are
-// undecided and the round has not timed out.
+// endRound ends the current round of leadership checks, and resumes the scans that waited for it. It returns false
+// instead if some checks have no result yet and the round has not timed out.
 func (tc *termChecks) endRound() (ended bool) {
 	tc.open = slices.DeleteFunc(tc.open, (*replicaHandle).decideReadPoint)
 	if len(tc.open) > 0 && tc.worker.ticks < tc.endTick {
@@ -193,8 +197,9 @@ func (tc *termChecks) endRound() (ended bool) {
 	return true
 }
 
-// decideReadPoint reports whether the replica's term check has a final outcome. Either a majority has confirmed the
-// term and the read index is applied, or the check can no longer succeed.
+// decideReadPoint evaluates the replica's leadership check for a scan, and reports whether the outcome is final. The
+// check succeeds once a majority has confirmed the Raft term and the read index is applied. The outcome is also final
+// if the check can no longer succeed.
 func (h *replicaHandle) decideReadPoint() (decided bool) {
 	c := &h.confirmation
 	c.holds = c.missing <= 0 && h.raft.HasApplied(&c.ReadPoint)
@@ -204,8 +209,8 @@ func (h *replicaHandle) decideReadPoint() (decided bool) {
 	return c.holds || c.missing > len(c.awaited) || !h.raft.Upholds(&c.ReadPoint)
 }
 
-// close passes the waiting scan pages on to the readers' queue when the store stops. Store.release refuses them
-// there.
+// close is called when the store stops. Some scan requests may still be waiting for leadership checks. close moves
+// them to the reader goroutines' queue, where Store.release refuses them.
 func (tc *termChecks) close() {
 	for _, r := range slices.Concat(tc.inFlight, tc.queued) {
 		r.workerDone()

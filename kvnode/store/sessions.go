@@ -15,8 +15,8 @@ func sessionOf(s *kvpb.Session) command.Session {
 	}
 }
 
-// checkStamp refuses a write whose session timestamp comes from a wrong clock. The check runs before the write enters
-// any log (R36).
+// checkStamp refuses a write if its send time, Session.FirstSentMs, is too far from the leader's clock. The shard
+// relies on that time to recognize retries (R36). The check runs before the write is proposed.
 func (h *replicaHandle) checkStamp(r *Request) *kvpb.ErrorDetail {
 	s := r.Call.Session
 	if s.GetClient() == 0 || !h.raft.Leads() {

@@ -19,16 +19,17 @@ import (
 
 // A snapshot is installed in steps, and a crash may follow any of them (R27):
 //
-//	Receive            the stream's handler stages the chunks; a crash discards them
-//	Finish             the handler turns the chunks into a space; a restart would drop that space
-//	snapshotStaged     the worker offers the snapshot to Raft, which may refuse it
-//	installSnapshot    the applier durably records the new space in the catalogue and drops the old
-//	                   space; a restart would find the log behind the state
-//	snapshotInstalled  the worker writes the reset of the log, and acknowledges the snapshot
+//  1. Receive: the stream's handler stores the chunks temporarily. A crash discards them.
+//  2. Finish: the handler turns the chunks into a new space. A restart at this point drops that space.
+//  3. snapshotStaged: the worker offers the snapshot to Raft, which may refuse it.
+//  4. installSnapshot: the applier durably assigns the new space to the replica, and drops the old space. A restart
+//     at this point finds a Raft log that is older than the data.
+//  5. snapshotInstalled: the worker resets the Raft log, and acknowledges the snapshot.
 
 // Carrier sends snapshots to other stores.
 type Carrier interface {
-	// Carry takes a job and eventually calls its End. If Carry returns false, the caller must call End.
+	// Carry starts to send a snapshot, and calls j.End when the transfer is over. If Carry returns false, it has not
+	// accepted the snapshot, and the caller must call j.End.
 	Carry(j *snapshot.Job) bool
 }
 
@@ -54,7 +55,7 @@ func (w *worker) startSnapshot(h *replicaHandle, header snapshot.Header) {
 		w.inbox.post(sent)
 	}
 	if !w.store.beginSending(h, j) {
-		return // Raft will learn the outcome of the snapshot that is already in transit.
+		return // A snapshot is already in transit, so send no second one. Raft will learn the outcome of the first.
 	}
 	h.view.Retain()
 	if h.raft.Ended() {
@@ -103,8 +104,8 @@ func (e *snapshotSent) handle(w *worker) {
 	e.backOff(w.ticks)
 }
 
-// backOff delays the next snapshot to a store after a failed one. A snapshot that was refused because too many
-// are being sent has cost nothing, and causes no delay.
+// backOff delays the next snapshot to a store after a failed transfer. There is no delay if the transfer never
+// started because too many snapshots were being sent.
 func (e *snapshotSent) backOff(now uint64) {
 	h, to := e.replica, e.job.To.Store()
 	if e.err == nil {
@@ -125,20 +126,21 @@ func (e *snapshotSent) backOff(now uint64) {
 // and afterwards the worker and the applier do.
 type incomingSnapshot struct {
 	store   *Store
-	replica *replicaHandle   // nil for a sealed replica
-	request *snapshotRequest // nil for a running replica
+	replica *replicaHandle   // the replica that gets the snapshot; nil if that replica is sealed
+	request *snapshotRequest // a sealed replica's request for this snapshot; nil if the replica is running
 	header  snapshot.Header
 	stage   *snapshot.Stage
 	bytes   atomic.Uint64
-	// beganScarce says that the store's disk space was scarce at the first chunk.
+	// beganScarce says that the store's disk was almost full when the transfer began.
 	beganScarce bool
-	shortage    shortage // shortage is the lack of disk space that was estimated when the snapshot began.
+	// shortage is an estimate, made when the transfer began, of how many bytes the disk lacks for this snapshot.
+	shortage shortage
 
-	space engine.Space // set once the snapshot is fully staged
+	space engine.Space // holds the snapshot's data; set once all of it has arrived
 	done  func(installed bool)
 }
 
-// Receive starts to stage a snapshot from another store, if a replica here needs it.
+// Receive starts to receive a snapshot from another store, if a replica here needs it.
 func (s *Store) Receive(h snapshot.Header) (snapshot.Reception, error) {
 	if err := level.Check("store "+s.config.Store.String(), s.config.Raft.Newest, h.Level); err != nil {
 		return nil, err
@@ -194,8 +196,9 @@ func (s *Store) beginReceiving(r *incomingSnapshot) error {
 			h.To, h.Generation, s.config.Store, id.Peer, id.Generation, h.Shard)
 	}
 	if at, own := h.Message.Snapshot.Metadata.Index, running.appliedIndex.Load(); at < own || at == own && !rebuilds {
-		// Skip this for a snapshot that rebuilds the replica. Any member may send such a snapshot, and Raft would
-		// mistake the sender for the leader.
+		// The snapshot brings nothing new, so refuse it. If Raft sent the snapshot, also tell the local Raft replica.
+		// Do not do so for a snapshot that a repair has requested. It may come from a follower, which Raft would
+		// mistake for the leader.
 		if !rebuilds {
 			s.workerOf(h.Shard).inbox.post(snapshotObsolete{running, *h})
 		}
@@ -207,7 +210,8 @@ func (s *Store) beginReceiving(r *incomingSnapshot) error {
 	return nil
 }
 
-// snapshotObsolete reports an offered snapshot whose index is already applied.
+// snapshotObsolete tells the worker that a snapshot was refused, because the replica has already applied up to the
+// snapshot's index.
 type snapshotObsolete struct {
 	replica *replicaHandle
 	header  snapshot.Header
@@ -231,7 +235,7 @@ func (r *incomingSnapshot) releaseSlot() {
 	})
 }
 
-// Take implements snapshot.Reception.
+// Take stores one chunk of the snapshot. It implements snapshot.Reception.
 func (r *incomingSnapshot) Take(c *peerpb.SnapshotChunk) error {
 	err := r.stage.Take(c)
 	r.bytes.Store(r.stage.Bytes())
@@ -242,7 +246,8 @@ func (r *incomingSnapshot) Take(c *peerpb.SnapshotChunk) error {
 	return r.checkRoom()
 }
 
-// Finish implements snapshot.Reception.
+// Finish turns the received chunks into a space, and starts to install the snapshot. The callback later receives the
+// outcome. Finish implements snapshot.Reception.
 func (r *incomingSnapshot) Finish(done func(installed bool)) error {
 	space, err := r.stage.Finish()
 	if err != nil {
@@ -257,13 +262,14 @@ func (r *incomingSnapshot) Finish(done func(installed bool)) error {
 	return nil
 }
 
-// Abort implements snapshot.Reception.
+// Abort discards a partly received snapshot. It implements snapshot.Reception.
 func (r *incomingSnapshot) Abort() {
 	r.stage.Abort()
 	r.releaseSlot()
 }
 
-// snapshotStaged reports that a snapshot is fully staged.
+// snapshotStaged tells the worker that a snapshot is staged: fully received into a space of its own, but not yet
+// installed.
 type snapshotStaged struct{ *incomingSnapshot }
 
 func (e snapshotStaged) handle(w *worker) {
@@ -275,8 +281,8 @@ func (e snapshotStaged) handle(w *worker) {
 	w.touch(h)
 }
 
-// offer hands the snapshot to Raft, or to the replica's repair if the repair has requested it. The result says
-// whether the snapshot was accepted.
+// offer hands the snapshot to Raft. A snapshot that the replica has requested to repair its data goes to w.repairs
+// instead. The result says whether the snapshot was accepted.
 func (e snapshotStaged) offer(w *worker) bool {
 	if e.header.Wanted {
 		return w.repairs.accept(e.replica, e.incomingSnapshot)
@@ -284,7 +290,7 @@ func (e snapshotStaged) offer(w *worker) bool {
 	return e.replica.raft.Restore(&shard.Staged{Generation: e.header.Generation, Message: e.header.Message, Owner: e.incomingSnapshot})
 }
 
-// installSnapshot replaces a replica's space with a staged snapshot.
+// installSnapshot is the applier's task that replaces a replica's data with a received snapshot.
 type installSnapshot struct {
 	replica *replicaHandle
 	staged  *shard.Staged
@@ -321,13 +327,14 @@ func (a *applier) switchTo(h *replicaHandle, r *incomingSnapshot, staged *shard.
 	view.Retain() // The view has two holders: the state machine and the replica's handle.
 	h.machine = fsm.NewMachine(h.shard, r.header.To, view, state, conf)
 	former.Close()
-	// Reads that have retained the view of the old data finish on that view.
+	// The event makes the worker switch to the new view. Reads in progress can still finish on the old data, because
+	// they hold their own references to it.
 	return &snapshotInstalled{
 		replica: h, incoming: r, view: view, conf: conf, state: state, nextDue: h.machine.NextDue(), locks: h.machine.Txns(),
 	}, nil
 }
 
-// checkStaged verifies that the staged data is the snapshot that Raft accepted.
+// checkStaged verifies that the data of a received snapshot matches the metadata that Raft has accepted for it.
 func checkStaged(h *replicaHandle, state fsm.State, conf fsm.Configuration, staged *shard.Staged) error {
 	own, announced := h.machine.State(), staged.Message.Snapshot.Metadata.ConfState
 	switch {
@@ -344,7 +351,8 @@ func checkStaged(h *replicaHandle, state fsm.State, conf fsm.Configuration, stag
 	return nil
 }
 
-// commitSwitch points the replica's catalogue row at the staged space, and releases the former one (R63).
+// commitSwitch durably records that the replica's data is now in the snapshot's space. The old space is deleted,
+// unless it may hold writes that other replicas lack (R63).
 func (a *applier) commitSwitch(h *replicaHandle, r *incomingSnapshot) error {
 	b := a.store.config.Engine.NewBatch()
 	defer b.Release()
@@ -383,7 +391,8 @@ type snapshotInstalled struct {
 func (e *snapshotInstalled) handle(w *worker) {
 	h := e.replica
 	if w.replicas[h.shard] != h {
-		// The replica was sealed meanwhile, and its seal reports the snapshot's state.
+		// The replica was sealed during the installation, so only clean up. Still tell the sender that the
+		// installation has succeeded, because the sealed replica has the snapshot's data.
 		e.view.Release()
 		e.incoming.releaseSlot()
 		e.incoming.done(true)
@@ -396,7 +405,8 @@ func (e *snapshotInstalled) handle(w *worker) {
 	w.store.mu.Unlock()
 	former.Release()
 	h.feed.ForgetHistory()
-	// This cannot race with the applier, because the replica has no entries to apply before Installed is called.
+	// Publish the snapshot's applied index and time. Normally only the applier does that. There is no race here,
+	// because the applier gets no entries of this replica until Installed is called below.
 	h.publishApplied(e.state, e.nextDue)
 	h.upkeep.NoteGarbage()
 	h.publishEnd(e.conf.End)
@@ -414,7 +424,8 @@ func (e *snapshotInstalled) handle(w *worker) {
 
 func (e *snapshotInstalled) abandon() { e.view.Release() }
 
-// discardSnapshot drops a staged snapshot that Raft did not accept.
+// discardSnapshot deletes a received snapshot that will not be installed, because Raft has rejected it or the replica
+// has stopped.
 func (w *worker) discardSnapshot(s *shard.Staged) {
 	w.applier.jobs.post(job{task: dropSnapshot{s.Owner.(*incomingSnapshot)}})
 }

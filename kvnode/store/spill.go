@@ -9,14 +9,15 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// replicaSpill implements shard.Spill. The worker calls it, and the spiller does the work.
+// replicaSpill keeps one replica's spilled entries on disk. It implements shard.Spill. The worker calls its methods,
+// which only queue the I/O for the spiller goroutine.
 type replicaSpill struct {
 	spiller *spiller
 	replica *replicaHandle
 	log     *spill.Log // owned by the spiller
 	// failed says that spilled entries were lost since the last call of reviewSpills.
 	failed atomic.Bool
-	// trimmed is the index of the last Trim. The worker owns it.
+	// trimmed is the log index that was last passed to Trim, which frees old spilled entries. The worker owns it.
 	trimmed uint64
 }
 
@@ -32,7 +33,8 @@ func (w *worker) attachSpill(h *replicaHandle) {
 	h.raft.Spilling().Use(h.spill)
 }
 
-// Append implements shard.Spill.
+// Append queues entries that have left memory, to be written to disk. It drops them if too many bytes are queued
+// already.
 func (s *replicaSpill) Append(entries raftlog.Slice) {
 	p, bytes := s.spiller, int64(entries.Bytes())
 	if queued := p.queuedBytes.Load(); queued > 0 && queued+bytes > p.store.config.ReservedLogBytes {
@@ -46,7 +48,7 @@ func (s *replicaSpill) Append(entries raftlog.Slice) {
 	})
 }
 
-// Trim implements shard.Spill.
+// Trim queues the removal of the spilled entries up to the given index.
 func (s *replicaSpill) Trim(index uint64) {
 	if index == s.trimmed {
 		return
@@ -55,7 +57,7 @@ func (s *replicaSpill) Trim(index uint64) {
 	s.spiller.jobs.post(func() { s.noteError(s.log.Trim(index)) })
 }
 
-// Read implements shard.Spill.
+// Read queues a read of the spilled entries after the given index, for a follower that lags.
 func (s *replicaSpill) Read(to ident.PeerID, after uint64) {
 	p := s.spiller
 	p.jobs.post(func() { p.reads = append(p.reads, &spillRead{from: s, to: to, after: after}) })
@@ -79,7 +81,8 @@ func (w *worker) reviewSpills() {
 		switch {
 		case w.store.diskLow.Load():
 			h.raft.Spilling().Abandon()
-		// A follower is catching up. It needs the newest entries, even if older ones were lost.
+		// If a follower is catching up, free only the entries that are no longer needed. Do not abandon the spill,
+		// even after a failure, because the follower will need the entries that are spilled next.
 		case h.raft.CatchUps().FeedsFollower():
 			h.raft.Spilling().Trim()
 		case failed || h.spillExceedsShard():

@@ -22,20 +22,22 @@ type spiller struct {
 	step  watchdog.Step
 	// queuedBytes is the size of the entries that wait to be written. Config.ReservedLogBytes bounds it.
 	queuedBytes atomic.Int64
-	// awaitsTick is set when the spiller has used up the field allowanceBytes. The store's next tick then refills it.
+	// awaitsTick is set when the spiller has reached its rate limit for reads. The store's next tick then allows it
+	// to read more.
 	awaitsTick atomic.Bool
 
 	// The spiller's goroutine owns the fields below.
 	// reads has the pending requests for spilled entries, oldest first. Each lagging follower has one request.
 	reads []*spillRead
-	// allowanceBytes is how much the spiller may still read before the next tick. Reads are limited to the rate of
-	// snapshots, because a follower applies entries more slowly than a disk reads them.
+	// allowanceBytes is how much the spiller may still read before the next tick. The rate limit is the same as for
+	// snapshots. Without a limit, the disk would deliver entries faster than a follower can apply them.
 	allowanceBytes int64
 
 	sentBytes, failures prometheus.Counter
 }
 
-// spillRead is a request for entries, and then the event that returns them to the worker.
+// spillRead is a request to read spilled entries for a follower. The same value then serves as the event that returns
+// the entries to the worker.
 type spillRead struct {
 	from    *replicaSpill
 	to      ident.PeerID
@@ -66,7 +68,8 @@ func (p *spiller) run(ctx context.Context) {
 	}
 }
 
-// runOnce is one turn of the loop. A read sees all entries that were queued before it.
+// runOnce performs the queued writes and removals of spilled entries, and then as many reads as the rate limit
+// allows. A read thus sees all entries that were queued before it.
 func (p *spiller) runOnce() {
 	defer p.step.End()
 	for _, job := range p.jobs.drain(nil) {
@@ -99,8 +102,8 @@ func (r *spillRead) handle(w *worker) {
 	}
 }
 
-// tick lets the spiller read one more tick's worth of CopyBytesPerSecond, if the spiller has used up its allowance.
-// The store's ticker calls it.
+// tick refills allowanceBytes, the number of bytes that the spiller may read, if it is used up. Each refill is
+// CopyBytesPerSecond times the length of a tick. The store's ticker calls this method.
 func (p *spiller) tick() {
 	if !p.awaitsTick.Swap(false) {
 		return

@@ -19,40 +19,42 @@ import (
 
 // split is this store's part in one attempt to split a shard (docs/internals/split.md).
 //
-// Each store of the parent builds the children from its own replica, while the parent serves. The writes that
-// the parent applies during the copy are collected in a space of their own, called the track:
+// Each store of the parent builds the children from its own replica, while the parent serves. The writes that the
+// parent applies during the copy are collected in a space of their own, called the track:
 //
 //	prepare  the children get replica IDs, and the track a space       split_prepare.go
-//	mark     at the Mark entry the parent is exported, and tracked     split_follow.go
-//	copy     the copier imports the export into a space for each child split_copier.go
+//	mark     at the Mark entry the copy and the track both start       split_follow.go
+//	copy     the copier writes the data into a space for each child    split_copier.go
 //	follow   the track is replayed into those spaces                   split_follow.go
 //	begin    at the EndShard entry the children start on them          split_begin.go
 //
-// A split belongs to the parent's applier, whichever workers the children will have. That is the
-// only loop that writes, replaces or drops the parent's space, so the split needs no lock to keep in
-// step with it. It refers to the parent by its space, and so outlives a seal of the parent.
+// A split belongs to the parent's applier, whichever workers the children will have. That is the only loop that
+// writes, replaces or drops the parent's space, so the split needs no lock to stay consistent with the parent. The
+// split refers only to the parent's space, and so survives if the parent is sealed.
 //
-// A child's catalogue row has only its ID, and its space stays with the split until the child runs.
-// Sealing or discarding a child therefore need not wait for the applier, which drops the space when
-// it next reviews the split. The split is over when no child is building any more.
+// A child that waits for its copy is called building. The store's persisted list of replicas has only the child's ID,
+// and the split owns the child's space until the child runs. Sealing or discarding a child therefore need not wait
+// for the applier, which drops the space when it next reviews the split. The split is over when no child is building
+// any more.
 //
 // Invariants:
 //
-//   - In stage copied, the children's spaces plus the track are exactly the parent's hashed
-//     records and history, after every batch and so after any crash.
-//   - The copy is valid only while the track's and the parent's space exist. Spaces are never
-//     reused, so a snapshot that replaces the parent invalidates it without a further record.
-//   - A child's space is dropped only after the catalogue durably says that the child is not
-//     building, or after the track's. A start never finds a building child with half a copy.
+//   - Once the copy is complete, the children's spaces plus the track are exactly the parent's keys, expiry index and
+//     history of changes, after every batch and so after any crash.
+//   - The copy is valid only while the track's and the parent's space exist. Spaces are never reused, so a snapshot
+//     that replaces the parent invalidates the copy without any further write.
+//   - A child's space is dropped only after the store has durably recorded that the child is not building, or after
+//     the track's space is dropped. So a restart never finds a building child with half a copy.
 type split struct {
-	parent *metapb.Shard // parent is the parent shard's record from the time when the split was prepared.
+	parent *metapb.Shard // the metadata of the shard being split, as it was when the split was prepared
 
-	// The applier owns this group of fields. The field track collects the parent's writes during the copy. It is nil
-	// before the Mark entry, and after a failure.
+	// track collects the writes that the parent shard applies from the start of the copy until the split ends. It is
+	// nil before the copy starts, and after a failure. The applier owns this group of fields.
 	track                   *fsm.Track
 	trackSpace, parentSpace engine.Space
 	children                [fsm.Children]splitChild
-	// reviewQueued is set while a reviewSplit task is queued. Any loop that queues the task sets it.
+	// reviewQueued is set while the applier's queue has a reviewSplit task, which advances this split. Any goroutine
+	// that queues the task sets the flag.
 	reviewQueued atomic.Bool
 
 	// Written by the applier under Store.mu.
@@ -61,16 +63,17 @@ type split struct {
 	record  *localpb.Split
 	copying *copyJob
 
-	// backlog is the size of the parent's tracked writes that have not been replayed into the children yet.
+	// backlog is the size of the writes that the parent has applied since the copy began, and that the children still
+	// lack.
 	backlog atomic.Uint64
 }
 
-// splitChild is a child that a split builds.
+// splitChild is one of the two new shards that a split creates.
 type splitChild struct {
 	// space holds the child's copy of the data. It is zero before the copy is complete, and again once the space is
 	// handed to the child or dropped.
 	space engine.Space
-	// begun is set by the child's worker once the catalogue records that the space belongs to the child.
+	// begun is set by the child's worker once the store has durably recorded that the space belongs to the child.
 	begun atomic.Bool
 }
 
@@ -82,7 +85,7 @@ func (x *split) id() ident.ShardID { return ident.ShardID(x.parent.Id) }
 
 func (x *split) childID(i int) ident.ShardID { return ident.ShardID(x.parent.Split.Children[i].Shard) }
 
-// is reports whether the given shard record describes this same attempt to split the shard.
+// is reports whether the given shard metadata describes the same split attempt as x.
 func (x *split) is(parent *metapb.Shard) bool {
 	return parent.GetSplit().HasChild(uint64(x.childID(0)))
 }
@@ -91,7 +94,8 @@ func cutOf(parent *metapb.Shard) fsm.Cut {
 	return fsm.Cut(parent.Split.Children[0].GetRange().GetLast())
 }
 
-// parseSplit decodes the value of a Mark or EndShard command, which is the record of the parent shard.
+// parseSplit decodes the metadata of a shard that is being split. The value comes from one of the split's log
+// commands, Mark or EndShard.
 func parseSplit(value []byte) (*metapb.Shard, error) {
 	parent := &metapb.Shard{}
 	if err := proto.Unmarshal(value, parent); err != nil {
@@ -119,10 +123,11 @@ func (s *Store) setStage(x *split, stage pdpb.SplitStage, change func()) {
 	s.changed()
 }
 
-// workerSplits takes the steps of splits that need Raft. The applier takes all others.
+// workerSplits does the parts of a shard split that involve Raft, such as proposing its log entries. The applier does
+// the rest.
 type workerSplits struct{ feature }
 
-// review queues a reviewSplit task for each split of this worker's applier. It runs at each tick.
+// review asks this worker's applier to take the next step of each of its splits. It runs at each tick.
 func (ws *workerSplits) review() {
 	if ws.worker.applier.splitCount.Load() == 0 {
 		return
@@ -142,8 +147,9 @@ func (a *applier) queueReview(x *split) {
 	}
 }
 
-// reviewSplit is the applier's task that takes the next step of a split. It derives that step from the catalogue and
-// the spaces. So no special code is needed to continue after a restart, or after the creation of a child has failed.
+// reviewSplit is the applier's task that takes the next step of a split. It derives that step from the persisted
+// state of the replicas, and from the spaces that exist. So no special code is needed to continue after a restart, or
+// after the creation of a child has failed.
 type reviewSplit struct{ *split }
 
 func (t reviewSplit) execute(a *applier) bool {
@@ -170,14 +176,14 @@ func (a *applier) review(x *split) error {
 		return nil
 	}
 	if x.stage != pdpb.SplitStage_SPLIT_STAGE_COPIED && a.store.diskLow.Load() {
-		// Give up without waiting for the placement driver, which may be unreachable. The copy would otherwise fill
-		// the disk until the store stops.
+		// Give up the split without waiting for the placement driver, which may be unreachable. Copying the shard's
+		// data would otherwise fill the disk until the store stops.
 		return a.failSplit(x, "its disk is almost full")
 	}
 	view, err := a.store.config.Engine.View(x.parentSpace)
 	if errors.Is(err, engine.ErrNoSpace) {
-		// The split fails even if it has not seen its Mark entry yet, because the snapshot may have skipped that
-		// entry.
+		// The parent's space is gone, so a snapshot has replaced it. Fail the split even if copying has not begun.
+		// The snapshot may have skipped the Mark log entry, at which all stores must start their copies.
 		return a.failSplit(x, "a snapshot replaced its replica")
 	}
 	if err != nil {
@@ -194,13 +200,16 @@ func (a *applier) review(x *split) error {
 	}
 	err = a.follow(x, uint64(a.batchBytes))
 	if x.track.Backlog() > 0 {
-		a.queueReview(x) // continue after the batches that are already queued
+		a.queueReview(x) // replay the rest later, after the applier's other queued work
 	}
 	return err
 }
 
-// releaseChildren gives up the split's ownership of the spaces of children that have left phaseBuilding. It reports
-// whether any child may still be in that phase.
+// A split owns one space of copied data for each child. releaseChildren gives up these spaces where it can:
+//
+//   - If the child has started, the space now belongs to the child.
+//   - If the child was sealed or discarded, the space is dropped.
+//   - If the child may still start, the split keeps the space, and the result "building" is true.
 func (a *applier) releaseChildren(x *split) (building bool, err error) {
 	for i := range x.children {
 		c, waits := &x.children[i], false
@@ -242,8 +251,9 @@ func (a *applier) failSplit(x *split, reason string) error {
 	return nil
 }
 
-// stopTracking stops collecting the parent's writes, and drops the writes collected so far. It also drops each
-// child's copy of the data, unless the child is about to start from that copy.
+// During a split, the parent's new writes are collected for replay into the children. stopTracking ends that, and
+// drops the collected writes. It also drops each child's copy of the data, unless the child is starting from that
+// copy.
 func (a *applier) stopTracking(x *split) error {
 	if x.copying != nil {
 		x.copying.cancelled.Store(true)
@@ -257,7 +267,9 @@ func (a *applier) stopTracking(x *split) error {
 		c, forming := &x.children[i], false
 		a.store.update(x.childID(i), func(l *lifecycle) { forming = l.phase == phaseForming })
 		if forming || c.begun.Load() {
-			continue // releaseChildren deals with this space once the creation has ended
+			// Keep the space, because the child is starting from it. If the start fails, releaseChildren drops the
+			// space.
+			continue
 		}
 		if err := a.dropOwned(&c.space); err != nil {
 			return err
@@ -266,7 +278,8 @@ func (a *applier) stopTracking(x *split) error {
 	return nil
 }
 
-// finishSplit removes a split once none of its children is in phaseBuilding.
+// finishSplit deletes the state of a split. It is called once no child shard is waiting to start from the copied
+// data.
 func (a *applier) finishSplit(x *split) error {
 	if err := a.stopTracking(x); err != nil {
 		return err

@@ -12,9 +12,11 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// beginChildren starts the children that are still in phaseBuilding, once their parent has applied EndShard (S14).
-// Each child is created like any replica. The sync that records a child as running also makes the parent's end and
-// the child's data durable, because the engine recovers batches in order.
+// beginChildren starts a split's child shards from the data that was copied for them. It runs once the parent has
+// applied EndShard, the entry that completes the split (S14).
+//
+// Each child is created like any replica, with a synced write. That sync also makes the parent's EndShard and the
+// child's data durable, because the engine recovers batches in order.
 func (a *applier) beginChildren(x *split, parent *fsm.Machine) error {
 	end := parent.Configuration().End
 	ended, err := parseSplit(end.Split)
@@ -37,7 +39,8 @@ func (a *applier) beginChildren(x *split, parent *fsm.Machine) error {
 
 func (a *applier) beginChild(c *splitChild, record *metapb.Shard, parent *fsm.Machine) error {
 	s, id := a.store, ident.ShardID(record.Id)
-	// Only a child in phaseBuilding is certain not to have written to its space.
+	// Start the child shard only if it is still in phaseBuilding, waiting for the data copied from its parent. In any
+	// other phase it may already have run and modified that data.
 	building := func(l *lifecycle) bool { return l.phase == phaseBuilding && c.space != 0 && !s.stopping }
 	due := false
 	s.update(id, func(l *lifecycle) { due = building(l) })
@@ -72,8 +75,8 @@ func votersOf(record *metapb.Shard) (voters []ident.PeerID) {
 	return voters
 }
 
-// childBegun starts an early election in the child of a split, once the child runs on its local copy of the parent's
-// data.
+// childBegun is called when the child of a split has started from its local copy of the parent's data. It makes the
+// child elect a leader without waiting for an election timeout.
 func (ws *workerSplits) childBegun(h *replicaHandle) {
 	ws.store.metrics.splits.begun.Inc()
 	ws.store.log.Info("began the child of a split", "shard", h.shard, "parent", h.row.Parent, "replica", h.raft.Identity().Peer)
@@ -83,17 +86,19 @@ func (ws *workerSplits) childBegun(h *replicaHandle) {
 	}
 }
 
-// copyHold belongs to the child of a split that waits for its parent to end. It measures how long the parent's
-// replica has made no progress. Store.mu guards it.
+// copyHold is a timer for a split's child, which waits for the parent to apply the entry that completes the split.
+// The timer restarts whenever the parent applies any entry. Store.mu guards the fields.
 type copyHold struct {
 	applied uint64
 	sinceMs uint64
 	begun   bool
 }
 
-// holdsCopy reports whether the child of a split should keep waiting for its local copy of the parent's data,
-// although it was instructed to start without that copy (S17). Waiting pays because the parent is most likely about
-// to apply EndShard, whereas a snapshot would take minutes. The caller holds s.mu.
+// holdsCopy reports whether a split's child should hold on to its local copy of the parent's data, and wait (S17).
+//
+// The placement driver has already told the child to start. But the copy is usable only once the local parent has
+// applied EndShard, the entry that completes the split. That usually happens soon, whereas fetching a snapshot would
+// take minutes. The caller holds s.mu.
 func (s *Store) holdsCopy(l *lifecycle, promised *metapb.Shard) bool {
 	id := ident.ShardID(promised.Parent)
 	x, parent := s.splits[id], s.lifecycleOf(id)

@@ -10,37 +10,39 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// copier copies the data of splitting shards into the spaces of their children (S8). It copies one shard at a time,
-// at a bounded rate.
+// copier is the loop that copies the data of a shard that is being split into the two new shards (S8). It copies one
+// shard at a time, at a bounded rate.
 type copier struct {
 	store *Store
 	jobs  mailbox[*copyJob]
-	queue []*copyJob // owned by the copier's goroutine
+	queue []*copyJob // the unfinished copies, oldest first; owned by the copier's goroutine
 }
 
 // copyJob copies the data of one shard into its children. It passes from an applier to the copier and back.
 type copyJob struct {
 	applier *applier
 	copy    fsm.Copy
-	// size and expiries are the parent's size and its number of expiry entries. They serve to estimate the progress.
+	// size and expiries serve to estimate the progress of the copy. They are the size of the shard being copied, and
+	// the number of entries in its index of expiry times.
 	size     engine.Size
 	expiries uint64
-	// done is called on the applier when the copy has ended. Any space that it leaves in the field spaces is dropped.
+	// done is called on the applier when the copy has ended. Afterwards, the applier drops each space that is still
+	// in the field "spaces". So the function must clear the elements whose spaces it wants to keep.
 	done func() error
 
 	cancelled   atomic.Bool
 	recordsRead atomic.Uint64 // recordsRead counts the keys and the entries of the expiry index that have been read.
 	bytesRead   atomic.Uint64
 
-	// The result.
+	// The result of the copy: a new space for each child shard, or an error.
 	spaces [fsm.Children]engine.Space
 	err    error
 }
 
 var errCopyCancelled = errors.New("the copy was cancelled")
 
-// export prepares a job that copies the present contents of a space into the children of a split. The argument wanted
-// selects the children.
+// export prepares to copy the present contents of a space into the children of a split. Child i gets its data only if
+// wanted[i] is true.
 func (a *applier) export(space engine.Space, cut fsm.Cut, wanted [fsm.Children]bool) (*copyJob, error) {
 	e := a.store.config.Engine
 	view, err := e.View(space)
@@ -78,7 +80,7 @@ func (c *copier) run(ctx context.Context) {
 	}
 }
 
-// runOnce is one turn of the loop. It returns the bytes that it has read.
+// runOnce copies the next piece of data for the oldest unfinished split. It returns the number of bytes read.
 func (c *copier) runOnce() int {
 	c.queue = append(c.queue, c.jobs.drain(nil)...)
 	if len(c.queue) == 0 || c.store.faulted.Load() {
@@ -109,10 +111,11 @@ func (j *copyJob) step(limit int) (bytes int, done bool) {
 	return bytes, done || j.err != nil
 }
 
-// finish turns the job's imports into spaces. After a crash, the next start drops these spaces. An error, such as a
-// full disk, fails only the copy and does not stop the store.
+// finish turns the copied data into a space for each child, and hands the copy back to the applier. If the store
+// crashes before the applier records these spaces, the next start drops them. An error, such as a full disk, fails
+// only the copy and does not stop the store.
 func (c *copier) finish(j *copyJob) {
-	j.copy.Export.Close() // the export keeps memtables and table files of the parent alive
+	j.copy.Export.Close() // stop reading the parent, so that its old memtables and table files can be freed
 	for i, importer := range j.copy.To {
 		if importer != nil && j.err == nil {
 			j.spaces[i], j.err = importer.Finish()
@@ -122,7 +125,7 @@ func (c *copier) finish(j *copyJob) {
 	j.applier.jobs.post(job{task: copyEnded{j}})
 }
 
-// close releases a job that will not be finished.
+// close frees the resources of an unfinished copy of a shard's data, when the copy is abandoned.
 func (j *copyJob) close() {
 	j.copy.Export.Close()
 	j.abortImports()
@@ -136,7 +139,7 @@ func (j *copyJob) abortImports() {
 	}
 }
 
-// close ends the copies of a store that stops.
+// close cancels all unfinished copies. It is called when the store stops.
 func (c *copier) close() {
 	for _, j := range append(c.queue, c.jobs.drain(nil)...) {
 		j.close()
@@ -144,9 +147,11 @@ func (c *copier) close() {
 	c.queue = nil
 }
 
-// copiedBytes estimates the progress from the share of records that were read, because only the compressed size of
-// the parent is known. The estimate is capped at the bytes actually read. Without the cap it could be too high, since
-// a collection counts as one key however many nodes it has.
+// copiedBytes estimates how many bytes of the parent shard have been copied. It multiplies the shard's compressed
+// size by the fraction of the records read so far.
+//
+// The fraction can be too high. A large collection is stored as many records, but j.size.Keys counts it once. So the
+// estimate is capped at the bytes actually read.
 func (j *copyJob) copiedBytes() uint64 {
 	part := float64(j.recordsRead.Load()) / float64(max(1, j.size.Keys+j.expiries))
 	return min(uint64(min(1, part)*float64(j.size.Bytes)), j.bytesRead.Load())

@@ -17,7 +17,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// propose makes a leader propose a Mark or EndShard command, for the split that the given shard record describes.
+// propose makes a leader propose one of a split's two log commands: Mark, which starts the copy, or EndShard, which
+// completes the split. "record" is the metadata of the shard being split.
 func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *metapb.Shard, confIndex uint64) error {
 	if err := localspace.CheckSplit(record); err != nil {
 		return err
@@ -25,7 +26,8 @@ func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *met
 	if kind == command.EndShard && !ws.store.hasCopy(h, record) {
 		return errors.New("this store has no copy of the shard")
 	}
-	// The entry holds only the fields from which the children's records are derived.
+	// The log entry holds only those fields of the parent's metadata that are needed to derive the children's
+	// metadata.
 	split := &metapb.Split{Attempt: record.Split.Attempt, Children: record.Split.Children}
 	value, err := proto.MarshalOptions{Deterministic: true}.Marshal(&metapb.Shard{
 		Id: record.Id, Version: record.Version, Generation: record.Generation, Split: split,
@@ -45,8 +47,9 @@ func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *met
 	return h.raft.ProposeSplit(kind, plan, value)
 }
 
-// endWhenDrained proposes EndShard once the shard has no prepared transaction. Until then the state machine would
-// reject the command (X11). If the wait for the transactions fails, the placement driver repeats the instruction.
+// endWhenDrained arranges for EndShard, the command that completes a split, to be proposed once the shard has no
+// prepared transaction. It does not block. The state machine rejects EndShard while a transaction is prepared (X11).
+// If the transactions do not end in time, the placement driver repeats its instruction.
 func (ws *workerSplits) endWhenDrained(h *replicaHandle, plan fsm.Plan, value []byte) {
 	if h.txns.ending {
 		return
@@ -73,7 +76,8 @@ func (s *Store) hasCopy(h *replicaHandle, record *metapb.Shard) bool {
 	return x != nil && x.is(record) && x.stage == pdpb.SplitStage_SPLIT_STAGE_COPIED && x.record.ParentSpace == uint32(h.view.Space())
 }
 
-// shardEnd describes where a shard has ended in a split, and which children succeed it. It is immutable.
+// shardEnd describes a completed split: the log position at which the parent stopped serving, and the children that
+// replace it. It is immutable.
 type shardEnd struct {
 	proof      *pdpb.EndProof
 	successors []*kvpb.Successor
@@ -95,8 +99,9 @@ func decodeEnd(end *fsm.End) *shardEnd {
 	return e
 }
 
-// publishEnd makes the replica refuse all requests if its shard has ended in a split. It must be called before any
-// request in the batch with the EndShard entry is answered, and before the children start (S13).
+// publishEnd makes the replica refuse all requests once its shard has split. The applier must call it right after
+// committing EndShard, the entry that completes the split. Only then may the applier answer that batch's requests or
+// start the children (S13).
 func (h *replicaHandle) publishEnd(end *fsm.End) {
 	if end != nil && h.end.Load() == nil {
 		h.end.Store(decodeEnd(end))
@@ -121,16 +126,17 @@ func hasSplit(id ident.ShardID, successors []*kvpb.Successor) *kvpb.ErrorDetail 
 // refusal names them. A router can thus follow a completed split without the placement driver (S22).
 func (s *Store) splitOrNoReplica(id ident.ShardID, routed *metapb.Epoch) *kvpb.ErrorDetail {
 	children := s.runningChildren(id)
-	// If the request's range version is not below the children's, a recovery has cancelled the split and the parent
-	// serves again. Do not redirect such a request to the children (S18).
+	// Redirect to the children only if the request's range version is lower than the children's. Such a request was
+	// routed before the split. An equal or higher version means that a recovery has cancelled the split, so the
+	// parent is in service again (S18).
 	if len(children) != fsm.Children || min(children[0].Epoch.Version, children[1].Epoch.Version) <= routed.GetVersion() {
 		return s.noReplica(id)
 	}
 	return hasSplit(id, children)
 }
 
-// runningChildren lists a shard's children that run here, by ID. It returns none while the store still has a
-// replica of the parent.
+// runningChildren lists this store's running replicas of the given shard's children, sorted by shard ID. It returns
+// nil while the store still has a replica of the parent.
 func (s *Store) runningChildren(parent ident.ShardID) (children []*kvpb.Successor) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -146,6 +152,6 @@ func (s *Store) runningChildren(parent ident.ShardID) (children []*kvpb.Successo
 	return children
 }
 
-// errEnded refuses to send a snapshot of a shard that has split. The receiver needs snapshots of the children
-// instead.
+// errEnded is the error for an attempt to send a snapshot of a shard that has split. The receiver needs snapshots of
+// the child shards instead.
 var errEnded = errors.New("the shard has split")

@@ -26,7 +26,7 @@ func (a *applier) flush(m *fsm.Machine) error {
 }
 
 // advanceSplits moves the splits forward after each applied batch. It must run before anything else changes the
-// shards of that batch.
+// shards of that batch, because a split must copy its shard exactly as of a given log entry.
 func (a *applier) advanceSplits(runs []job) bool {
 	for _, x := range a.splits {
 		if err := a.failSplitOnDamage(x, a.advance(x, runs)); err != nil {
@@ -38,7 +38,9 @@ func (a *applier) advanceSplits(runs []job) bool {
 }
 
 func (a *applier) advance(x *split, runs []job) error {
-	var last *job // Only the parent's last job matters, because an entry such as Mark or EndShard ends its batch (L5).
+	// Find the last work item in this batch for the shard being split. Only that item can contain a command that
+	// starts or completes the split, because such a command ends its batch (L5).
+	var last *job
 	for i := range runs {
 		if runs[i].replica.shard == x.id() {
 			last = &runs[i]
@@ -60,23 +62,26 @@ func (a *applier) advance(x *split, runs []job) error {
 	case m.Configuration().End != nil:
 		return a.beginChildren(x, m)
 	case backlog > uint64(a.batchBytes):
-		// Replay twice as much as this batch has added, so that the children catch up under any load (S10). A backlog
-		// of up to a.batchBytes waits for the next tick instead, which saves a commit.
+		// The backlog is the size of the parent's writes that the split's children still lack. Replay some of them
+		// into the children now. Replay twice as much as this batch has added, so that the backlog shrinks under any
+		// load (S10). A small backlog does not get here: leaving it for the next tick saves a commit.
 		return a.follow(x, max(2*(backlog-before), uint64(a.batchBytes)))
 	}
 	return nil
 }
 
-// mark handles the first Mark entry of a split attempt. It starts to copy the parent's data, and to collect the
-// parent's later writes (S7).
+// mark starts to copy the parent shard's data for a split, and to collect the parent's later writes. A log entry
+// called Mark tells the stores when to start. Only the first Mark of a split attempt counts, so that all stores copy
+// the same state (S7).
 func (a *applier) mark(x *split, parent *fsm.Machine, value []byte) error {
 	marked, err := parseSplit(value)
 	if err != nil || !x.is(marked) {
 		return err
 	}
 	if parent.Space() != x.parentSpace {
-		// A snapshot has replaced the parent's data. That snapshot may have skipped the first Mark entry, so this
-		// entry may be a repeated Mark.
+		// A snapshot has replaced the parent's data, so fail the split. All stores must start copying at the same log
+		// entry: the split's first Mark command. The snapshot may have skipped that entry, and this Mark may be a
+		// repeat.
 		return a.failSplit(x, "a snapshot replaced its replica")
 	}
 	j, err := a.export(parent.Space(), cutOf(x.parent), [fsm.Children]bool{true, true})
@@ -92,8 +97,8 @@ func (a *applier) mark(x *split, parent *fsm.Machine, value []byte) error {
 	return a.store.openTrack(x)
 }
 
-// recordCopy durably records that the parent's data has been copied into the children (S8). The same sync covers the
-// parent's later writes that have been collected so far.
+// recordCopy durably records that the parent's data has been copied into the children (S8). The same sync persists
+// the list of writes that the parent has applied during the copy, which the children still need.
 func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 	if !slices.Contains(a.splits, x) || x.track == nil {
 		return nil
@@ -123,8 +128,8 @@ func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 	return nil
 }
 
-// follow replays into the children the writes that the parent has applied since the copy began (S10). The argument
-// limit is the approximate number of bytes to replay.
+// follow brings the children of a split up to date, by replaying the writes that the parent has applied since the
+// copy began (S10). It replays about "limit" bytes at most.
 func (a *applier) follow(x *split, limit uint64) error {
 	goal := x.track.Backlog() - min(limit, x.track.Backlog())
 	for x.track.Backlog() > goal {

@@ -17,16 +17,16 @@ import (
 // prepareSplit gives the children of a split their replica IDs (S6).
 type prepareSplit struct{ parent *metapb.Shard }
 
-// prepare handles the instruction PrepareSplit. It does nothing until the children of an earlier attempt have
-// been discarded.
+// prepare handles the instruction PrepareSplit, which gives the child shards their replica IDs. It does nothing until
+// the children of any earlier attempt have been discarded.
 func (s *Store) prepare(l *lifecycle, parent *metapb.Shard) {
 	if localspace.CheckSplit(parent) == nil && s.mayPrepare(l, parent) {
 		s.workerOf(l.shard).applier.jobs.post(job{task: prepareSplit{proto.CloneOf(parent)}})
 	}
 }
 
-// mayPrepare reports whether the parent's replica runs in the generation of the given record, and is in no other
-// split. The caller holds s.mu.
+// mayPrepare reports whether this store can prepare to split a shard. Its replica must be running in the generation
+// that "parent" names, and must not be in another split. The caller holds s.mu.
 func (s *Store) mayPrepare(l *lifecycle, parent *metapb.Shard) bool {
 	h := l.running
 	return !s.stopping && l.phase == phaseRunning && h.row.Generation == parent.Generation && h.end.Load() == nil && s.splits[l.shard] == nil
@@ -88,8 +88,8 @@ func (a *applier) prepare(x *split) error {
 	return nil
 }
 
-// checkRoom fails if the spaces of a split would exceed MaxReplicas. The engine does not check that limit for
-// imported spaces.
+// checkRoom fails if a split would raise the number of spaces above MaxReplicas. A split creates its children's
+// spaces by bulk import, for which the engine does not check that limit.
 func (s *Store) checkRoom() error {
 	if most := s.config.MaxReplicas; most > 0 && len(s.config.Engine.Spaces())-1+splitSpaces > most {
 		return engine.ErrSpaceLimit
@@ -97,8 +97,8 @@ func (s *Store) checkRoom() error {
 	return nil
 }
 
-// reserveChildren gives the children replica IDs and returns their catalogue rows. It returns nil if this store
-// already has a replica of either child.
+// reserveChildren assigns replica IDs to the children of a split, and returns the replica records that the caller
+// must persist. It returns nil if this store already has a replica of either child.
 func (s *Store) reserveChildren(x *split) (rows []*localpb.Replica) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

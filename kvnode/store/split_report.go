@@ -34,10 +34,12 @@ func (x *split) report() *pdpb.SplitReport {
 	return r
 }
 
-// endProof returns the proof that this replica, or its parent, has durably ended (S16).
+// endProof returns evidence for the placement driver that a split is complete and durable on this store (S16). This
+// replica may be the split's parent or one of its children. The result is nil if there is no such split.
 func (l *lifecycle) endProof() *pdpb.EndProof {
 	if d := l.sealed; d != nil && d.conf.End != nil {
-		return decodeEnd(d.conf.End).proof // writing the seal has synced the end too
+		// A sealed replica needs no check that the split is durable, because sealing has synced its state.
+		return decodeEnd(d.conf.End).proof
 	}
 	h := l.running
 	if h == nil {

@@ -13,22 +13,22 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// rescue copies the data of a split's child from the parent, when no reachable store has the child's state (S17,
-// S18). The child is sealed and has no data. It stays sealed and gets the copy as its data, so it starts, or is
-// recovered, like any sealed replica.
+// rescue restores the data of a split's child when no reachable store has that data (S17, S18). It copies the data
+// from this store's replica of the parent into the child's empty, sealed replica. The child is then started or
+// recovered like any other sealed replica.
 //
-// A parent replica that has applied the split has exactly the state at which the child begins. Any other parent
-// replica has an older state. Such a replica is copied only in a forced recovery, which ends the child's generation.
+// If the parent replica has applied the split, it has exactly the child's initial state. If it has not, its state is
+// older. An older state is copied only in a forced recovery, and the child then gets a new generation.
 type rescue struct {
-	child  *metapb.Shard // the child's record from the CopyParent instruction
+	child  *metapb.Shard // the child shard's metadata, as sent by the placement driver
 	sealed *sealedReplica
 	// These are the parent's space, and the first hash of the parent's range.
 	space       engine.Space
 	parentFirst uint32
 }
 
-// copyParent handles the instruction CopyParent. It starts to copy the data of a split's child from the parent (see
-// type rescue).
+// copyParent handles the instruction CopyParent, which is sent when no reachable store has the data of a split's
+// child. It starts to copy that data from this store's replica of the parent shard.
 func (s *Store) copyParent(l *lifecycle, child *metapb.Shard) {
 	parent := s.lifecycleOf(ident.ShardID(child.Parent))
 	if l.phase != phaseSealed || l.sealed.row.Space != 0 || l.rescuing || parent.busy() {
@@ -65,7 +65,8 @@ func (t *rescue) start(a *applier) error {
 		return err
 	}
 	defer parent.Close()
-	// This is the second of the two children if its hash range begins after the start of the parent's range.
+	// Work out which of the two children is to be copied, and at which hash the parent's range is divided. The first
+	// child's range begins where the parent's does.
 	wanted, cut := 0, fsm.Cut(t.child.Range.GetLast())
 	if first := t.child.Range.GetFirst(); first > t.parentFirst {
 		wanted, cut = 1, fsm.Cut(first-1)
@@ -81,8 +82,8 @@ func (t *rescue) start(a *applier) error {
 	return nil
 }
 
-// openParent opens a state machine on the parent's space. It returns an error if the child must not be copied from
-// that state.
+// openParent opens a state machine on the parent's space. It returns an error if the parent's data is not a valid
+// source for the child, for example because the parent has not applied the split.
 func (t *rescue) openParent(a *applier) (*fsm.Machine, error) {
 	view, err := a.store.config.Engine.View(t.space)
 	if err != nil {
@@ -113,7 +114,8 @@ func (t *rescue) check(parent fsm.State, end *fsm.End) error {
 	return nil
 }
 
-// basisOf is the index of the last entry that has changed the parent.
+// basisOf returns the index of the last log entry that has changed a split's parent. Comparing it before and after a
+// copy shows whether the parent has changed meanwhile.
 func basisOf(parent *fsm.Machine) uint64 {
 	if end := parent.Configuration().End; end != nil {
 		return end.At.Index
@@ -121,8 +123,9 @@ func basisOf(parent *fsm.Machine) uint64 {
 	return parent.State().Applied.Index
 }
 
-// record makes the finished copy the child's data. If the parent or the child has changed during the copy, record
-// does nothing, and the placement driver repeats the instruction if necessary.
+// record makes a finished copy of the parent's data the space of the split's child, with a synced write. It does
+// nothing if either replica has changed during the copy. The placement driver then repeats its instruction if
+// necessary.
 func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) error {
 	s := a.store
 	defer t.end(s)
@@ -153,7 +156,9 @@ func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) erro
 	return err
 }
 
-// reserve marks the child as busy, if it is still the same sealed replica as when the copy from its parent began.
+// reserve puts the split's child into phaseSealing, which blocks other changes to the child. The caller can then give
+// the child the data that was copied from the parent. The result is false if the child has changed since the copy
+// began, or if the store is stopping.
 func (t *rescue) reserve(s *Store) (reserved bool) {
 	s.update(t.id(), func(l *lifecycle) {
 		reserved = l.phase == phaseSealed && l.sealed == t.sealed && !s.stopping

@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// resumeSplits loads the splits of the previous boot, and returns the spaces that they still need. If a parent has
-// already ended, the first reviewSplit task starts its children.
+// resumeSplits loads the splits of the previous boot, and returns the spaces that they still need. It queues a
+// reviewSplit task for each split. That task starts the children if the parent has already applied the entry that
+// completes the split.
 func (s *Store) resumeSplits(rows []*localpb.Replica) (spaces []engine.Space, err error) {
 	records, err := s.config.Local.Splits()
 	if err != nil {
@@ -23,7 +24,8 @@ func (s *Store) resumeSplits(rows []*localpb.Replica) (spaces []engine.Space, er
 		x.reason = s.whyCopyLost(x, rows)
 		if x.reason == "" {
 			err := s.resumeCopy(x)
-			// Replace the split by a failed split, which gives up the spaces of the damaged copy.
+			// If the copied data is corrupt, replace x by a failed split that has no spaces. The startup later drops
+			// the corrupt spaces, because nothing refers to them.
 			if errors.Is(err, engine.ErrDamaged) {
 				x = &split{parent: record.Parent, record: record, stage: pdpb.SplitStage_SPLIT_STAGE_FAILED, reason: err.Error()}
 			} else if err != nil {
@@ -38,7 +40,8 @@ func (s *Store) resumeSplits(rows []*localpb.Replica) (spaces []engine.Space, er
 	return spaces, nil
 }
 
-// whyCopyLost returns the reason why a split's copy is unusable after a restart, or "" if the split can go on.
+// whyCopyLost checks, after a restart, the data that a split has copied for its children. It returns the reason why
+// that data is unusable, or "" if the split can go on.
 func (s *Store) whyCopyLost(x *split, rows []*localpb.Replica) string {
 	exists := func(space uint32) bool { return slices.Contains(s.config.Engine.Spaces(), engine.Space(space)) }
 	switch {

@@ -10,7 +10,7 @@ import (
 // method that runs a turn reports whether the loop had work.
 type StepDriver struct{ s *Store }
 
-// StepDriver returns the store's step driver.
+// StepDriver returns a driver with which the simulator and tests run the store's loops one turn at a time.
 func (s *Store) StepDriver() StepDriver { return StepDriver{s} }
 
 // Workers is the number of workers; applier i belongs to worker i.
@@ -75,8 +75,9 @@ func (h StepDriver) Quiesced(id ident.ShardID) bool {
 	return r != nil && r.quiescence.quiesced
 }
 
-// Applicable returns the index up to which the store's replica of a shard can apply committed entries. The result is
-// MaxUint64 unless the replica is waiting for a sync of the log, for a vote to be recorded, or for a snapshot.
+// Applicable returns the index up to which the store's replica of a shard can apply committed entries. There is such
+// a limit only while the replica waits for a sync of the log, for a vote to be recorded, or for a snapshot. Otherwise
+// the result is MaxUint64.
 func (h StepDriver) Applicable(id ident.ShardID) uint64 {
 	w := h.s.workerOf(id)
 	if r := w.replicas[id]; r != nil && (w.logs.syncing || len(w.logs.afterSync) > 0 || !r.raft.CanRestart()) {
@@ -88,7 +89,8 @@ func (h StepDriver) Applicable(id ident.ShardID) uint64 {
 // Sync makes the applied state durable.
 func (h StepDriver) Sync() { h.s.syncState() }
 
-// SyncsAtIntervals reports whether the state syncer would call Sync by itself.
+// SyncsAtIntervals reports whether the store's settings ask for periodic syncs. No timer runs under a StepDriver, so
+// the caller simulates these syncs by calling Sync.
 func (h StepDriver) SyncsAtIntervals() bool { return h.s.Durability.rules.Load().every > 0 }
 
 // SyncIfRequested syncs the applied state if a sync has been requested.
@@ -99,8 +101,8 @@ func (h StepDriver) SyncResponses() bool {
 	return runIfSignaled(h.s.responseSyncer.held.signal, h.s.responseSyncer.runOnce)
 }
 
-// ReliesOnLogsOnDisk reports whether the store answers the steps of transactions without a sync, because all
-// stores keep their Raft logs on disk.
+// ReliesOnLogsOnDisk reports whether this store knows that all stores keep their Raft logs on disk. If so, a step of
+// a transaction needs no extra sync before it is answered.
 func (h StepDriver) ReliesOnLogsOnDisk() bool { return h.s.Durability.rules.Load().allLogsOnDisk }
 
 // SyncLog runs one turn of the log syncer of worker i.

@@ -17,55 +17,56 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Store hosts replicas. Open it, Start it, Close it.
+// Store hosts replicas. Call Open, then Start, and finally Close.
 //
-// A store has up to hundreds of replicas, few cores and one disk. With a goroutine and a write
-// for each replica, it would pay a wake-up and a system call for every entry. So a few loops each
-// serve many shards, and a turn of a loop handles all that has arrived since the last one: batches
-// grow with the load, and an idle store answers at once. The package comment lists the loops.
+// A store has up to hundreds of replicas, few cores and one disk. With a goroutine and a write for each replica, it
+// would pay a wake-up and a system call for every entry. So a few loops each serve many shards, and a turn of a loop
+// handles all that has arrived since the last one: batches grow with the load, and an idle store answers at once. The
+// package comment lists the loops.
 //
 // A write takes these steps:
 //
 //  1. Submit counts its bytes and queues it for the worker of its shard.
 //  2. The worker admits it or refuses it, and proposes it to the replica.
-//  3. The worker writes the log frames of all its replicas at once, and then sends their messages.
+//  3. The worker writes the new log records of all its replicas at once, and then sends their messages.
 //  4. When a majority has the entry, the worker queues it for its applier.
-//  5. The applier commits the effects of many shards in one engine batch, and then responds. With
-//     SyncAlways, the response syncer holds the response until it has synced the batch.
+//  5. The applier commits the effects of many shards in one engine batch, and then responds. With SyncAlways, the
+//     response syncer holds the response until it has synced the batch.
 //  6. The state syncer makes the batch durable, and then lets the worker compact the log.
 //
-// A read leaves this path after step 2. Once the replica has confirmed that it leads and has
-// applied far enough, the worker retains its view of the engine, and a reader serves the read.
+// A read leaves this path after step 2. Once the replica has confirmed that it leads and has applied far enough, the
+// worker takes a reference to the replica's data, and a reader serves the read.
 //
 // Each "then" above is needed for safety:
 //
-//   - Frames before messages: other stores count on what a message acknowledges, so it must
-//     survive a crash of this process (R29). A log on disk is also synced before it is
-//     acknowledged (R31).
-//   - Commit before response: an acknowledged write is in the leader's applied state, from which
-//     a shard is recovered if most of its logs are lost (R10).
+//   - Log before messages: other stores count on what a message acknowledges, so it must survive a crash of this
+//     process (R29). A log on disk is also synced before it is acknowledged (R31).
+//   - Commit before response: an acknowledged write is in the leader's applied state, from which a shard is recovered
+//     if most of its logs are lost (R10).
 //   - Sync before compaction: an entry leaves the log only when its effects are durable (R28).
 //
 // Invariants:
 //
-//   - Every request gets exactly one response, also if its replica stops or the store is closed. A write
-//     that may still be applied is never reported as refused.
-//   - A worker never waits for its applier or for a sync. When a queue is full, it refuses
-//     requests and drops messages, so that its other shards keep their leaders.
-//   - A replica's phase is reported only once the catalogue has it durably (S3).
-//   - After a fault, such as a failed commit, nothing more is applied: the engine's state is
-//     unknown, and only a restart can read it again.
+//   - Every request gets exactly one response, also if its replica stops or the store is closed. A write that may
+//     still be applied is never reported as refused.
+//   - A worker never waits for its applier or for a sync. When a queue is full, it refuses requests and drops
+//     messages, so that its other shards keep their leaders.
+//   - A replica's phase, such as running or sealed, is reported only once it is durable (S3).
+//   - After a fault, such as a failed commit, nothing more is applied: the engine's state is unknown, and only a
+//     restart can read it again.
 type Store struct {
 	// Verifier hashes replicas, and holds the results that the placement driver compares.
 	Verifier *Verifier
-	// Durability follows the placement driver's changes of wal.sync and raft.log.
+	// Durability applies the settings wal.sync and raft.log when the placement driver changes them. They say when the
+	// store syncs, and whether its Raft logs are on disk.
 	Durability *Durability
-	// EvictionFence follows the placement driver's revision of the access policy.
+	// EvictionFence keeps a router from evicting keys on the basis of outdated namespace settings, such as an old
+	// quota.
 	EvictionFence EvictionFence
-	// Kept holds the copies of replica data that were set aside instead of deleted, until an administrator decides on
-	// them.
+	// Kept holds old replica data that was not deleted, because it may contain writes that the cluster lacks. An
+	// administrator decides what to do with it.
 	Kept *KeptCopies
-	// LocalReads serves a router in this process.
+	// LocalReads lets a router in the same process read on its own goroutines, without going through a worker.
 	LocalReads *LocalReads
 
 	config   Config
@@ -86,15 +87,18 @@ type Store struct {
 	partBytes      atomic.Int64 // partBytes is the memory that prepared transactions take, over all replicas.
 	reserved       atomic.Int64 // bytes of the requests that were admitted despite a full queue; see useReserve
 
-	inFlight      atomic.Int64   // bytes of requests not answered
-	commits       latencyAverage // the latency of commits to the engine
-	syncs         latencyAverage // the latency of syncs: of logs on a disk, and of the state with SyncAlways
+	inFlight atomic.Int64   // bytes of requests not answered
+	commits  latencyAverage // the latency of commits to the engine
+	// syncs is the latency of the syncs that writes wait for. These are the syncs of Raft logs on disk and, with
+	// SyncAlways, those of the engine.
+	syncs         latencyAverage
 	faulted       atomic.Bool
 	quiescedCount atomic.Int64
 	clocks        atomic.Pointer[clockStatus]
 	runs          atomic.Uint64 // counts applied batches
-	// syncedRuns is the value that the field runs had at the last sync. The state syncer owns it. The two fields
-	// start with different values, because the state from the previous boot may not be synced.
+	// syncedRuns is the value that "runs", the count of applied batches, had at the last sync. If the two differ,
+	// some applied state is not synced yet. "runs" starts at 1, so that the state from the previous boot counts as
+	// unsynced. The goroutine of syncLoop owns this field.
 	syncedRuns   uint64
 	stateSync    watchdog.Step // shows the state syncer's progress to the watchdog
 	stalledTicks atomic.Int64  // the number of ticks for which the engine has held writes back
@@ -103,17 +107,21 @@ type Store struct {
 	load         loadCounters
 	clusterLevel risingLevel
 	recency      recency
-	// syncNow wakes the state syncer. The signal departed wakes Depart to check the leadership transfers.
+	// syncNow asks syncLoop to sync the engine at once.
+	//
+	// "departed" wakes Store.Depart, which waits for a stopping store to transfer its leaderships.
 	syncNow, departed signal
 	// change is notified when the list of replicas changes.
 	change signal
 
 	// mu guards the fields below. It does not guard the state of a running replica, which belongs to the replica's
 	// worker and applier.
-	mu            sync.Mutex
-	lastSequence  uint64 // the sequence number of the last replica ID allocated in this boot
-	replicas      map[ident.ShardID]*lifecycle
-	requestCount  int    // requestCount counts the replicas with a snapshot request, so that a tick need not search for them.
+	mu           sync.Mutex
+	lastSequence uint64 // the sequence number of the last replica ID allocated in this boot
+	replicas     map[ident.ShardID]*lifecycle
+	// requestCount is the number of sealed replicas that are asking for a snapshot. While it is zero, ticks skip the
+	// search for such replicas.
+	requestCount  int
 	incomingCount int    // the number of replicas with an incoming snapshot
 	driverTerm    uint64 // the highest term of a placement driver that this boot has seen
 	stopping      bool
@@ -163,7 +171,9 @@ func Open(c Config) (*Store, error) {
 		w.applier = newApplier(s, w)
 		w.logSyncer = &logSyncer{store: s, worker: w, jobs: newMailbox[*logSync]()}
 		w.logs.disk = c.Segments.Disk()
-		w.leaderships.Store(1) // nonzero until the worker has counted its leaderships
+		// Start the count of the worker's leaders at 1, until the worker has counted them. A stopping store would
+		// take zero to mean that all leaderships are already transferred.
+		w.leaderships.Store(1)
 		s.workers = append(s.workers, w)
 		s.appliers = append(s.appliers, w.applier)
 	}
@@ -175,7 +185,7 @@ func Open(c Config) (*Store, error) {
 	return s, nil
 }
 
-// Start starts the loops.
+// Start starts the store's goroutines, such as its workers, appliers and readers.
 func (s *Store) Start() {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
@@ -239,7 +249,8 @@ func (s *Store) Deliver(messages []transport.Envelope) {
 	}
 	lanes := make([][]transport.Envelope, len(s.workers))
 	for i := range messages {
-		// Store heartbeats and the questions of term checks go to all workers.
+		// Heartbeats between stores, and requests to confirm Raft terms, concern many shards. So they go to all
+		// workers.
 		if messages[i].Nonce != 0 || isTermQuestion(&messages[i]) {
 			for w := range lanes {
 				lanes[w] = append(lanes[w], messages[i])
@@ -283,8 +294,8 @@ func (s *Store) fault(doing string, err error) {
 	}
 }
 
-// syncLoop is the state syncer. It syncs at intervals and on request. A change of the durability settings also
-// requests a sync, so that a new interval applies at once.
+// syncLoop is the state syncer, the goroutine that makes applied writes durable. It syncs the engine at intervals and
+// on request. A change of the durability settings also requests a sync, so that a new interval applies at once.
 func (s *Store) syncLoop(ctx context.Context) {
 	var every time.Duration
 	var due <-chan time.Time
@@ -303,8 +314,8 @@ func (s *Store) syncLoop(ctx context.Context) {
 	}
 }
 
-// Close stops the loops, answers open requests and saves the unapplied end of each Raft log. If saving fails, the
-// next boot can restore the logs only from the segments. The engine stays open.
+// Close stops the loops, answers open requests and saves the unapplied entries of each Raft log in the engine. If
+// saving fails, these entries remain only in the segment files. The engine stays open.
 func (s *Store) Close() error {
 	s.halt()
 	err := s.saveTails()
@@ -313,7 +324,7 @@ func (s *Store) Close() error {
 	return err
 }
 
-// halt ends the loops.
+// halt stops the store's goroutines, and waits until they have ended.
 func (s *Store) halt() {
 	s.mu.Lock()
 	s.stopping = true
@@ -330,8 +341,8 @@ func (s *Store) halt() {
 // release frees the resources of the loops after they have ended.
 func (s *Store) release() {
 	s.LocalReads.close()
-	// Close the reply budget before the workers. Closing a worker refuses requests and frees their memory, and an
-	// open budget would use that memory to resume waiting requests.
+	// Close the queue of requests that wait for reply memory before closing the workers. Closing a worker frees such
+	// memory, which would otherwise resume the waiting requests.
 	s.replies.close()
 	for _, w := range s.workers {
 		w.close()
@@ -367,8 +378,9 @@ func (w *worker) close() {
 	w.feed.Close()
 	w.waits.Close()
 	w.termChecks.close()
-	w.cuts.Close()  // Close the cuts before the applier, because closing the applier releases their snapshots.
-	w.submitReads() // Store.release refuses these reads
+	// w.cuts.Close asks the applier to release the backup snapshots, so it must run before the applier is closed.
+	w.cuts.Close()
+	w.submitReads() // Move the pending reads to the readers' queue, where Store.release refuses them.
 	w.logs.close()
 }
 

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// tickLoop is the store's only source of time.
+// tickLoop calls s.tick at intervals of TickEvery. All ticks of a running store come from this loop.
 func (s *Store) tickLoop(ctx context.Context) {
 	// Use a Timer, not a Ticker. After a late tick, a Ticker would fire again in less than TickEvery. Read leases
 	// rely on ticks being at least that far apart.

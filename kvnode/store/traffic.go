@@ -7,10 +7,12 @@ import (
 	"github.com/miruvor/miruvor/kvnode/store/watchdog"
 )
 
-// served counts a replica's admitted requests, by which the placement driver balances load.
+// served counts the reads and writes that a replica has admitted. The placement driver uses these counts to balance
+// load.
 type served struct{ reads, writes atomic.Uint64 }
 
-// count counts each key of a Fetch as one read, because a router may send many gets as one Fetch.
+// count adds a request to the read or write counter. Each key of a Fetch counts as one read, because a router may
+// send many gets as one Fetch.
 func (s *served) count(r *Request) {
 	if r.isRead() {
 		s.reads.Add(uint64(max(1, len(r.Call.GetFetch().GetKeys()))))
@@ -19,11 +21,13 @@ func (s *served) count(r *Request) {
 	s.writes.Add(1)
 }
 
-// loadCounters counts scans over all shards, and refusals due to overload. The placement driver uses the counts to
-// see when a split would do harm (S25).
+// loadCounters helps the placement driver to avoid harmful splits (S25). firstPages measures how often clients scan
+// all shards, because a split slows such scans down. "overloads" counts the requests refused due to overload, because
+// a split would add more work.
 type loadCounters struct{ firstPages, overloads atomic.Uint64 }
 
-// FirstScanPages counts the first pages served for scans over all shards.
+// FirstScanPages measures how often clients start a scan of all shards. Such a scan reads a first page from every
+// shard. The result is the number of these pages that this store has served.
 func (s *Store) FirstScanPages() uint64 { return s.load.firstPages.Load() }
 
 // OverloadRefusals counts the requests that were refused because they would wait too long.
@@ -33,18 +37,20 @@ func (s *Store) OverloadRefusals() uint64 { return s.load.overloads.Load() }
 // averages, from which the placement driver detects slow stores.
 type latencyAverage struct {
 	micros atomic.Uint64
-	// observed is set if there was a write since the last call of the method recent.
+	// observed is set if a write was measured since the average was last read.
 	observed atomic.Bool
 }
 
-// observe averages over about eight writes. Concurrent calls may lose a sample, harmlessly.
+// observe adds the duration of one write to the average, which covers about the last eight writes. Concurrent calls
+// may lose a sample, which is harmless.
 func (p *latencyAverage) observe(took time.Duration) {
 	old := p.micros.Load()
 	p.micros.Store(old - old/8 + uint64(took.Microseconds())/8)
 	p.observed.Store(true)
 }
 
-// recent returns the average, which decays while nothing is written.
+// recent returns the average latency in microseconds. It first halves the average if no write was timed since the
+// previous call, so that an idle store does not keep looking slow.
 func (p *latencyAverage) recent() uint64 {
 	if !p.observed.Swap(false) {
 		p.micros.Store(p.micros.Load() / 2)
@@ -52,7 +58,8 @@ func (p *latencyAverage) recent() uint64 {
 	return p.micros.Load()
 }
 
-// inFlightTimer times the disk write that a loop is waiting for. The field began is nil if no write is in progress.
+// inFlightTimer measures how long a goroutine's current disk write has been running. "began" is nil if no write is in
+// progress.
 type inFlightTimer struct {
 	began atomic.Pointer[time.Time]
 	step  watchdog.Step
@@ -78,8 +85,12 @@ func (s *inFlightTimer) elapsedMicros() uint64 {
 	return 0
 }
 
-// WriteMicros is the latency of the commits and syncs that every write waits for, including those
-// in progress. It decays on an idle store.
+// WriteMicros returns the store's recent write latency, in microseconds. It is the longest of these times:
+//   - The average time to commit a batch to the engine.
+//   - The average time of a disk sync.
+//   - The time that an unfinished commit or sync has taken so far.
+//
+// The averages decay while the store is idle.
 func (s *Store) WriteMicros() uint64 {
 	took := max(s.commits.recent(), s.syncs.recent())
 	if s.Durability.syncsAlways() {

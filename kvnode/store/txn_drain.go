@@ -9,38 +9,40 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// drain makes a leader refuse to prepare new transactions, so that the shard soon has no prepared transaction (X11).
-// A split needs such a moment to end the shard, and a backup to take its snapshot. Without a drain, that moment would
-// never come under load.
+// drain is a period in which a leader refuses to prepare new transactions (X11). Splits and backups need a moment at
+// which the shard has no prepared transaction. A busy shard would never have such a moment without a drain.
 //
 // Safety does not depend on the drain. A TxnPrepare from an earlier leader may still be in the log, so splits and
 // backups check the applied state again.
 type drain struct {
 	replica *replicaHandle
-	done    func(*kvpb.ErrorDetail) // done reports the drain's result. It is nil once it has been called.
+	// done is called with nil when all prepared transactions have finished, or with the reason why waiting for them
+	// has failed. The field is nil after that call.
+	done func(*kvpb.ErrorDetail)
 }
 
-// drains holds one replica's drains, the periods in which it refuses to prepare transactions. Drains that overlap
-// share one deadline, MaxDrain after the first of them began.
+// drains holds one replica's drains. During a drain, the replica refuses new transactions, so that the prepared ones
+// finish before a split or backup. Overlapping drains share one deadline: MaxDrain after the first of them began.
 type drains struct {
 	open []*drain
-	// beganMs is when the first of the open drains began. restMs is the earliest time at which the next drain may
-	// begin. Both are on the store's monotonic clock.
+	// beganMs is when the replica began to hold back new transactions. restMs is the earliest time at which it may
+	// begin to do so again. Both are on the store's monotonic clock.
 	beganMs, restMs uint64
-	// active is set while the field open is not empty. The applier reads this flag.
+	// active is set while any drain is open, that is, while a split or backup holds back new transactions. It is
+	// atomic because the applier reads it.
 	active atomic.Bool
 }
 
-// workerDrains begins and ends drains, the periods in which a leader refuses to prepare transactions, for one
-// worker's replicas.
+// workerDrains manages the drains of one worker's replicas. A drain is a period in which a leader refuses to prepare
+// new transactions.
 type workerDrains struct{ feature }
 
-// begin starts a drain: the replica refuses TxnPrepare until the caller calls workerDrains.end, but for at most
-// MaxDrain.
+// begin makes the replica refuse new TxnPrepare requests, so that its prepared transactions drain away. This lasts
+// until workerDrains.end is called, but at most for MaxDrain.
 //
-// The callback done is called once, perhaps before begin returns. It receives nil when the shard has no prepared
-// transaction left, and otherwise the reason why the drain failed. If a prepared transaction is the reason, the
-// refusal carries that transaction's lock, which a router can resolve (X7).
+// The callback is called once, perhaps before begin returns. It receives nil when no prepared transaction is left,
+// and otherwise the reason for the failure. If the reason is a transaction that does not finish, the error carries
+// that transaction's lock, so that a router can resolve it (X7).
 func (wd *workerDrains) begin(h *replicaHandle, done func(*kvpb.ErrorDetail)) *drain {
 	d, all := &drain{replica: h, done: done}, &h.txns.drains
 	wd.review(h)
@@ -58,14 +60,15 @@ func (wd *workerDrains) begin(h *replicaHandle, done func(*kvpb.ErrorDetail)) *d
 	return d
 }
 
-// check refuses to begin a drain, a pause in preparing transactions, that is unlikely to succeed or comes too soon
-// after the previous drain.
+// check decides whether the replica may begin a drain, a pause in accepting transactions before a split or backup. It
+// returns a refusal if the prepared transactions are unlikely to finish soon. It also refuses if the last drain was
+// too recent.
 func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	if d := h.raft.CheckLeading(); d != nil {
 		return d
 	}
-	// A transaction that has been prepared for this long will not finish soon, because the shard that decides it is
-	// probably down.
+	// Refuse if a transaction has been prepared for AbandonedAfter or longer. The shard that decides whether it
+	// commits is probably down, so it will not finish soon.
 	if oldest := h.oldestPart(); oldest != nil && oldest.PreparedMs+uint64(wd.store.config.AbandonedAfter.Milliseconds()) <= h.raft.Now() {
 		return h.lockedBy(oldest)
 	}
@@ -76,7 +79,8 @@ func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	return nil
 }
 
-// end lets the shard prepare transactions again, unless another drain is open. It does not call d.done.
+// end finishes the drain d, a pause in accepting transactions before a split or backup. The shard accepts
+// transactions again once all its drains have ended. This method does not run the drain's completion callback.
 func (wd *workerDrains) end(d *drain) {
 	if d == nil {
 		return
@@ -103,20 +107,22 @@ func (wd *workerDrains) draining(h *replicaHandle) bool {
 	return len(h.txns.drains.open) > 0 && wd.store.config.Raft.Elapsed() < wd.deadline(h)
 }
 
-// drained reports whether the shard has no prepared transaction, and this leader has no TxnPrepare in flight. The
-// order of the two checks matters, because the applier publishes a transaction's locks before it decrements
-// h.txns.preparing.
+// drained reports whether the shard has no prepared transaction and no TxnPrepare in flight.
+//
+// It must read the counter before the locks. When a TxnPrepare is applied, its locks appear first, and the counter
+// drops afterwards. If the locks were read first, both changes could happen between the two reads, and the
+// transaction would be missed.
 func (h *replicaHandle) drained() bool { return h.txns.preparing.Load() == 0 && !h.locks.Locked() }
 
-// review reports success to the replica's open drains once no transaction is prepared. It fails them if their
-// deadline has passed.
+// review notifies the splits and backups that wait for the replica's prepared transactions to finish. It reports
+// success once no transaction is prepared, and failure if the deadline has passed.
 func (wd *workerDrains) review(h *replicaHandle) {
 	switch all := &h.txns.drains; {
 	case len(all.open) == 0:
 	case !wd.draining(h):
 		wd.fail(h, h.notDrained())
 	case h.drained():
-		// Iterate over a copy, because a drain's callback may remove the drain from the list.
+		// Iterate over a copy, because d.complete runs a callback that may remove d from the list.
 		for _, d := range slices.Clone(all.open) {
 			d.complete(nil)
 		}
@@ -148,16 +154,17 @@ func (h *replicaHandle) lockedBy(part *fsm.Part) *kvpb.ErrorDetail {
 	return write.LockedError(fsm.Blocker{Part: part, Hash: part.Hash}.Lock(), h.raft.Now(), h.shard)
 }
 
-// prepareEnded counts a TxnPrepare that was applied or has failed.
+// prepareEnded records that a TxnPrepare was applied or has failed. If no other TxnPrepare is in flight, and a split
+// or backup is waiting for that moment, it notifies the worker.
 func (s *Store) prepareEnded(h *replicaHandle) {
 	if h.txns.preparing.Add(-1) == 0 && h.txns.drains.active.Load() {
 		s.workerOf(h.shard).inbox.post(preparesEnded{h})
 	}
 }
 
-// preparesEnded tells the worker that no TxnPrepare is in flight any more, so that it checks the replica's drains
-// again. The worker's last check may have run after the TxnPrepare was applied, but before the counter
-// replicaTxns.preparing was decremented.
+// preparesEnded is the event that tells a worker that its replica has no TxnPrepare in flight any more. A split or
+// backup may be waiting for this moment. The worker also checks whenever entries have been applied, but the counter
+// replicaTxns.preparing may drop only after that check.
 type preparesEnded struct{ replica *replicaHandle }
 
 func (e preparesEnded) handle(w *worker) {

@@ -11,42 +11,44 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// lockQueue holds the requests that wait for the locks of one part, which is this shard's share of a prepared
-// transaction (X6).
+// lockQueue holds the requests that wait for the locks of one prepared transaction (X6). "part" is this shard's share
+// of that transaction.
 //
-// The transaction may already have committed at the shard that decides it, so the value of a locked key is not known
-// here. A read finds the lock in worker.confirm. A write finds the lock when it is applied, and is proposed again
-// later. A wait ends in one of three ways:
+// The requests must wait because the value of a locked key is unknown here. Another shard may already have decided
+// that the transaction commits. A read finds the lock in worker.confirm. A write finds the lock when it is applied,
+// and is proposed again later.
 //
-//	the part is released        the request goes on, or waits for its next part
-//	the queue is LockWait old   BUSY with the lock, which the router then resolves (X7)
-//	the replica stops leading   NOT_LEADER
+// A wait ends in one of three ways:
+//   - The locks are released. The request goes on, or waits for the next blocking transaction.
+//   - The queue gets older than LockWait. The request gets a BUSY error that names the lock, so that the router can
+//     finish the transaction (X7).
+//   - The replica stops leading. The request gets NOT_LEADER.
 //
-// No release of locks is missed. The applier publishes the release before it tells the worker of the applied entries,
-// and the worker then checks the queues.
+// The worker never misses a release. The applier first releases the locks, and then notifies the worker, which checks
+// the queues.
 //
-// No request starves. A read waits only for the parts that it found first, because later parts commit after the read
-// began. While a write waits, new parts that need the write's keys are refused.
+// No request starves. A read ignores transactions that are prepared while it waits, because they commit after the
+// read began. While a write waits, new transactions may not lock its keys.
 type lockQueue struct {
 	part     *fsm.Part
 	sinceMs  uint64 // when the queue was created, on the store's monotonic clock
 	requests []*Request
 }
 
-// lockWait is the state of a request that has met a lock.
+// lockWait is the state of a request that is blocked by a transaction's lock.
 type lockWait struct {
-	// blockers lists the prepared transactions that the request waits for. The request is in the lockQueue of the
-	// first.
+	// blockers lists the prepared transactions that have locked the request's keys. The request waits for them one at
+	// a time, starting with blockers[0].
 	blockers []fsm.Blocker
 	sinceMs  uint64
 	held     []string // the keys of a waiting write, which new transactions may not lock
 }
 
-// workerLocks runs the lock queues of one worker's replicas.
+// workerLocks manages the requests that wait for transaction locks at one worker's replicas.
 type workerLocks struct{ feature }
 
-// holdRead checks a confirmed read for locks of transactions. If there are any, it queues or refuses the read and
-// returns true.
+// holdRead checks whether transactions have locked keys that a read needs. If so, it queues or refuses the read, and
+// returns true. It must be the last check before the read is served.
 func (wl *workerLocks) holdRead(r *Request) bool {
 	h, blockers := r.replica, r.blockers()
 	if len(blockers) == 0 {
@@ -83,8 +85,9 @@ func (r *Request) blockers() (found []fsm.Blocker) {
 	return found
 }
 
-// loadLocks makes a state machine load its transaction locks, which a stale read needs. After a start or a snapshot,
-// the machine would otherwise load them only with its next log entry, and an idle shard gets no entries.
+// loadLocks asks a state machine to load its transaction locks, so that a stale read can check them. After a restart
+// or a snapshot, the locks are normally loaded when the next log entry is applied. On an idle shard that entry may
+// never come.
 type loadLocks struct{ request *Request }
 
 func (t loadLocks) execute(a *applier) bool {
@@ -99,7 +102,8 @@ func (t loadLocks) execute(a *applier) bool {
 
 func (t loadLocks) abandon() { t.request.refuse(t.request.store.shuttingDown(t.request.shard())) }
 
-// locksLoaded hands a stale read back to its worker, once the state machine has loaded its transaction locks.
+// locksLoaded is the event that tells a worker to resume a stale read. The read had to wait until the replica's
+// transaction locks were loaded into memory.
 type locksLoaded loadLocks
 
 func (e locksLoaded) handle(w *worker) {
@@ -114,7 +118,7 @@ func (e locksLoaded) handle(w *worker) {
 
 func (e locksLoaded) abandon() { loadLocks(e).abandon() }
 
-// writeLocked is a write that had no effect because of a lock.
+// writeLocked tells the worker that a write had no effect, because a transaction has locked one of its keys.
 type writeLocked struct{ request *Request }
 
 func (e writeLocked) handle(w *worker) {
@@ -149,9 +153,10 @@ func heldKeys(c *command.Command, lock *effect.Lock) (keys []string) {
 	return keys
 }
 
-// heldWriteDone is the Done callback of a write that was proposed again after it met a lock. New transactions may not
-// lock the write's keys until the write is answered. That protection must last so long because the write can meet a
-// further lock, from a TxnPrepare that was admitted before the protection began.
+// heldWriteDone completes the retry of a write that a transaction's lock had blocked. While the write waited, its
+// keys were reserved, so that no new transaction could lock them. heldWriteDone ends that reservation.
+//
+// If the retry is blocked too, by a transaction that was admitted earlier, the keys stay reserved.
 func heldWriteDone(p *fsm.Proposal) {
 	if r := p.Owner.(*Request); p.Outcome.Refusal != effect.Locked {
 		r.store.workerOf(r.shard()).inbox.post(heldWriteEnded{r.replica, r.wait.held})
@@ -159,7 +164,8 @@ func heldWriteDone(p *fsm.Proposal) {
 	writeDone(p)
 }
 
-// heldWriteEnded reports that a write which had met a lock is answered, so that transactions may lock its keys again.
+// heldWriteEnded tells the worker that a write has finished after waiting for a lock. New transactions may then lock
+// the write's keys again.
 type heldWriteEnded struct {
 	replica *replicaHandle
 	keys    []string
@@ -188,7 +194,8 @@ func (t *replicaTxns) unhold(keys []string) {
 	}
 }
 
-// holdsKeyOf reports whether the command shares a key with an unanswered write that has met a lock.
+// holdsKeyOf reports whether the command needs a key that is held for an earlier write. When a lock blocks a write,
+// the replica holds the write's keys back from new transactions. The keys are free again once the write is answered.
 func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
 	if len(t.held) == 0 {
 		return false
@@ -216,8 +223,9 @@ func (wl *workerLocks) beginWait(r *Request, blockers []fsm.Blocker) {
 	wl.advanceWaiter(r)
 }
 
-// advanceWaiter queues a request behind the first of its blocking transactions that still holds its locks. If there
-// is none, the request goes on. A read keeps the shard time and version that worker.confirm noted for it.
+// advanceWaiter makes a request wait for the next transaction that still blocks it. If none is left, the request
+// resumes: a write is proposed again, and a read is served. The read keeps the timestamp and shard version that it
+// got before it began to wait.
 func (wl *workerLocks) advanceWaiter(r *Request) {
 	h, wait := r.replica, r.wait
 	for len(wait.blockers) > 0 && wait.blockers[0].Part.Released() {
@@ -248,8 +256,8 @@ func (wl *workerLocks) queueOf(h *replicaHandle, part *fsm.Part) *lockQueue {
 	return q
 }
 
-// reviewQueues ends each queue whose blocking transaction has released its locks, or has blocked the queue for too
-// long.
+// reviewQueues checks the requests that wait for transaction locks. It resumes them if their blocking transaction has
+// released its locks, and refuses them if that transaction has blocked requests for longer than LockWait.
 func (wl *workerLocks) reviewQueues(h *replicaHandle) {
 	now, limit := wl.store.config.Raft.Elapsed(), uint64(wl.store.config.LockWait.Milliseconds())
 	var ended []*lockQueue

@@ -11,14 +11,15 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// txnRead is the state that worker.confirm notes for a Fetch or OpenTxns request, for use by the reader goroutine.
+// txnRead carries the shard's version and transaction locks from the worker to the goroutine that serves a Fetch or
+// OpenTxns request. worker.confirm fills it in.
 type txnRead struct {
-	version uint64 // version is the shard's version. The read's view has every write up to this version.
+	version uint64 // version is the shard's version before the read. The read sees every write up to this version.
 	locks   *fsm.Txns
 }
 
-// readAtLeader starts a read that only a leader serves. A read that skips the confirmation of leadership sees what is
-// applied now (X23).
+// readAtLeader starts a read that only a leader serves. A router marks a read as unconfirmed if it will verify the
+// result later. Such a read is served from the applied state, without a ReadIndex round (X23).
 func (w *worker) readAtLeader(h *replicaHandle, r *Request) {
 	if local := w.store.LocalReads; local.wanted.Load() {
 		local.leaders.publish(w, h)
@@ -56,7 +57,8 @@ func (h *replicaHandle) checkFetch(r *Request) *kvpb.ErrorDetail {
 	return nil
 }
 
-// serveTxnRead answers a Fetch or an OpenTxns. It runs on a reader.
+// serveTxnRead answers a request that reads several keys (Fetch) or lists the open transactions (OpenTxns). It runs
+// on a reader goroutine.
 func (r *Request) serveTxnRead() {
 	var err error
 	if list := r.Call.GetOpenTxns(); list != nil {
@@ -71,9 +73,9 @@ func listResponse(list *kvpb.OpenTxnsResponse) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: list}}
 }
 
-// fetch reads keys with their stamps. A stamp is the version of the key's last write or removal (X12). The keys are
-// not read at one moment. But the response also has the shard's version, and the stamps tell the router whether any
-// key has changed since that version.
+// fetch reads keys and their stamps. A stamp is the version of the key's last write or removal (X12). Writes may be
+// applied between the reads of two keys. So the response includes the shard's version from before the reads: a higher
+// stamp tells the router that the key has changed meanwhile.
 func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	// One allocation for the response and its parts.
 	var a struct {
@@ -103,8 +105,9 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	response.Stamps, response.Version = f.stamps, r.txnRead.version
 	for i := range f.records {
 		response.Records[i] = &f.records[i]
-		// Look for a removal only after reading the record. The applier notes a removal before the record disappears,
-		// so in this order no removal is missed.
+		// If the key does not exist, report the version at which it was last deleted. This lookup must come after the
+		// read of the key. The applier notes a deletion before the key disappears, so in this order no deletion is
+		// missed.
 		if f.stamps[i] == 0 {
 			response.Stamps[i] = r.txnRead.locks.LastRemoval(ask.Keys[i])
 		}
@@ -116,11 +119,11 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 type fetcher struct {
 	request    *Request
 	omitValues bool
-	room       int // the bytes that further values may take
+	room       int // how many more bytes of values fit into the response
 
 	records []kvpb.GetResponse
-	stamps  []uint64 // zero for a key without a record
-	work    int      // the total work of the collection ops that have run
+	stamps  []uint64 // the version of each key; zero if the key has no record
+	work    int      // the total cost of the collection ops so far, roughly the bytes read and returned
 	err     error
 }
 
@@ -139,8 +142,8 @@ func (f *fetcher) readNext(ask *kvpb.FetchRequest, first int) (n int) {
 	return n
 }
 
-// runOp runs an op on a collection. It stores the op's reply, and the version of the collection's head record as the
-// key's stamp.
+// runOp runs an op on a collection. It stores the op's reply in f.records[i], and the collection's version in
+// f.stamps[i].
 func (f *fetcher) runOp(i int, key, op []byte) {
 	got, work := &f.records[i], 0
 	f.err = f.request.readKey(key, func(k *keyReader) (err error) {
@@ -162,7 +165,8 @@ func (f *fetcher) runOp(i int, key, op []byte) {
 	}
 }
 
-// read reads the given keys. The argument first is the index of the first of them in the Fetch's list of keys.
+// read looks up userKeys in the engine, and adds their values to the response. The keys are a slice of a Fetch
+// request's key list, starting at the index "first".
 func (f *fetcher) read(first int, userKeys [][]byte) {
 	engineKeys := make([][]byte, len(userKeys))
 	named := make([]byte, 0, 32*len(userKeys)) // one buffer for all keys

@@ -9,9 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// announceAbandoned sends a router a list of the old transactions in each shard that the worker leads. The router
-// then completes these transactions, even if no request runs into their locks (X9). Each list continues where the
-// previous list ended, because the oldest transactions may be stuck on a shard that is down.
+// announceAbandoned asks a router to complete transactions that have been open for too long (X9). Otherwise they
+// would stay open until a request ran into their locks.
+//
+// It sends one list for each shard that the worker leads. A list has a limited length, and continues where the
+// previous list ended. So transactions that cannot be completed do not crowd out the others.
 func (wt *workerTxns) announceAbandoned() {
 	if c := &wt.store.config; wt.worker.ticks%uint64(max(1, c.AnnounceEvery/c.TickEvery)) != 0 {
 		return
@@ -31,7 +33,8 @@ func (wt *workerTxns) announceAbandoned() {
 	}
 }
 
-// hasOpenTxns reports whether the replica leads and needs ticks for transactions.
+// hasOpenTxns reports whether the replica is a leader with unfinished transactions, or with requests that wait for
+// transactions. Such a replica needs ticks.
 func (h *replicaHandle) hasOpenTxns() bool {
 	if !h.raft.Leads() {
 		return false
@@ -40,8 +43,8 @@ func (h *replicaHandle) hasOpenTxns() bool {
 	return counts.Parts > 0 || counts.Commits > 0 || h.txns.waiting()
 }
 
-// txnCounts counts the replica's open transactions. A shard that has split reports zero, because its children have
-// inherited its commit decisions.
+// txnCounts counts the replica's prepared transactions and stored commit decisions. It returns zeros once the shard
+// has split. The new shards inherit the commit decisions, which would otherwise be counted twice.
 func (h *replicaHandle) txnCounts() fsm.TxnCounts {
 	if h.end.Load() != nil {
 		return fsm.TxnCounts{}
@@ -49,7 +52,7 @@ func (h *replicaHandle) txnCounts() fsm.TxnCounts {
 	return h.locks.Counts()
 }
 
-// oldestPart returns the oldest prepared part of a transaction, or nil.
+// oldestPart returns this shard's share of the oldest transaction that is prepared here, or nil.
 func (h *replicaHandle) oldestPart() *fsm.Part {
 	if parts := h.locks.Parts(); len(parts) > 0 {
 		return parts[0]
@@ -97,7 +100,7 @@ func (s *Store) txnTotals() (total txnTotals) {
 	return total
 }
 
-// txnMetrics describe transactions over shards.
+// txnMetrics holds the metrics of cross-shard transactions.
 type txnMetrics struct {
 	conflicts, syncs, announced prometheus.Counter
 	lockWaits, lockTimeouts     prometheus.Counter

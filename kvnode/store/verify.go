@@ -19,14 +19,15 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Verifier is the store's part in the verification of replicas (R49). At each Verify entry it hashes one range of a
-// replica, and checks the files of that range. The placement driver sets the pace and compares the results. The
-// driver asks a store for one range at a time, so a new request replaces the previous request.
+// Verifier helps the placement driver to check that a shard's replicas have the same data (R49). When a replica
+// applies a Verify log entry, the Verifier hashes one key range, and checks that range's files for corruption. The
+// driver sets the pace and compares the hashes. It asks a store for one range at a time, so a new request replaces
+// the previous request.
 type Verifier struct {
 	store  *Store
 	signal signal
-	// waiting is the job that has not begun yet. A goroutine that takes the job from this pointer must run or release
-	// the job.
+	// waiting is the next verification to run, or nil. A goroutine that takes it from this pointer must run or
+	// release it.
 	waiting atomic.Pointer[verifyJob]
 	report  atomic.Pointer[pdpb.VerifyReport]
 
@@ -40,8 +41,8 @@ type verifyJob struct {
 	export  engine.Iterator
 }
 
-// verifyProposal identifies the last Verify command that a leader has proposed. It prevents duplicates, because the
-// placement driver repeats its instruction until the command is applied.
+// verifyProposal keeps a shard's leader from proposing the same Verify command twice. It identifies the last one
+// proposed. This is needed because the placement driver keeps asking for a verification until the command is applied.
 type verifyProposal struct{ id, term uint64 }
 
 func newVerifier(s *Store) *Verifier {
@@ -57,8 +58,8 @@ func newVerifier(s *Store) *Verifier {
 	}
 }
 
-// Report returns the result of the last verification, or nil. The caller must not modify the report. A new result
-// comes as a new value.
+// Report returns the result of the last verification, or nil. The caller must not modify the report. The Verifier
+// does not modify it either, but allocates a new report for each result.
 func (v *Verifier) Report() *pdpb.VerifyReport { return v.report.Load() }
 
 func proposeVerify(h *replicaHandle, request *pdpb.Verify) error {
@@ -75,8 +76,8 @@ func proposeVerify(h *replicaHandle, request *pdpb.Verify) error {
 	return nil
 }
 
-// observe looks for Verify entries after each batch, on the applier. A Verify is the last entry of its batch (L5), so
-// the replica's data is exactly as of that entry.
+// observe starts to hash each replica that has just applied a Verify entry. The applier calls it after each batch. A
+// Verify is the last entry of its batch (L5), so the hash covers the data exactly as of that entry.
 func (v *Verifier) observe(runs []job) {
 	for i := range runs {
 		if runs[i].run.Verify == nil {
@@ -144,9 +145,9 @@ func (v *Verifier) runOnce() {
 	v.store.changed()
 }
 
-// read computes the digest, and closes the export. It then checks the table files separately, because a successful
-// export does not prove them intact. The export may read blocks from the cache, and skips the blocks of overwritten
-// values.
+// read hashes the requested key range, and then closes its data source, j.export. It also checks the range's SST
+// files for corruption. Hashing alone could miss corruption, because it may read from the cache, and skips
+// overwritten values.
 func (j *verifyJob) read(report *pdpb.VerifyReport) error {
 	digest, err := fsm.ReadDigest(j.export, j.request.Start, int(j.request.Parts), int(j.request.PartBytes))
 	j.export.Close()

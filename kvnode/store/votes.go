@@ -9,8 +9,9 @@ import (
 	"github.com/miruvor/miruvor/proto/localpb"
 )
 
-// replicaRecords holds two kinds of records by shard: the store's Raft votes, and notes that it may have lost data.
-// Recovering a shard without one of its stores depends on both (R22).
+// replicaRecords holds two stored facts about each replica of this store. "votes" has the replica's last Raft vote.
+// "damages" has an entry if the replica may have lost data. A recovery needs both facts to decide whether it can go
+// on without a missing store (R22).
 type replicaRecords struct {
 	votes   map[ident.ShardID]*localpb.Vote
 	damages map[ident.ShardID]*localpb.Damage
@@ -28,9 +29,12 @@ func (s *Store) readRecords() (k replicaRecords, err error) {
 	return k, nil
 }
 
-// notePossibleLoss records that a replica may have lost data, after its log was lost or the disk has lost synced
-// writes. It judges by the sync policy with which the previous boot ended, even if the cluster has changed that
-// policy since (R53).
+// notePossibleLoss runs at startup. It adds an entry to k.damages if the replica may have lost data. There are two
+// such cases:
+//   - The disk is suspected of having lost synced writes.
+//   - The machine has rebooted, the replica's log is lost, and the sync policy was not SyncAlways.
+//
+// The sync policy from before the restart counts, even if the cluster has changed it since (R53).
 func (s *Store) notePossibleLoss(k replicaRecords, id ident.ShardID) {
 	l, was := s.config.Local, k.damages[id]
 	powerLost := s.config.Sync != SyncAlways && l.Former.GetOsBootId() != l.Boot.OsBootId
@@ -44,14 +48,18 @@ func (s *Store) notePossibleLoss(k replicaRecords, id ident.ShardID) {
 	k.damages[id] = d
 }
 
-// restoreVote loads the votes of earlier boots. A vote may be in the Raft log but missing from the store's vote
-// records. Raft may resend such a vote, so it is recorded before any message is sent (R4).
+// restoreVote loads the replica's Raft vote at startup.
+//
+// A vote may be sent only once it is in both the Raft log and the engine (R4). After a crash, the vote may be only in
+// the log, and Raft could still send it. restoreVote puts such a vote into k.votes. The store writes that map to the
+// engine before it sends any message.
 func (h *replicaHandle) restoreVote(k replicaRecords, hard raftpb.HardState) {
 	was := k.votes[h.shard]
 	h.maxVote = max(was.GetMaxTerm(), was.GetTerm())
 	peer := uint64(h.raft.Identity().Peer)
 	if hard.Vote == 0 || was.GetPeer() == peer && was.GetTerm() == hard.Term && was.GetVote() == hard.Vote {
-		delete(k.votes, h.shard) // nothing to write
+		// There is no vote, or the engine has it already. Remove the shard from the votes to be written.
+		delete(k.votes, h.shard)
 		return
 	}
 	h.maxVote = max(h.maxVote, hard.Term)

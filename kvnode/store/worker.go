@@ -18,7 +18,8 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// worker runs Raft for its replicas. The worker's applier runs their state machines.
+// worker is a goroutine that runs Raft for some of the store's replicas. A second goroutine, the worker's applier,
+// applies their committed entries.
 type worker struct {
 	store *Store
 	index int
@@ -26,17 +27,19 @@ type worker struct {
 	turn  watchdog.Step
 
 	// The worker's goroutine owns the fields below.
-	replicas   map[ident.ShardID]*replicaHandle
-	byShard    []*replicaHandle // the replicas, in the order of shard IDs
-	touched    []*replicaHandle
-	collecting []*replicaHandle // the replicas whose Raft output is being collected now
+	replicas map[ident.ShardID]*replicaHandle
+	byShard  []*replicaHandle // the replicas, in the order of shard IDs
+	touched  []*replicaHandle
+	// collecting is the previous value of "touched". worker.collect iterates over it, so that replicas with new Raft
+	// output can be added to "touched" meanwhile.
+	collecting []*replicaHandle
 	applyQueue applyQueue
 	lanes      lanes
 	out        shard.Outbox
 	quickest   shard.QuickestStores
 	sends      map[ident.StoreID]*outgoing
-	bySend     []*outgoing // the messages for each store, in the order of first use
-	// confirmed are the reads of this turn that may be served.
+	bySend     []*outgoing // the same values as in the map above, in insertion order
+	// confirmed holds the reads that have become ready to be served in this turn.
 	confirmed []*Request
 	logs      logs
 	ticks     uint64
@@ -48,7 +51,8 @@ type worker struct {
 	// eligibility decides which replicas should not lead.
 	eligibility workerEligibility
 
-	// These fields hold the worker's features, which it calls at fixed points of a turn.
+	// These fields hold the worker's components, one for each feature. The worker calls them at fixed points of each
+	// turn.
 	upkeep     *upkeep.Runner
 	feed       *feed.Worker
 	cuts       *cuts.Worker
@@ -120,7 +124,7 @@ func (w *worker) run(ctx context.Context) {
 // runOnce is one turn of the loop.
 func (w *worker) runOnce() {
 	if w.store.faulted.Load() {
-		return // nothing can be persisted any more
+		return // After a fatal fault the store cannot persist anything, so do no more work.
 	}
 	w.turn.Begin()
 	defer w.turn.End()
@@ -152,7 +156,7 @@ func (w *worker) runOnce() {
 	}
 }
 
-// tick passes time to all replicas that are awake.
+// tick advances the Raft clocks of the replicas that are not quiesced, and runs the worker's periodic tasks.
 func (w *worker) tick() {
 	w.retryPublish()
 	w.ticks++
@@ -176,13 +180,14 @@ func (w *worker) tick() {
 	w.store.responseSyncer.tick()
 }
 
-// checkPermit lets a replica take part in Raft, once no other process can be using its ID (R1).
+// checkPermit reports whether the replica may take part in Raft, and saves the answer in h.permitted. A replica must
+// wait until the store is sure that no other process uses the same store ID (R1).
 func (w *worker) checkPermit(h *replicaHandle) bool {
 	h.permitted = w.store.config.Permit(h.otherVoterStores())
 	return h.permitted
 }
 
-// step passes messages to their replicas. The messages are dropped while the log is too full to be written.
+// step passes messages to their replicas. The messages are dropped while the Raft log has no room for further writes.
 func (w *worker) step(messages []transport.Envelope) {
 	for i := range messages {
 		m := &messages[i]
@@ -243,8 +248,11 @@ func (w *worker) touch(h *replicaHandle) {
 	}
 }
 
-// collect gathers the output of the replicas in w.touched, and reports whether there is any. It stops before that
-// output would fill the log, because output that was taken from a replica cannot be put back.
+// collect takes the Raft output (Ready) from each replica that may have some, and adds it to w.out. It returns false
+// if there is no such replica, or if the Raft log is full.
+//
+// A Ready cannot be handed back, so collect checks the log's free space before taking each one. If space runs short,
+// the remaining replicas wait for a later call.
 func (w *worker) collect() bool {
 	if len(w.touched) == 0 || w.logs.stuck {
 		return false
@@ -271,8 +279,8 @@ func (w *worker) collect() bool {
 	return true
 }
 
-// publish writes the collected log frames to the segments. Until that write succeeds, none of the Raft output that
-// was collected with the frames leaves this worker.
+// publish writes the replicas' new Raft log data to the log files, and reports whether it succeeded. The worker must
+// not send the replicas' Raft messages, or act on their other output, before this write succeeds.
 func (w *worker) publish() bool {
 	err := w.logs.write(w.out.Frames)
 	w.logs.errors.set(writeFrames, err)
@@ -288,7 +296,8 @@ func (w *worker) publish() bool {
 	return false
 }
 
-// retryPublish publishes the frames that a full log held back.
+// retryPublish retries a write to the Raft log that has failed because the log was full. On success it sends the
+// messages and starts the reads that waited for that write.
 func (w *worker) retryPublish() {
 	if w.logs.stuck && w.publish() {
 		w.dispatch()
@@ -296,7 +305,8 @@ func (w *worker) retryPublish() {
 	}
 }
 
-// dispatch forwards the collected Raft output, such as messages, once the log frames have been written.
+// dispatch acts on the Raft output in w.out. For example, it sends messages, queues committed entries for applying,
+// and lets reads proceed. The new log entries must have been written first.
 func (w *worker) dispatch() {
 	w.releaseReplies()
 	for i := range w.out.Sends {
@@ -358,12 +368,13 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 	return o
 }
 
-// confirm continues a read that its replica may serve. It first notes the shard's time and version, and then
-// checks for locks that the read must wait for (X6).
+// confirm is called when Raft allows a read to be served, for example after a ReadIndex round. It stores the shard's
+// current time in the request. A transactional read also gets the shard's version. confirm then checks whether the
+// read must wait for transaction locks (X6).
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
-	// A step of a backup's snapshot reads no data here. It only needed the leadership confirmed (see
-	// cutStep.RespondIfLeader).
+	// A request for a cut (a backup's snapshot) reads no data here. Its response is already in r.found, and only
+	// needed proof that this replica still leads. Send that response now.
 	if r.isOfCut() {
 		r.respond(r.found)
 		return
@@ -386,14 +397,15 @@ func (w *worker) confirm(q *shard.Read) {
 	}
 }
 
-// retainView retains the view for a read (R33) and queues the read for submitReads.
+// retainView gives a read its own reference to the replica's data, which keeps the data readable until the read ends
+// (R33). It then queues the read for submitReads.
 func (w *worker) retainView(r *Request) {
 	r.replica.view.Retain()
 	r.read.View = r.replica.view
 	w.confirmed = append(w.confirmed, r)
 }
 
-// submitReads passes the confirmed reads of this turn to the readers.
+// submitReads hands the reads that are ready to be served to the reader goroutines.
 func (w *worker) submitReads() {
 	if len(w.confirmed) == 0 {
 		return

@@ -2,12 +2,12 @@ package store
 
 import "time"
 
-// yielder lets other goroutines run before a worker's turn, so that one turn serves all that are about to post to
-// the inbox. With 64 callers, that saves about a tenth of the CPU of a put.
+// yielder lets other goroutines run before a worker's turn. They can then post their requests to the worker's inbox,
+// so that one turn handles a larger batch. With 64 callers, that saves about a tenth of the CPU of a put.
 //
-// A goroutine that yields waits behind all others that are ready to run. In an overloaded process that can take
+// A goroutine that yields waits behind all others that are ready to run. In an overloaded process, this wait can take
 // hundreds of milliseconds. Raft's heartbeats would then leave late, and the followers would elect other leaders. So
-// after one slow yield, the worker does not yield for the duration yieldPause.
+// after one slow yield, the worker stops yielding until yieldPause has passed.
 type yielder struct {
 	gosched     func()        // gosched is runtime.Gosched, except in tests.
 	slow        time.Duration // A yield that takes at least this long counts as slow.

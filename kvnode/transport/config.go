@@ -20,8 +20,8 @@ import (
 // MaxFrameBytes is the largest frame that a stream accepts. A larger message is dropped.
 const MaxFrameBytes = callstream.MaxMessageBytes
 
-// Life identifies one run of a store's process (R1). Boots count up; the nonce distinguishes
-// two processes that claim the same boot.
+// Life identifies one run of a store's process (R1). Boot increases with each start. Two copies of a data directory
+// can reach the same Boot, so each run also has a random Nonce.
 type Life struct {
 	Boot  ident.Boot
 	Nonce uint64
@@ -40,11 +40,14 @@ type Config struct {
 	// Addr is the address that this store advertises.
 	Addr string
 
-	// Known holds the peers' boots that Host.Remember persisted in earlier runs.
+	// Known holds the newest known boot of each peer. Host.Remember saved these values during earlier runs of this
+	// store.
 	Known map[ident.StoreID]*metapb.BootMark
-	// Ancestors are the earlier boots of this store's data directory.
+	// Ancestors lists the earlier boots that this store's data directory has recorded. Peers compare them with the
+	// last boot that they saw, to detect an old copy of the directory.
 	Ancestors []*metapb.BootMark
-	// Synced returns the last sequence number that this store has synced. It may be nil.
+	// Synced returns the engine's sequence number as of the last sync. Peers remember the number, to detect a data
+	// directory that has gone back to an older state. The function may be nil.
 	Synced func() uint64
 
 	// Newest is the highest feature level that this store reports. The default is level.Newest.
@@ -60,9 +63,11 @@ type Config struct {
 	// FrameBytes is the target size of a frame: 4 MiB. A larger message is sent alone.
 	FrameBytes int
 
-	// ReconnectMin and ReconnectMax bound the reconnect backoff: 10 ms, doubling up to 2 s, with 50 % jitter.
-	// Messages for a disconnected store are dropped. ReconnectMin adds to the time of a failover, because a dead
-	// store is detected by a refused reconnect.
+	// ReconnectMin and ReconnectMax bound the reconnect backoff. By default it doubles from 10 ms to 2 s, with 50 %
+	// jitter. Messages for the store are dropped during the backoff.
+	//
+	// A larger ReconnectMin slows down failover, because a store learns that a peer has died only when its attempt to
+	// reconnect is refused.
 	ReconnectMin, ReconnectMax time.Duration
 	// HandshakeTimeout bounds dialing and the handshake, on both sides: 10 s.
 	HandshakeTimeout time.Duration
@@ -71,9 +76,9 @@ type Config struct {
 	Credentials credentials.TransportCredentials
 	// Dial, if set, opens connections in place of the TCP dialer.
 	Dial dial.Func
-	// Log may be nil.
+	// Log receives the transport's log messages. It may be nil.
 	Log *slog.Logger
-	// Metrics may be nil.
+	// Metrics is where the transport registers its metrics. It may be nil.
 	Metrics prometheus.Registerer
 }
 
@@ -130,15 +135,16 @@ func (c Config) validate() error {
 	return nil
 }
 
-// For receiver.go.
+// These limits apply to incoming streams (receiver.go).
 const (
-	// maxNoted bounds the refusals remembered to suppress repeated log lines.
+	// maxNoted limits how many refused handshakes the transport remembers. It remembers them to avoid logging the
+	// same refusal repeatedly.
 	maxNoted = 1024
 )
 
-// For snapshot.go.
+// These limits apply to the transfer of snapshots (snapshot.go).
 const (
-	// snapshotIdleTimeout is how long a receiver waits for the next chunk, or for the
-	// state to be installed.
+	// snapshotIdleTimeout is how long the receiver of a snapshot waits for the next chunk, or for the snapshot to be
+	// installed.
 	snapshotIdleTimeout = 30 * time.Second
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// inbound is a received frame. It has the unmarshalling method that package vtcodec calls, and reuses its slice of
-// envelopes for each frame.
+// inbound is a received frame, which is a batch of messages. The gRPC codec (package vtcodec) decodes into it. The
+// slice of envelopes is reused for each frame.
 type inbound struct {
 	envelopes []Envelope
 	bytes     int // the encoded size of the frame
@@ -21,7 +21,7 @@ type inbound struct {
 // errLateHello says that a stream has sent a second hello.
 var errLateHello = errors.New("a second hello")
 
-// UnmarshalVT reads a frame. It keeps nothing of the buffer.
+// UnmarshalVT decodes a frame. It keeps no reference to the given buffer.
 func (f *inbound) UnmarshalVT(from []byte) error {
 	clear(f.envelopes) // release the previous frame's entries
 	f.envelopes, f.bytes = f.envelopes[:0], len(from)
@@ -118,7 +118,8 @@ func readMessage(from []byte, m *raftpb.Message) error {
 		case messageEntries:
 			entries++
 		case messageResponses:
-			// Nested messages never leave a store. Decoding a frame that nests them deeply would overflow the stack.
+			// Reject a message that contains other messages. No store sends one, and decoding deeply nested messages
+			// would overflow the stack.
 			return errors.New("a message within a message")
 		}
 		return nil
@@ -146,8 +147,8 @@ type value struct {
 	bytes  []byte
 }
 
-// fields calls the callback for every protobuf field that is a number or a byte string, in order. It skips the other
-// fields.
+// fields calls the callback for every field of a protobuf message, in order. The value is empty unless the field is a
+// varint or a byte string.
 func fields(from []byte, visit func(tag uint64, v value) error) error {
 	for len(from) > 0 {
 		number, kind, n := protowire.ConsumeTag(from)

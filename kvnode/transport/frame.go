@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// These are the protobuf tags (field number and wire type) of peer.proto. The types outbound and inbound write and
-// read the encoding of peerpb.Frame directly, which saves a copy of every message.
+// These are the protobuf tags (field number and wire type) of peer.proto. This package encodes and decodes
+// peerpb.Frame without the generated code, which saves a copy of every message.
 const (
 	frameHello     = 1<<3 | uint64(protowire.BytesType)
 	frameEnvelopes = 2<<3 | uint64(protowire.BytesType)
@@ -31,13 +31,13 @@ const (
 	envelopeDisk        = 15<<3 | uint64(protowire.VarintType)
 )
 
-// These tags take two bytes.
+// These protobuf tags take two bytes, because their field numbers are above 15.
 const (
 	envelopeRoom    = 16<<3 | uint64(protowire.VarintType)
 	envelopeJournal = 20<<3 | uint64(protowire.BytesType)
 )
 
-// frameOverhead is an upper bound of the bytes that a frame with one envelope takes in addition to that envelope.
+// frameOverhead is the most bytes that are added by wrapping a single envelope in a frame.
 const frameOverhead = 16
 
 // sendable reports whether an envelope may be sent to another store.
@@ -48,7 +48,7 @@ func sendable(e *Envelope) bool {
 // sendableType reports whether a type of Raft message may be sent to another store. The other types are local to a
 // store, or unsafe to send:
 //   - A forwarded proposal could be applied twice (R11).
-//   - A forwarded read round could answer a deposed leader (R12).
+//   - A forwarded ReadIndex request could let a deposed leader serve a read (R12).
 //   - A snapshot message may reach Raft only together with the snapshot's data (R25).
 func sendableType(t raftpb.MessageType) bool {
 	switch t {
@@ -62,10 +62,11 @@ func sendableType(t raftpb.MessageType) bool {
 	return false
 }
 
-// outbound is a frame to be sent. It has the marshalling methods that package vtcodec calls.
+// outbound is a frame (a batch of messages) to be sent. It implements the marshalling methods that the gRPC codec in
+// package vtcodec calls.
 type outbound struct{ envelopes []outgoing }
 
-// SizeVT returns the bytes of the frame.
+// SizeVT returns the encoded size of the frame in bytes.
 func (f *outbound) SizeVT() int {
 	size := 0
 	for i := range f.envelopes {

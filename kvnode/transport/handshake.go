@@ -23,18 +23,19 @@ type Refused struct {
 	Text   string
 	// OldCopy is set if the refused process runs on an old copy of its data directory.
 	OldCopy *metapb.OldCopy
-	// Mutual says that this store, in turn, believes that the refusing process runs on an old copy of its data
+	// Mutual is set if this store and the refusing peer each believe that the other runs on an old copy of its data
 	// directory.
 	Mutual bool
 
-	// witness identifies the process that has refused the handshake. It is nil if that process runs release 0.5 or
-	// earlier.
+	// witness holds the store ID and boots of the peer that refused the handshake. The refused store uses them to
+	// check whether that peer itself runs on an old copy of its data. Releases up to 0.5 leave it nil.
 	witness *peerpb.Welcome
 }
 
 func (r *Refused) Error() string { return r.Text }
 
-// GRPCStatus makes the refusal travel in the status details of a stream.
+// GRPCStatus converts the refusal to a gRPC status. The reason goes into the status details, from which the peer can
+// decode it.
 func (r *Refused) GRPCStatus() *status.Status {
 	plain := status.New(codes.FailedPrecondition, r.Text)
 	detailed, err := plain.WithDetails(&peerpb.Refused{Refusal: r.Reason, OldCopy: r.OldCopy, Witness: r.witness})
@@ -116,7 +117,8 @@ func (c *Config) checkWelcome(w *peerpb.Welcome, meant ident.StoreID) error {
 	return validLife(meant, lifeOf(w.GetBoot(), w.GetNonce()))
 }
 
-// checkLevel refuses a store that could not read what this one sends (L10).
+// checkLevel refuses a peer that does not support the cluster's feature level, and so might not understand this
+// store's messages (L10).
 func (c *Config) checkLevel(store ident.StoreID, newest uint32) error {
 	if err := level.Check("store "+store.String(), level.Of(newest), c.ClusterLevel()); err != nil {
 		return refuse(peerpb.Refusal_REFUSAL_TOO_OLD, "%v", err)

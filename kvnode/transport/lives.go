@@ -12,23 +12,24 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// lives lets this store recognise a peer that runs on an old copy of its data directory (R1). For each peer, it holds
-// the newest accepted boot and the sequence number that this boot has synced.
+// The type "lives" detects a peer that has restarted from an old copy of its data directory (R1). It remembers two
+// numbers for each peer: the newest boot, and the last synced sequence number of the peer's engine. If either number
+// goes backwards, the peer is using an old copy.
 type lives struct {
 	remember func(ident.StoreID, *metapb.BootMark) error
 
-	// The field lock is a mutex that guards the map known. It is a channel so that waiting for it can be cancelled,
-	// because the holder may be writing to disk.
+	// lock is a mutex that guards the map below. Its holder may be writing to disk, so a wait for it can be long. It
+	// is a channel so that such a wait can be cancelled.
 	lock  chan struct{}
 	known map[ident.StoreID]*knownLife
 }
 
-// knownLife is an accepted boot of another store.
+// knownLife describes the newest boot of a peer whose handshake this store has accepted.
 type knownLife struct {
-	// persisted is the record of the boot that the host has saved on disk. lives.lock guards it.
+	// persisted is what this store has saved on disk about the peer's boot. lives.lock guards it.
 	persisted *metapb.BootMark
-	// synced is the highest synced sequence number that this boot has reported in a heartbeat. The goroutine that
-	// reads the peer's stream updates it.
+	// synced is the highest sequence number that the peer's engine has synced, according to the peer's heartbeats.
+	// The goroutine that reads the peer's stream updates it.
 	synced atomic.Uint64
 }
 
@@ -41,8 +42,8 @@ func newLives(known map[ident.StoreID]*metapb.BootMark, remember func(ident.Stor
 	return l
 }
 
-// admit refuses a process that runs on an old copy of its data directory. If the process has a newer boot than the
-// known boot of its store, that boot is persisted first.
+// admit checks the boot that a peer reports in a handshake. It refuses a peer that runs on an old copy of its data
+// directory. A boot that is new to this store is persisted before the peer is accepted.
 func (l *lives) admit(ctx context.Context, store ident.StoreID, claim lineage.Claim) (*knownLife, error) {
 	select {
 	case <-l.lock:
@@ -66,9 +67,12 @@ func (l *lives) admit(ctx context.Context, store ident.StoreID, claim lineage.Cl
 	return l.known[store], nil
 }
 
-// persist saves the highest sequence number that a peer has reported as synced. It is called when the peer's stream
-// ends, which happens before the peer's directory can be replaced by an old copy. A power failure skips this call, so
-// the host also saves the result of Witnessed.
+// persist saves the highest engine sequence number that a peer has reported as synced. If the peer later reports a
+// lower number, it has restarted from an old copy of its data directory.
+//
+// persist is called when the peer's stream ends. That is early enough, because the peer must stop before its
+// directory can be swapped. This store could lose power first, so it also saves these numbers periodically (see
+// Witnessed).
 func (l *lives) persist(store ident.StoreID) error {
 	<-l.lock
 	defer func() { l.lock <- struct{}{} }()
@@ -84,7 +88,8 @@ func (l *lives) persist(store ident.StoreID) error {
 	return nil
 }
 
-// Witnessed returns the newest accepted boot of each store, and what that boot is known to have synced.
+// Witnessed returns, for each peer, the newest boot that this store has accepted, and the last engine sequence number
+// that the peer has reported as synced.
 func (t *Transport) Witnessed() map[ident.StoreID]*metapb.BootMark {
 	l := t.lives
 	<-l.lock
@@ -100,7 +105,8 @@ func (k *knownLife) mark() *metapb.BootMark {
 	return &metapb.BootMark{Boot: k.persisted.Boot, Nonce: k.persisted.Nonce, Sequence: max(k.persisted.Sequence, k.synced.Load())}
 }
 
-// noteHeartbeats records the highest synced sequence number that the heartbeats among the envelopes report.
+// noteHeartbeats records how far the peer has synced its engine to disk, according to any heartbeats among the
+// envelopes.
 func (k *knownLife) noteHeartbeats(envelopes []Envelope) {
 	for i := range envelopes {
 		if synced := envelopes[i].Synced; synced > k.synced.Load() {
@@ -109,8 +115,8 @@ func (k *knownLife) noteHeartbeats(envelopes []Envelope) {
 	}
 }
 
-// checkLineage returns a *Refused if the peer runs on an old copy of its directory, and otherwise nil. The refusal
-// has one of two reason codes that all releases take to mean an old copy.
+// checkLineage returns a *Refused if the peer runs on an old copy of its directory, and otherwise nil. Whatever the
+// exact cause, the reason code is STALE_BOOT or SECOND_NONCE, because older releases understand these two codes too.
 func checkLineage(store ident.StoreID, seen *metapb.BootMark, claim lineage.Claim) error {
 	err := lineage.Check(seen, claim)
 	old, ok := errors.AsType[*lineage.OldCopyError](err)

@@ -10,11 +10,11 @@ type drop int
 
 const (
 	notDropped      drop = iota
-	dropFull             // the queue holds its maximum
+	dropFull             // the queue is full
 	dropUnreachable      // the store is not connected, or the stream broke
 	dropNoAddress        // the store's address is unknown
-	dropTooLarge         // larger than any frame
-	dropType             // a kind of message that does not cross the wire
+	dropTooLarge         // the message does not fit in a frame
+	dropType             // this type of message is never sent between stores
 	dropAddress          // the envelope names the wrong sender or recipient
 	dropReasons
 )
@@ -34,7 +34,7 @@ type meter struct {
 	connected                                       prometheus.Gauge
 }
 
-// dropCounters holds a counter for each reason, so that none is looked up by name while a message is handled.
+// dropCounters counts dropped messages by reason. The array saves looking up a metric by its label for each message.
 type dropCounters [dropReasons]prometheus.Counter
 
 func (c *dropCounters) of(d drop) prometheus.Counter { return c[d] }
@@ -68,7 +68,7 @@ func newMeter(registry prometheus.Registerer) *meter {
 			Help: "Stores that this store has a stream to.",
 		}),
 	}
-	m.refused.WithLabelValues("ERROR") // the metric exists before the first refusal
+	m.refused.WithLabelValues("ERROR") // create one series now, so that the metric is exported before any refusal
 	drops := f.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "miruvor", Subsystem: "transport", Name: "dropped_total",
 		Help: "Raft messages dropped; Raft sends again.",

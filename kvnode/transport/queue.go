@@ -4,8 +4,8 @@ import "sync"
 
 // queue holds the messages for one store. Workers push messages, and the sender pops them all at once.
 //
-// Invariant: the fields count and bytes cover the queued messages, and the messages that were popped but not yet
-// released. Only a single message in an empty queue may exceed the bounds.
+// A message counts towards the queue's limits until it has been sent, even after it was popped. The limits may be
+// exceeded only by a single message that is pushed into an empty queue.
 type queue struct {
 	maxCount, maxBytes int
 	meter              *meter
@@ -14,13 +14,14 @@ type queue struct {
 	filled chan struct{}
 
 	mu           sync.Mutex
-	shut         bool // the store cannot be reached: drop at once
+	shut         bool // shut is set while the store is unreachable. New messages are then dropped.
 	waiting      []outgoing
 	count, bytes int
 	// idle says that the sender has a stream and is not writing. It can send new messages as soon as its goroutine is
 	// scheduled.
 	idle bool
-	// idleEnds counts how often the sender has stopped being idle. The condition idleEnded is signalled each time.
+	// idleEnds is incremented, and idleEnded is signalled, whenever the sender stops being idle. The counter lets
+	// awaitSender notice this even if the sender is already idle again.
 	idleEnds  uint64
 	idleEnded sync.Cond
 }
@@ -90,8 +91,9 @@ func (q *queue) popAll(spare []outgoing) []outgoing {
 	return taken
 }
 
-// setIdle records whether the sender is idle. The sender must clear the flag before any call that can wait for its
-// peer.
+// setIdle records whether the sender is idle. Other goroutines wait in awaitSender until the sender stops being idle.
+// So the sender must call setIdle(false) before any network call. Otherwise a slow peer would block those goroutines
+// too.
 func (q *queue) setIdle(idle bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -111,7 +113,7 @@ func (q *queue) awaitSender() {
 	}
 }
 
-// release returns the capacity of sent messages to the queue.
+// release stops counting the given sent messages towards the queue's limits.
 func (q *queue) release(sent []outgoing) {
 	bytes := 0
 	for i := range sent {
@@ -130,7 +132,8 @@ func (q *queue) open() {
 	q.shut = false
 }
 
-// discard drops the queued and the popped messages. New messages are dropped too, until the method open is called.
+// discard drops all unsent messages, including those that the sender has already taken from the queue. New messages
+// are dropped too, until queue.open is called.
 func (q *queue) discard() {
 	q.mu.Lock()
 	lost := q.count

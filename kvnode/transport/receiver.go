@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// receiver serves peerpb.Peers.
+// receiver implements the gRPC service peerpb.Peers, through which other stores send messages and snapshots.
 type receiver struct {
 	peerpb.UnimplementedPeersServer
 	transport *Transport
@@ -30,8 +30,8 @@ type incoming struct {
 	known  *knownLife
 	frames atomic.Uint64
 
-	// cut is closed when a newer stream from the same store replaces this stream. The channel done is closed when
-	// this stream has stopped delivering messages.
+	// cut is closed when a newer stream from the same store replaces this stream. "done" is closed when this stream
+	// has stopped delivering messages.
 	cut, done chan struct{}
 }
 
@@ -107,8 +107,8 @@ func (t *Transport) receive(stream serverStream, welcomed chan<- *incoming) erro
 	return t.read(stream, in)
 }
 
-// endStream lets a newer stream from the same store begin, and persists how far that store has reported to have
-// synced.
+// endStream marks an incoming stream as finished, so that a newer stream from the same peer can start. It also saves
+// how far the peer had synced its data. That reveals a later restart of the peer from an old copy.
 func (t *Transport) endStream(in *incoming) {
 	close(in.done)
 	if err := t.lives.persist(in.from); err != nil {
@@ -126,7 +126,8 @@ func (t *Transport) admit(stream serverStream, h *peerpb.Hello, in *incoming) (e
 	return err
 }
 
-// admitHello accepts the sender of a stream or snapshot as the current process of its store.
+// admitHello checks the Hello message that opens a stream or a snapshot. Among other things, it refuses a sender that
+// has an unexpected address, or runs on an old copy of its data directory.
 func (t *Transport) admitHello(ctx context.Context, h *peerpb.Hello) (*knownLife, error) {
 	if err := cmp.Or(t.config.checkHello(h), t.checkAddress(h)); err != nil {
 		return nil, err
@@ -139,13 +140,15 @@ func (t *Transport) admitHello(ctx context.Context, h *peerpb.Hello) (*knownLife
 }
 
 // checkAddress refuses a store that advertises an unexpected address. Such a store may be a clone, which would look
-// like a later boot of the original store and displace the original (R69). Only this store's placement driver can
-// give another store a new address. The refusal is not final: a store that has really moved or restarted tries again.
+// like a later boot of the original store and displace the original (R69). A peer's new address is accepted only once
+// the placement driver has announced it to this store. The refusal is not final: a store that has really moved or
+// restarted tries again.
 func (t *Transport) checkAddress(h *peerpb.Hello) error {
 	from := ident.StoreID(h.GetStore())
 	s := (*t.senders.Load())[from]
 	if s == nil {
-		return nil // The store is new, and will be in the placement driver's next list of stores.
+		// Accept a store with no known address. It is new, and will be in the placement driver's next list of stores.
+		return nil
 	}
 	if h.GetAddr() != "" && h.GetAddr() != s.address {
 		return refuse(peerpb.Refusal_REFUSAL_WRONG_STORE,
@@ -182,7 +185,7 @@ func (t *Transport) noteRefusal(from ident.StoreID, err error) {
 }
 
 // replaceStream makes the given stream the only one from its store, and waits until the previous stream stops
-// delivering. It checks the peer's boot again, because a later boot may have connected since lives.admit.
+// delivering. It refuses the given stream if a later boot of that store has connected during the handshake.
 func (t *Transport) replaceStream(in *incoming) error {
 	t.mu.Lock()
 	former := t.inbound[in.from]

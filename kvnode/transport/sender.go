@@ -26,13 +26,13 @@ type sender struct {
 
 	ctx  context.Context
 	stop context.CancelFunc
-	// retry ends the pause between two attempts to connect.
+	// retry is signalled to make the sender reconnect without waiting for the rest of its backoff.
 	retry chan struct{}
 
 	// seen is the state of the connection. The sender's goroutine writes it, and any goroutine may read it.
 	seen atomic.Pointer[Peer]
 
-	// Owned by the sender's goroutine.
+	// Only the sender's goroutine may use the buffer below.
 	spare []outgoing // an empty slice for the queue to reuse
 }
 
@@ -66,8 +66,8 @@ func (s *sender) run() {
 		retry := s.retry
 		if welcomed {
 			pause.Reset()
-			// Do not let retryNow shorten this pause. Otherwise two stores whose streams break immediately would
-			// reconnect to each other in a tight loop.
+			// The stream broke after a successful handshake. Wait for the whole backoff, and ignore retryNow.
+			// Otherwise two stores whose streams break immediately would reconnect to each other in a tight loop.
 			retry = nil
 		}
 		select {
@@ -88,8 +88,8 @@ func (s *sender) retryNow() {
 	}
 }
 
-// markConnected publishes that the peer has accepted the handshake, and counts the peer as connected. The session
-// decrements that count when it ends.
+// markConnected records that the peer has accepted the handshake. It increments the gauge of connected stores, which
+// sender.session decrements when the stream ends.
 func (s *sender) markConnected(life Life, newest level.Level) {
 	t := s.transport
 	t.mu.Lock()

@@ -54,7 +54,8 @@ func (s *sender) peers() peerpb.PeersClient {
 	return peerpb.NewPeersClient(hop.Caller{Address: s.address, Credentials: s.transport.config.Credentials, Dial: s.transport.config.Dial})
 }
 
-// handshake exchanges hello and welcome within the handshake timeout.
+// handshake opens a stream, sends a Hello message, and checks the peer's Welcome response. It fails if no response
+// arrives within HandshakeTimeout.
 func (s *sender) handshake(ctx context.Context, cancel context.CancelFunc) (stream, error) {
 	t := s.transport
 	late := time.AfterFunc(t.config.HandshakeTimeout, cancel)
@@ -82,9 +83,11 @@ func (s *sender) exchange(ctx context.Context) (stream, *peerpb.Welcome, error) 
 		return nil, nil, fmt.Errorf("open a stream: %w", err)
 	}
 	hello := &peerpb.Frame{Hello: s.transport.config.hello(s.store)}
-	// This Hello can carry the synced sequence number, because heartbeats with higher numbers can only follow it on
-	// the same stream. The Hello of a snapshot cannot carry the number: it has its own connection, so a heartbeat
-	// could overtake it.
+	// Tell the peer how far this store's engine has synced. If the peer has already seen a higher number, it refuses
+	// this store as an old copy of the data.
+	//
+	// Heartbeats carry this number too, but they follow on the same stream, so they cannot overtake the Hello. They
+	// could overtake the Hello of a snapshot, which has its own connection. So a snapshot's Hello omits the number.
 	hello.Hello.SyncedSequence = s.transport.config.Synced()
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
 		return nil, nil, fmt.Errorf("send the handshake: %w", err)
@@ -105,7 +108,8 @@ func (s *sender) watch(stream stream) error {
 	return ended(err)
 }
 
-// ended distinguishes a refusal by the peer from a broken stream.
+// ended converts the error with which a stream has ended. If the peer has refused this store, the result is a
+// *peerRefusal.
 func ended(err error) error {
 	if refused, ok := refusedOf(err); ok {
 		return &peerRefusal{refused}
@@ -132,13 +136,13 @@ func (s *sender) pump(stream stream, broken <-chan struct{}) error {
 		s.queue.setIdle(false)
 		err := s.write(stream, taken)
 		if errors.Is(err, io.EOF) {
-			<-broken // wait until the watching goroutine has the cause
+			<-broken // wait until the goroutine that reads the stream knows why it ended
 			return nil
 		}
 		if err != nil {
 			return err
 		}
-		clear(taken) // release the entries
+		clear(taken) // let the sent Raft entries be garbage collected
 		s.spare = taken
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// Each snapshot has its own connection, so that it does not delay heartbeats. The sender does not wait for a Welcome
-// message: the chunks follow the Hello at once.
+// Each snapshot has its own connection, so that it does not delay heartbeats. The sender introduces itself with a
+// Hello message, and then sends the chunks without waiting for an answer.
 
 // SnapshotStream is the sending end of a snapshot.
 type SnapshotStream struct {
@@ -73,12 +73,12 @@ func (s *SnapshotStream) Send(c *peerpb.SnapshotChunk) error {
 
 // Finish waits for the receiver's response.
 func (s *SnapshotStream) Finish() (*peerpb.SnapshotReceived, error) {
-	// Check for cancellation first. It closes the connection asynchronously, so the receiver could otherwise see a
-	// clean end of a cancelled stream.
+	// If the stream was cancelled, return without calling CloseSend. Cancellation takes effect asynchronously, so the
+	// receiver could otherwise see a normal end of the stream instead.
 	if err := s.ctx.Err(); err != nil {
 		return nil, err
 	}
-	_ = s.stream.CloseSend() // the response says what was wrong
+	_ = s.stream.CloseSend() // any failure also shows in the response below
 	a := <-s.received
 	if a.err != nil {
 		return nil, ended(a.err)
@@ -92,8 +92,8 @@ func (s *SnapshotStream) Close() { s.cancel() }
 // snapshotServerStream is the receiving end of a snapshot's stream.
 type snapshotServerStream = grpc.ClientStreamingServer[peerpb.SnapshotChunk, peerpb.SnapshotReceived]
 
-// Snapshot serves the stream of one snapshot. As in Deliver, a separate goroutine reads from the stream. That
-// goroutine ends when this function returns.
+// Snapshot receives one snapshot from another store. A separate goroutine reads the stream, so that this function can
+// return on a timeout or at shutdown. Returning also ends that goroutine.
 func (r receiver) Snapshot(stream snapshotServerStream) error {
 	t := r.transport
 	var chunks atomic.Uint64 // the number of chunks received so far

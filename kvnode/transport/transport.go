@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// Envelope is an addressed Raft message, a request to join or for a snapshot, a quiesce
-// notice, a store heartbeat, or a term check.
+// Envelope is one message between stores, with its sender and recipient. It usually holds a Raft message. The fields
+// after Message mark the other kinds, such as a request to join a group or a heartbeat between stores.
 type Envelope struct {
 	Shard      ident.ShardID
 	Generation uint32
@@ -26,58 +26,60 @@ type Envelope struct {
 	Message    raftpb.Message
 	// Join says that the sender asks to join the group. Such an envelope has no Raft message.
 	Join bool
-	// Quiesce means that the sender, a leader, quiesces the group. The recipient quiesces too if its term, index and
-	// commit index match those of Message.
+	// Quiesce is set when the leader of an idle Raft group stops ticking it, and asks a follower to stop too. The
+	// follower does so if its term, last index and commit index match those in Message.
 	Quiesce bool
-	// Dead lists the members' stores that were unresponsive when the group quiesced.
+	// Dead is used only with Quiesce. It lists the group's stores that were unresponsive when the leader quiesced the
+	// group.
 	Dead []ident.StoreID
-	// A nonzero Nonce marks the envelope as a heartbeat between stores. The field From gives the sender's store and
-	// boot.
+	// Nonce is the random ID of the sender's process. It is set only in heartbeats between stores, so a nonzero value
+	// marks a heartbeat. The field From then names only a store and its boot, not a replica.
 	Nonce uint64
-	// Synced is, in a heartbeat, the last sequence number that the sender has synced (R1).
+	// Synced is set in a heartbeat. It is the last sequence number that the sender's engine has synced. The receiver
+	// remembers it, to detect a restart from an old copy of the data directory (R1).
 	Synced uint64
 	// Disk is set in a heartbeat. It is the worst state, such as slow or hung, that the sender's disk has had lately
 	// (R50).
 	Disk peerpb.DiskState
 	// Clock is the wall clock of a heartbeat's sender, in ms since 1970.
 	Clock uint64
-	// Room is, in a heartbeat, how much room the sender's data disk has.
+	// Room is set in a heartbeat. It says whether the sender's data disk is running out of space.
 	Room peerpb.DiskRoom
-	// Want means that the sender requests a snapshot, for example to start the generation. Such an envelope has no
-	// Raft message.
+	// Want is set if the sender asks for a snapshot, for example because it lacks the initial data of a new
+	// generation. Such an envelope has no Raft message.
 	Want bool
-	// Journal marks a request for journal entries, or the answer. If Want is set too, the sender asks for the entries
-	// after Message's index instead of a snapshot. Otherwise the envelope is the answer: Message holds those entries
-	// (R61), and must not change after Send.
+	// Journal marks a request for journal entries, or the answer (R61). A request also has Want set, and asks for the
+	// entries after Message.Index. In an answer, Message holds those entries, and must not change after Send.
 	Journal *peerpb.Journal
-	// ChecksTerms says that the sender of a heartbeat can answer a TermCheck.
+	// ChecksTerms is set in a heartbeat if the sender's release understands TermCheck messages. With one such
+	// message, a store checks that it still leads many shards.
 	ChecksTerms bool
-	// TermCheck is sent instead of a Raft message. It asks whether many replicas are still in given terms, or answers
-	// that question. It must not change after Send.
+	// TermCheck lets a store check, before it serves reads, that it still leads many shards. The request lists
+	// replicas, and asks whether each is still in a given Raft term. The answer comes back in this field too. Such an
+	// envelope has no Raft message. Do not modify the value after Send.
 	TermCheck *peerpb.TermCheck
 }
 
 // Host is the store that uses the transport. Its methods are called from many goroutines and must not wait for the
 // transport.
 type Host interface {
-	// Deliver passes on a store's messages in order, from one goroutine at a time per store. The
-	// transport reuses the slice after the call; the host owns the data that the messages point
-	// to.
+	// Deliver receives the messages from another store, in order. Calls for the same sender never overlap. The
+	// transport reuses the slice after the call, but the implementation may keep the data that the messages point to.
 	Deliver(from ident.StoreID, envelopes []Envelope)
-	// Remember persists the newest boot of a peer, so that the next run finds it in Config.Known. The handshake waits
-	// for this call, and fails if the call fails.
+	// Remember saves the newest boot of a peer to disk. After a restart, this store must pass the saved values in
+	// Config.Known. The handshake waits for Remember, and fails if it returns an error.
 	Remember(store ident.StoreID, seen *metapb.BootMark) error
-	// Answered reports a peer's reply to this store's hello: nil or a *Refused. The host decides
-	// whether a refusal ends this process.
+	// Answered reports the result of this store's handshake with a peer: nil if the peer has accepted, or a *Refused.
+	// The implementation decides whether this store must exit after a refusal.
 	Answered(store ident.StoreID, err error)
 	// Unreachable reports that the stream to a store broke or could not be opened. Messages in
 	// flight may be lost, which Raft needs to know.
 	Unreachable(store ident.StoreID)
-	// Suspect reports that a store's address refused a TCP connection, as it does once the
-	// process has died. It is called for every attempt.
+	// Suspect reports that a store has probably died, because its address refused a TCP connection. It is called for
+	// every refused connection.
 	Suspect(store ident.StoreID)
-	// Snapshot receives a snapshot. It reads chunks by calling the function next until io.EOF. It returns when the
-	// snapshot is installed or refused, or when the context ends.
+	// Snapshot receives a snapshot. It gets the chunks by calling "next" until the result is io.EOF. Snapshot returns
+	// when the snapshot is installed or refused, or when the context ends.
 	Snapshot(ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error)
 }
 
@@ -87,12 +89,13 @@ type Transport struct {
 	meter  *meter
 	lives  *lives
 
-	// senders is replaced whole by SetStores and loaded by every Send.
+	// senders holds the sender for each peer store. SetStores replaces the whole map instead of modifying it, so Send
+	// can read it without a lock.
 	senders atomic.Pointer[map[ident.StoreID]*sender]
 
 	mu        sync.Mutex
 	accepted  map[ident.StoreID]acceptance // what each store reported when it last accepted a handshake
-	inbound   map[ident.StoreID]*incoming  // the newest stream of each store, perhaps ended
+	inbound   map[ident.StoreID]*incoming  // the newest stream from each store, even if it has ended
 	refusals  map[ident.StoreID]string     // the last refusal that was logged for each store
 	closed    bool
 	closing   chan struct{}
@@ -152,12 +155,11 @@ func (t *Transport) SetStores(addresses map[ident.StoreID]string) {
 	}
 }
 
-// Send queues messages for a store and never waits. It returns how many it
-// dropped: the queue is full, or the store is not connected.
+// Send queues messages for a store and never waits. It returns how many messages it has dropped, for example because
+// the queue is full or the store is not connected.
 //
-// The slice stays the caller's. Entries and contexts of the messages are read
-// later by another goroutine and must not be modified any more; etcd-raft
-// never modifies what it handed out in a Ready.
+// The caller may reuse the slice. It must not modify the Entries or Context of a message, because another goroutine
+// reads them later. Messages from a Ready are safe, because etcd-raft never modifies them.
 func (t *Transport) Send(store ident.StoreID, envelopes []Envelope) (dropped int) {
 	s := (*t.senders.Load())[store]
 	if s == nil {
@@ -167,16 +169,18 @@ func (t *Transport) Send(store ident.StoreID, envelopes []Envelope) (dropped int
 	return s.queue.push(envelopes)
 }
 
-// AwaitSenders returns once the senders have begun to write what is queued. It never waits for a peer: it
-// does not wait for a write to end, and skips a sender that is connecting or still in an earlier write.
+// AwaitSenders gives queued messages a chance to leave, for example before a disk sync. It waits until each idle
+// sender goroutine has begun to write its messages. It does not wait for any write or connection attempt to finish,
+// so a slow peer cannot block it.
 func (t *Transport) AwaitSenders() {
 	for _, s := range *t.senders.Load() {
 		s.queue.awaitSender()
 	}
 }
 
-// Handshaken returns the peer's boot at the last handshake, and whether the peer has accepted this store's boot. The
-// result stays true when the stream breaks, because that peer will not accept another process with this boot (R1).
+// Handshaken reports whether the given peer has ever accepted a handshake from this process. If so, the peer will
+// refuse any other process with this store's ID and boot (R1). That holds even after the stream breaks. The first
+// result is the peer's own boot at the last accepted handshake.
 func (t *Transport) Handshaken(store ident.StoreID) (Life, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -209,7 +213,7 @@ type Peer struct {
 	FramesReceived uint64
 }
 
-// Peers lists the stores that messages are sent to, by id.
+// Peers describes the connection to each other store, ordered by store ID.
 func (t *Transport) Peers() []Peer {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -225,8 +229,8 @@ func (t *Transport) Peers() []Peer {
 	return peers
 }
 
-// Close ends all streams and returns when no call to the host is under way.
-// Streams from other stores end too, and new ones are refused.
+// Close ends all incoming and outgoing streams, and refuses new ones. It waits until the transport's callbacks into
+// the store (Config.Host) have returned.
 func (t *Transport) Close() {
 	t.mu.Lock()
 	if !t.closed {

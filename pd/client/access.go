@@ -24,8 +24,9 @@ const (
 	RemoteKey = "miruvor-remote"
 )
 
-// errNoUsers makes a router skip a driver whose release knows no users. In a cluster with users, such a driver
-// was either deposed, or runs on a restored etcd.
+// errNoUsers means that the router requires authentication, but the driver's release is too old to support users. The
+// router then tries another driver. Such a driver normally cannot lead a cluster that has users. So it is a former
+// leader, or its etcd was restored from an old copy.
 var errNoUsers = errors.New("this cluster has users, and the placement driver is too old to know them: " +
 	"upgrade it, or restart this router to serve without users")
 
@@ -34,13 +35,13 @@ func OnBehalfOf(ctx context.Context, user, remote string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, UserKey, user, RemoteKey, remote)
 }
 
-// GetAccess returns the access policy without salts and hashes.
+// GetAccess returns the access policy, without the salts and hashes of passwords and tokens.
 func (c *Client) GetAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 	resp, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
 	return resp.GetPolicy(), err
 }
 
-// ExportAccess returns the access policy with salts and hashes.
+// ExportAccess returns the whole access policy, including the salts and hashes of passwords and tokens.
 func (c *Client) ExportAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 	resp, err := callAccess(ctx, c, "export users", pdpb.AccessClient.ExportAccess, &pdpb.ExportAccessRequest{KnowsNamespaces: true})
 	if status.Code(err) == codes.Unimplemented {
@@ -57,12 +58,14 @@ func (c *Client) EditAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) e
 	return resp.GetRevision(), err
 }
 
-// ChangeAccess is like EditAccess, but also returns the routers that have not confirmed the change.
+// ChangeAccess edits the access policy atomically, as EditAccess does. Its result also lists the routers that have
+// not confirmed the change.
 func (c *Client) ChangeAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	return c.changeAccess(ctx, true, edit)
 }
 
-// MirrorAccess is like ChangeAccess, for changes that a standby cluster copies from its primary.
+// MirrorAccess edits the access policy of a standby cluster, and marks the change as copied from the primary cluster.
+// Otherwise it works like ChangeAccess.
 func (c *Client) MirrorAccess(ctx context.Context, edit func(*pdpb.AccessPolicy) error) error {
 	_, err := c.changeAccess(ctx, false, edit)
 	return err
@@ -75,7 +78,8 @@ func (c *Client) StoresKeyspaceEvents(ctx context.Context) (bool, error) {
 	return read.GetKnowsKeyspaceEvents(), err
 }
 
-// StoresEviction reports whether the cluster's release and feature level allow a namespace to evict.
+// StoresEviction reports whether the cluster can store the setting that lets a namespace evict keys. That depends on
+// its release and feature level.
 func (c *Client) StoresEviction(ctx context.Context) (bool, error) {
 	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
 	return read.GetKnowsEviction(), err
@@ -95,8 +99,9 @@ func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.A
 			return nil, err
 		}
 		policy := read.GetPolicy()
-		// The field Keyspaces is set only once the cluster's feature level supports namespaces. From then on, an
-		// older driver, which would drop the namespaces, cannot lead.
+		// atLevel is true if the cluster's feature level supports namespaces, which the driver shows by setting
+		// Keyspaces. Below that level, a policy with namespaces is refused, because a driver of an older release
+		// could become leader and drop them.
 		atLevel := policy.GetKeyspaces() != pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
 		if err := edit(policy); err != nil {
 			return nil, err

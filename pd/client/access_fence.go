@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// accessFence keeps a router that requires authentication from following a placement driver with outdated records
-// (R70). Such records may still contain revoked passwords, or no users at all. The fence keeps its state across
-// streams and watches.
+// accessFence keeps a router from going back to an outdated access policy while authentication is on (R70). An
+// outdated policy may contain revoked passwords, or no users at all. accessFence remembers the last accepted policy
+// across all connections to placement drivers. It is unrelated to the fences of membership changes.
 type accessFence struct {
 	mu       sync.Mutex
 	cluster  uint64
@@ -19,13 +19,13 @@ type accessFence struct {
 	refusal string
 }
 
-// advance accepts the access policy of a route update. An error says why the router must not follow the driver that
-// sent the update.
+// advance checks the access policy in a route update, and remembers it as the policy in force. If the policy is
+// outdated, advance returns an error, and the router must not follow the driver that sent it.
 func (f *accessFence) advance(update *pdpb.RouteUpdate) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	// Only policies of the same cluster can be compared. A router can switch to another cluster only before it has
-	// routes.
+	// Check that the policy is not outdated, unless it comes from a different cluster than the last one did.
+	// Revisions of two clusters are not comparable. The cluster can change only while the router has no routes yet.
 	if update.Cluster == f.cluster {
 		if err := checkSuccessor(f.enforced, update.Access); err != nil {
 			f.refusal = err.Error()
@@ -42,10 +42,10 @@ func (f *accessFence) lastRefusal() string {
 	return f.refusal
 }
 
-// checkSuccessor returns an error if the new policy must not replace the policy that the router enforces. Only a
-// policy that derives from the enforced policy may turn authentication off. A higher revision number does not prove
-// that, because edits of a restored policy can reach any number. So the new policy must also list the nonce of the
-// last change that the router saw.
+// checkSuccessor returns an error if the new policy must not replace the policy that the router enforces. A policy
+// may turn authentication off only if it was made by editing the enforced policy. A higher revision does not prove
+// that: a policy restored from an old backup can be edited until its revision is higher. So the new policy must also
+// list the nonce (the random ID) of the last edit that the router saw.
 func checkSuccessor(enforced, next *pdpb.AccessPolicy) error {
 	switch {
 	case !enforced.GetEnabled():

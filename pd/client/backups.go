@@ -6,13 +6,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ReportBackup tells how far a continuous backup has got.
+// ReportBackup reports the progress of a continuous backup to the placement driver.
 func (p Placement) ReportBackup(ctx context.Context, status *pdpb.BackupStatus) error {
 	return p.ReportBackupProcess(ctx, nil, status)
 }
 
-// ReportBackupProcess is ReportBackup with a description of the sending process. The status is nil if the
-// process has no progress to report.
+// ReportBackupProcess tells the placement driver that a backup process is running, and how far its backup has got.
+// The status is nil if the process has no progress to report.
 func (p Placement) ReportBackupProcess(ctx context.Context, process *pdpb.BackupProcess, status *pdpb.BackupStatus) error {
 	_, err := placement(ctx, p, "report backup", pdpb.PlacementClient.ReportBackup, &pdpb.ReportBackupRequest{Backup: status, Process: process})
 	return err

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Register gives a new data directory its store ID, or checks the ID of a known directory. It tries until the context
-// ends, because a store without an ID can do nothing else. If the function Refused returns true for the error, a
-// retry will not help.
+// Register gives a new data directory its store ID, or checks the ID of a known directory. It keeps trying until the
+// context ends, because a store without an ID can do nothing else. If Refused(err) is true, the driver has rejected
+// the store, and a retry will not help.
 func (c *Client) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdpb.RegisterResponse, error) {
 	return unary(ctx, c, "register", pdpb.PDClient.Register, req)
 }

@@ -36,17 +36,18 @@ type Options struct {
 	// Tools leave it empty. If only drivers of another cluster answer, a client with a Member keeps trying, whereas a
 	// tool gets an error.
 	Member string
-	// TLS names the certificate files of the store or router that owns the client. The client reports their issues
-	// for cluster health.
+	// TLS names the certificate files of the store or router that owns the client. The client reports any problems
+	// with these files to the placement driver, which shows them in cluster health.
 	TLS tlsconfig.Files
-	// Log receives the cause of each outage once. Nil means silence.
+	// Log gets a warning when no placement driver can be reached. Each cause is logged once, not at every retry. If
+	// Log is nil, nothing is logged.
 	Log *slog.Logger
 	// CallTimeout bounds one attempt at one endpoint; a call may make several attempts. The default is 2 s. With a
 	// shorter timeout the client moves on to the next endpoint sooner, but may give up on a slow endpoint that would
 	// have answered.
 	CallTimeout time.Duration
-	// MaxBackoff bounds the pause between two rounds over all endpoints. It thus also bounds how long the client
-	// takes to notice that a leader is back. The default is 2 s.
+	// MaxBackoff is the longest pause before the client tries again after all endpoints have failed. It thus also
+	// bounds how long the client takes to notice that a leader is back. The default is 2 s.
 	MaxBackoff time.Duration
 }
 
@@ -76,8 +77,8 @@ type Client struct {
 	opened      time.Time
 	timeout     time.Duration // the timeout of each call, set by SetTimeout; zero means none
 
-	cluster atomic.Uint64 // zero before Bind
-	bound   chan struct{} // closed by Bind
+	cluster atomic.Uint64 // the only cluster whose drivers the client accepts; zero until Bind sets it
+	bound   chan struct{} // closed once the client knows its cluster ID
 	policy  accessFence
 
 	mu sync.Mutex
@@ -85,10 +86,11 @@ type Client struct {
 	learned []string
 	// leader is the endpoint that last answered as leader, "" if none did.
 	leader string
-	// silent is the endpoint that last let a forwarded call run out of time. It is tried last.
+	// silent is the endpoint at which a forwarded call most recently timed out. The client tries all other endpoints
+	// before it.
 	silent string
-	// conns holds one connection per endpoint, made when first needed. Addresses from leader hints are added too, up
-	// to maxConns.
+	// conns holds one connection per address, opened when first needed. That includes addresses to which a driver has
+	// redirected the client. maxConns limits the size.
 	conns  map[string]connection
 	closed bool
 	// outages holds the current error of each running call or stream that cannot reach a driver.
@@ -185,7 +187,7 @@ func (c *Client) dialOptions() []grpc.DialOption {
 		dial.Authorization(c.options.User, c.options.Secret, ""),
 		dial.Reconnect(firstPause, c.options.MaxBackoff),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
-			Time:    10 * time.Second, // grpc raises anything shorter to this
+			Time:    10 * time.Second, // the shortest interval that gRPC allows
 			Timeout: 3 * time.Second,
 		}),
 		grpc.WithDefaultCallOptions(

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/hedge"
 )
 
-// connection leads to one endpoint.
+// connection is a gRPC connection to one endpoint.
 type connection interface {
 	grpc.ClientConnInterface
 	Connect()
@@ -19,8 +19,9 @@ type connection interface {
 	Close() error
 }
 
-// newConnection prepares a connection. A tool gets a hedged connection (see package hedge), because the tool's only
-// address may be that of a load balancer. A store or router reaches each driver directly.
+// newConnection prepares a connection to a driver. For a command-line tool, it makes overlapping connection attempts
+// (package hedge), because the address may be a load balancer that picks a dead machine. Stores and routers reach
+// each driver directly, and get a plain connection.
 func (c *Client) newConnection(addr string) (connection, error) {
 	if c.options.Member == "" {
 		return hedge.New("passthrough:///"+addr, c.dialOptions()...)

@@ -15,11 +15,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A tool may reach the cluster through a tunnel or a published port. The addresses that processes advertise then lead
-// nowhere, or to another cluster. So the tool prefers the address that its user gave.
+// A command-line tool may reach the cluster through a tunnel or a published port. The addresses that routers and
+// drivers advertise may then be unreachable for the tool, or belong to another cluster. So the tool prefers the
+// address that its user gave.
 
-// Find opens a client for the placement drivers behind the given routers or placement drivers. The client sends its
-// calls to the endpoint that answered first. It uses the drivers' advertised addresses only if that endpoint fails.
+// Find discovers a cluster's placement drivers, and opens a client for them. The given endpoints may be routers or
+// drivers. The client sends its calls to the endpoint that answered first. It uses the drivers' advertised addresses
+// only if that endpoint fails.
 func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 	var found contact
 	err := explore(ctx, endpoints, o, func(c contact) error {
@@ -37,7 +39,8 @@ func Find(ctx context.Context, endpoints []string, o Options) (*Client, error) {
 		return nil, err
 	}
 	if o.Secret != "" {
-		// Allow the server time to hash the password. The wait for a connection stays short.
+		// Use a longer call timeout, because the server needs time to hash the password. The timeout for connecting
+		// is not changed.
 		c.options.CallTimeout = cmp.Or(o.CallTimeout, loginTimeout)
 	}
 	if found.isRouter {
@@ -53,13 +56,19 @@ func (c *Client) Endpoints() []string { return slices.Clone(c.endpoints) }
 // ErrNoRouter means that only placement drivers have answered, and that they know of no router.
 var ErrNoRouter = errors.New("it lists no router")
 
-// ClusterIDs identify a cluster. The two IDs differ if the cluster may be a clone of another; see
-// pdpb.DiscoverResponse.
+// ClusterIDs holds a cluster's ID, and the ID that names the cluster in backups. The two are usually equal. A cluster
+// that may be a clone gets its own backup ID, so that it does not continue the original's backup.
 type ClusterIDs struct{ Cluster, Backup ident.ClusterID }
 
-// FindRouters returns the cluster's IDs and the routers that a tool should use. If a router answers first, the result
-// has the routers among the given endpoints. Otherwise it has the routers that a placement driver lists. FindRouters
-// keeps asking until the context ends, because routers need a moment to attach to a new leader.
+// FindRouters returns the addresses of the routers that a command-line tool should use. It also returns the cluster's
+// ID, and the ID that the cluster has in backups.
+//
+// The first endpoint that answers decides the list:
+//   - If it is a router, the list has only routers that are among the given endpoints.
+//   - If it is a placement driver, the list has all routers that it knows.
+//
+// Routers need a moment to connect to a new leading driver. So if there is no router, FindRouters keeps asking until
+// the context ends.
 func FindRouters(ctx context.Context, endpoints []string, o Options) (ids ClusterIDs, addrs []string, err error) {
 	answered := false
 	err = explore(ctx, endpoints, o, func(found contact) error {
@@ -69,7 +78,7 @@ func FindRouters(ctx context.Context, endpoints []string, o Options) (ids Cluste
 		switch {
 		case len(addrs) > 0:
 			return nil
-		case ids.Cluster == 0: // only the leader knows the cluster's ID
+		case ids.Cluster == 0: // an answer without the cluster's ID does not come from the leading driver
 			return NotLeader("", "it knows no leader, and so no router")
 		}
 		return ErrNoRouter
@@ -88,7 +97,8 @@ type contact struct {
 	isRouter bool
 }
 
-// routers returns the addresses of the routers that a tool with these endpoints should use.
+// routers returns the addresses of the routers that a command-line tool should use. The argument lists the endpoints
+// that the tool's user gave.
 func (c contact) routers(given []string) (addrs []string) {
 	if c.isRouter {
 		addrs = append(addrs, c.addr)
@@ -101,11 +111,11 @@ func (c contact) routers(given []string) (addrs []string) {
 	return addrs
 }
 
-// explore asks the endpoints in turn, until the callback accepts an endpoint by returning nil. If o.Cluster is set,
-// endpoints of other clusters are skipped.
+// explore sends a Discover call to each endpoint in turn, until the callback accepts an answer by returning nil. If
+// o.Cluster is set, endpoints of other clusters are skipped.
 //
-// No user or password is sent, because discovery needs neither. A server that first had to hash a password would look
-// unreachable to a caller that waits only briefly for the first contact.
+// No user or password is sent, because discovery needs neither. The server would have to hash the password, which is
+// slow enough that the call could time out.
 func explore(ctx context.Context, endpoints []string, o Options, accept func(contact) error) error {
 	o.User, o.Secret = "", ""
 	o.MaxBackoff = explorePause
@@ -137,8 +147,9 @@ func explore(ctx context.Context, endpoints []string, o Options, accept func(con
 	})
 }
 
-// checkDeclined handles a router that does not forward a call. It turns the router's error into an ordinary
-// failure of that endpoint, so that the client goes on to try the placement drivers.
+// checkDeclined handles a router that declines to forward a call to the placement driver. Such a router answers
+// Unimplemented, which would make the client give up. checkDeclined strips that code from the error, so that the
+// client goes on to try the drivers directly.
 func (c *Client) checkDeclined(addr string, err error) error {
 	if addr != c.router || status.Code(err) != codes.Unimplemented {
 		return err

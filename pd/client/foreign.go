@@ -26,7 +26,7 @@ const (
 	memberKey  = "miruvor-member-bin"
 )
 
-// Caller is what a call says about its sender.
+// Caller identifies the sender of a call to a placement driver. It is sent in the call's metadata.
 type Caller struct {
 	Cluster ident.ClusterID // zero if the sender does not know it
 	Member  string          // the name of the calling store or router; empty for a tool
@@ -60,7 +60,7 @@ func (c *Client) Bind(cluster ident.ClusterID) {
 	}
 }
 
-// Cluster returns the cluster to which the client is bound, or zero.
+// Cluster returns the ID of the only cluster whose drivers the client accepts, or zero if Bind has not set it yet.
 func (c *Client) Cluster() ident.ClusterID { return ident.ClusterID(c.cluster.Load()) }
 
 func (c *Client) caller() Caller {
@@ -99,8 +99,8 @@ func (c Caller) checkResponse(resp any) error {
 	return &ForeignError{Driver: ident.ClusterID(named.GetCluster()), Caller: c.Cluster}
 }
 
-// checkDetails converts a gRPC status that ForeignError.Refusal has built back into a ForeignError. Other errors are
-// returned unchanged.
+// checkDetails returns a ForeignError if the gRPC status details of err show that the driver belongs to another
+// cluster. Otherwise it returns err unchanged.
 func (c Caller) checkDetails(err error) error {
 	for _, detail := range status.Convert(err).Details() {
 		if foreign := c.checkResponse(detail); foreign != nil {
@@ -110,15 +110,15 @@ func (c Caller) checkDetails(err error) error {
 	return err
 }
 
-// CheckRefusal decides whether the error of a call is final. A refusal makes a store or router exit, so it counts
-// only if it comes from a placement driver of the caller's own cluster. The callback discover identifies the server
-// that refused. A refusal from any other server becomes an error that is retried.
+// CheckRefusal keeps a store or router from exiting because the wrong server has refused it. If err is a final
+// refusal, it calls "discover" to get the server's cluster ID. The refusal stands only if that is the caller's own
+// cluster. Otherwise CheckRefusal returns an error that is retried.
 func (c Caller) CheckRefusal(err error, discover func() (*pdpb.DiscoverResponse, error)) error {
 	err = c.checkDetails(err)
 	if !Refused(err) || c.Cluster == 0 || c.Member == "" {
 		return err
 	}
-	sender, _ := discover() // after an error, the sender's cluster ID reads as zero
+	sender, _ := discover() // if this fails, the cluster ID reads as zero, which is handled below
 	if foreign := c.checkResponse(sender); foreign != nil {
 		return foreign
 	}
@@ -128,7 +128,8 @@ func (c Caller) CheckRefusal(err error, discover func() (*pdpb.DiscoverResponse,
 	return err
 }
 
-// identify asks a placement driver for its cluster. Routers do not serve the call.
+// identify asks a placement driver which cluster it belongs to. If the endpoint is a router, the call fails with
+// Unimplemented.
 func (c *Client) identify(ctx context.Context, at endpoint, req *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.options.CallTimeout)
 	defer cancel()
@@ -136,8 +137,7 @@ func (c *Client) identify(ctx context.Context, at endpoint, req *pdpb.DiscoverRe
 	if c.options.Member != "" {
 		req.Process = DescribeProcess(c.options.Member, memory.ShareFrom(ctx), c.options.TLS, c.opened)
 	}
-	// Set the caller's metadata again. The context may belong to a stream that began before Bind, and so lack the
-	// cluster ID.
+	// Set the caller's metadata again. The metadata in ctx may date from before the client knew its cluster ID.
 	caller := c.caller()
 	found, err := pdpb.NewPDClient(at.conn).Discover(caller.Outgoing(metadata.NewOutgoingContext(ctx, nil)), req)
 	if err != nil {

@@ -35,7 +35,7 @@ type Origin struct {
 	Trusted bool `json:"trusted"`
 	// Certificate is a client's verified certificate.
 	Certificate []byte `json:"certificate"`
-	// User is the user for which a trusted sender acts.
+	// User is set if a trusted sender, such as a router, makes the call on behalf of this user.
 	User string `json:"user"`
 }
 
@@ -54,16 +54,17 @@ func PeerOrigin(ctx context.Context) Origin {
 	return o
 }
 
-// Forwarded prepares the context of an incoming call for forwarding by the named process.
+// Forwarded returns the context with which to forward an incoming call. The context carries the original sender's
+// identity and credentials. The argument "by" names the forwarding process.
 func (o Origin) Forwarded(ctx context.Context, by string) context.Context {
 	encoded, _ := json.Marshal(o) // cannot fail for these types
 	authorization := cmp.Or(metadata.ValueFromIncomingContext(ctx, AuthorizationKey)...)
 	return metadata.AppendToOutgoingContext(withCallID(ctx, CallID(ctx)), ForwardedByKey, by, OriginKey, string(encoded), AuthorizationKey, authorization)
 }
 
-// Forward passes an incoming call on to the leader. The leader authenticates and authorizes the original sender, as
-// if that sender had called directly. Forward makes only one round over the drivers, because the sender retries. The
-// error is a gRPC status for the sender.
+// Forward passes an incoming call on to the leading driver. That driver authenticates and authorizes the original
+// sender, as if the sender had called directly. Forward goes through the list of drivers only once, and leaves
+// retries to the sender. The error is a gRPC status for the sender.
 func (c *Client) Forward(ctx context.Context, method string, req, resp proto.Message) error {
 	if own, meant := c.caller().Cluster, CallerOf(ctx).Cluster; own.Conflicts(meant) {
 		return (&ForeignError{Driver: own, Caller: meant}).Refusal()
@@ -71,7 +72,7 @@ func (c *Client) Forward(ctx context.Context, method string, req, resp proto.Mes
 	err := c.round(PeerOrigin(ctx).Forwarded(ctx, "router"), func(ctx context.Context, at endpoint) error {
 		err := at.conn.Invoke(ctx, method, req, resp)
 		if code := status.Code(err); code == codes.DeadlineExceeded || code == codes.Canceled {
-			// Try this endpoint last from now on. Its machine may be dead, and the connection would stay open until a
+			// Try this endpoint last from now on. Its machine may be dead, which gRPC does not notice until a
 			// keepalive fails.
 			c.mu.Lock()
 			c.silent = at.addr

@@ -18,7 +18,8 @@ func (p Placement) DiscardKeptCopy(ctx context.Context, req *pdpb.DiscardKeptCop
 	return err
 }
 
-// AnswerKeptCall delivers a store's answer to ReadKeptCopy or DiscardKeptCopy.
+// AnswerKeptCall sends a store's response after the placement driver has asked it to read or discard a kept copy. A
+// kept copy is replica data that was set aside for an administrator.
 func (c *Client) AnswerKeptCall(ctx context.Context, req *pdpb.AnswerKeptCallRequest) error {
 	_, err := unary(ctx, c, "answer kept call", pdpb.PDClient.AnswerKeptCall, req)
 	return err

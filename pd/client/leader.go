@@ -18,7 +18,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// attempt is one try at one endpoint.
+// attempt is a function that tries a call once, at the given endpoint.
 type attempt func(ctx context.Context, at endpoint) error
 
 type endpoint struct {
@@ -26,20 +26,20 @@ type endpoint struct {
 	conn connection
 }
 
-// FollowsLeader is the metadata key by which a caller asks for a leader hint instead of having
-// its call forwarded.
+// FollowsLeader is a gRPC metadata key. A driver that does not lead normally forwards a call to the leader. If the
+// call has this key, the driver answers with the leader's address instead.
 const FollowsLeader = "miruvor-follows-leader"
 
-// stop is one endpoint to try in a round over the endpoints. If an endpoint names a leader that the client cannot
-// reach, the endpoint is tried again and asked to forward the call.
+// stop is one entry in the list of endpoints that a call tries. If "passing" is true, the endpoint is asked to
+// forward the call to the leader. The client uses forwarding if it cannot reach the leader directly.
 type stop struct {
 	addr    string
 	passing bool
 }
 
-// round tries the endpoints one after another, the last known leader first. If an endpoint names the leader, that
-// address is tried too. The result is nil, a refusal, a NotYet error, or an error that says why every endpoint
-// failed.
+// round makes one pass over the endpoints, the last known leader first. If an endpoint names the leader, that address
+// is tried too. The result is nil, a refusal, the NotYet error of a leader that is not ready, or an error that says
+// why each endpoint failed.
 func (c *Client) round(ctx context.Context, try attempt) error {
 	queue := c.candidates()
 	var failures, foreign []string
@@ -82,14 +82,14 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 	return roundFailed{errors.New(strings.Join(failures, "; ")), responded, len(foreign) > 0}
 }
 
-// roundFailed is the error of a round in which every endpoint failed.
+// roundFailed is the error when one pass over the endpoints has ended without success.
 type roundFailed struct {
 	error
 	responded bool // some drivers answered, but none of them leads
 	foreign   bool // some drivers belong to another cluster
 }
 
-// Answered reports whether a failed call reached at least one placement driver, but found no leader.
+// Answered reports whether the error means that some placement drivers answered, but none of them was the leader.
 func Answered(err error) bool {
 	var failed roundFailed
 	return errors.As(err, &failed) && failed.responded
@@ -177,7 +177,9 @@ func (c *Client) repeat(ctx context.Context, what string, try attempt) error {
 			return fmt.Errorf("%s: no placement driver answered: %w: %w", what, ctx.Err(), last)
 		}
 		outage.recordFailure(err)
-		last = err // a round cut short by the deadline is less informative
+		// Remember this error as the cause to report when ctx ends. The final attempt's own error may say only that
+		// the deadline has passed.
+		last = err
 		backOff(ctx, pause.NextBackOff(), reached)
 	}
 }
@@ -191,8 +193,9 @@ func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, timeout)
 }
 
-// runStream keeps a stream to the leader open. The function stream must call its argument alive when the leader has
-// answered. runStream returns only when the context ends, the client is closed, or the leader refuses permanently.
+// runStream keeps a stream to the leading driver open, by running the callback again whenever it returns. The
+// callback must call alive() when the leader has answered. runStream returns only when the context ends, the client
+// is closed, or the leader refuses permanently.
 func (c *Client) runStream(ctx context.Context, what string, stream func(ctx context.Context, at endpoint, alive func()) error) error {
 	pause := c.pauses()
 	outage := c.outage(what)
@@ -292,7 +295,8 @@ func notLeader(err error) bool {
 	return false
 }
 
-// refusal is a placement driver's error without gRPC's prefix.
+// refusal wraps the error with which a placement driver has refused a call. Its text omits gRPC's "rpc error: code =
+// ..." prefix.
 type refusal struct{ error }
 
 func (r refusal) Error() string { return plain(r.error) }

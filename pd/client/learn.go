@@ -9,9 +9,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// discoverLoop discovers the other drivers while a stream is open, and reports those that belong to another cluster.
-// It returns early if the stream itself leads to a driver of another cluster, which can happen to a stream that began
-// before Bind.
+// discoverLoop runs while a stream to a driver is open. It periodically asks the connected driver for the other
+// drivers' addresses, and tells it which configured endpoints belong to another cluster.
+//
+// The loop ends early if the connected driver itself belongs to another cluster. That is possible if the stream was
+// opened before the client knew its cluster ID.
 func (c *Client) discoverLoop(ctx context.Context, at endpoint) {
 	var foreign []*pdpb.ForeignDriver
 	for pause := firstLearnPause; ctx.Err() == nil; pause = min(2*pause, maxLearnPause) {
@@ -36,9 +38,11 @@ func (c *Client) discoverLoop(ctx context.Context, at endpoint) {
 	}
 }
 
-// findForeign returns the configured endpoints that belong to another cluster. It asks each endpoint that is not
-// known to be of this cluster. As a side effect, a driver that has lost its data learns from the call that its old
-// cluster still runs.
+// findForeign asks the configured endpoints for their cluster IDs, and returns those that belong to another cluster.
+// It skips the addresses in "own", which are known to be this cluster's drivers.
+//
+// Asking has a useful side effect. A driver that has lost its data creates a new cluster. The question shows such a
+// driver that its old cluster still runs.
 func (c *Client) findForeign(ctx context.Context, own []string) (foreign []*pdpb.ForeignDriver) {
 	for _, addr := range c.endpoints {
 		if c.cluster.Load() == 0 || slices.Contains(own, addr) {
@@ -66,12 +70,13 @@ func (c *Client) logForeign(foreign []*pdpb.ForeignDriver) {
 // then go on when that driver fails.
 func (c *Client) learn(found *pdpb.DiscoverResponse) {
 	if len(found.Pds) == 0 || len(found.Pds) > maxConns/2 {
-		return // keep the drivers that are already known
+		return // Ignore an empty or implausibly long list, and keep the drivers that are already known.
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := found.Pds
-	// Also keep drivers that are no longer listed. A driver that is down now may be back when the current one fails.
+	// Keep some previously known drivers, even if this response omits them. They may only be down for now, and be
+	// back when the current driver fails.
 	for _, addr := range c.learned {
 		if len(now) < maxRemembered && !slices.Contains(now, addr) {
 			now = append(now, addr)
@@ -81,8 +86,8 @@ func (c *Client) learn(found *pdpb.DiscoverResponse) {
 	c.prune()
 }
 
-// prune closes connections to forgotten drivers, to make room for their replacements. The
-// caller holds mu.
+// prune closes the connections to addresses that the client no longer lists, so that new drivers fit within maxConns.
+// The caller holds mu.
 func (c *Client) prune() {
 	for addr, conn := range c.conns {
 		if addr != c.leader && !slices.Contains(c.endpoints, addr) && !slices.Contains(c.learned, addr) {

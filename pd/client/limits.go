@@ -2,67 +2,70 @@ package client
 
 import "time"
 
-// For access.go.
+// These limits apply to edits of the access policy (access.go).
 const (
-	// maxEdits bounds the attempts of EditAccess. Each conflict means that another edit succeeded.
+	// maxEdits is how many times EditAccess tries before it gives up. An attempt is repeated only if a concurrent
+	// edit has succeeded first.
 	maxEdits = 64
 )
 
-// For client.go.
+// These limits apply to the client's connections (client.go).
 const (
-	// maxConns bounds the client's connections, including those to addresses from leader hints. A cluster has at most
-	// a handful of placement drivers.
+	// maxConns limits how many connections one client keeps, even if drivers redirect it to further addresses. A
+	// cluster has only a handful of placement drivers.
 	maxConns = 16
-	// maxMessageBytes is the bound of every message in the system.
+	// maxMessageBytes is the largest size of a message. The whole system uses the same limit.
 	maxMessageBytes = 16 << 20
 )
 
-// For find.go.
+// These limits apply when a command-line tool looks for the cluster (find.go).
 const (
-	// explorePause bounds a tool's wait for one connection, and its pause between two rounds over the endpoints. A
-	// tool has only a few seconds for all endpoints, and several of them may be on dead machines.
+	// explorePause is how long a command-line tool waits for a connection to one endpoint. It is also the longest
+	// pause before the tool tries all endpoints again. It is short because a tool has only a few seconds in total,
+	// and several endpoints may be on dead machines.
 	explorePause = 300 * time.Millisecond
-	// loginTimeout bounds one attempt of a tool that presents a password. The server hashes the password at the first
-	// call, which takes seconds on a busy machine.
+	// loginTimeout is the timeout of each call attempt when a command-line tool logs in with a password. It is long
+	// because the server must first hash the password, which takes seconds on a busy machine.
 	loginTimeout = 5 * time.Second
 )
 
-// For leader.go.
+// These limits apply to the search for the leading driver (leader.go).
 const (
-	// maxHints bounds how many leader hints the client follows in one round over the endpoints. Two drivers that name
-	// each other as leader thus cannot send the client in circles.
+	// maxHints bounds how many redirects to the leader the client follows in one pass over the endpoints. Without it,
+	// two drivers that name each other as leader would send the client in circles.
 	maxHints = 3
-	// firstPause is the shortest pause between two rounds over the endpoints, even if the backoff is ended early.
+	// firstPause is the initial backoff after all endpoints have failed. When one call reaches the leader again, the
+	// other calls cut their remaining backoff to this time.
 	firstPause = 50 * time.Millisecond
 )
 
-// For learn.go.
+// These limits apply to the discovery of further drivers (learn.go).
 const (
-	// Drivers may join or start after a stream has begun, so discovery repeats at growing
-	// intervals.
+	// The client keeps asking for the drivers' addresses, because drivers may join or start later. The pause between
+	// these requests grows from firstLearnPause to maxLearnPause.
 	firstLearnPause = time.Second
 	maxLearnPause   = 10 * time.Second
-	// maxRemembered applies to drivers that discovery no longer lists. The client keeps such a driver only while its
-	// list has fewer drivers than this.
+	// A Discover response may omit drivers that are down for now. If it lists fewer than maxRemembered drivers, the
+	// client fills the list up to this number with drivers that it knew before.
 	maxRemembered = 3
 )
 
-// For outage.go.
+// These limits apply while no driver can be reached (outage.go).
 const (
 	// maxCauses bounds how many different errors are logged during one outage.
 	maxCauses = 8
 )
 
-// For router.go.
+// These limits apply to a router's reports (router.go).
 const (
 	routerReportInterval = time.Second
-	// announceTimeout bounds how long a router that stops waits for the placement driver.
+	// announceTimeout bounds how long a router waits at shutdown to tell the placement driver that it is stopping.
 	announceTimeout = time.Second
 )
 
-// For streams.go.
+// These limits apply to a store's reports (streams.go).
 const (
-	// minReportGap is the pause before an early report. It keeps a store whose leaders change all the time from
-	// flooding the placement driver.
+	// minReportGap delays a report that a store sends ahead of schedule, such as after a leader change. The delay
+	// keeps frequent leader changes from flooding the placement driver.
 	minReportGap = 20 * time.Millisecond
 )

@@ -19,15 +19,15 @@ import (
 // This file describes the RPC methods of a placement driver. Drivers and routers both use the description to check
 // and forward calls.
 
-// Audience is who may make a call while authentication is enabled.
+// Audience is the group of callers that may use an RPC method while authentication is enabled.
 type Audience int
 
-// The audiences.
+// The groups of callers to which an RPC method can be open.
 const (
 	ForAdministrators Audience = iota
 	ForMonitors
 	ForUsers
-	ForProcesses // stores and routers
+	ForProcesses // for the cluster's own stores and routers
 	ForAll
 )
 
@@ -43,7 +43,8 @@ var audiences = map[string]Audience{
 	reflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName:    ForAll,
 	oldreflectionpb.ServerReflection_ServerReflectionInfo_FullMethodName: ForAll,
 
-	// These calls need no leader, and the Diagnostics service checks the caller's certificate itself.
+	// These calls skip the usual permission check. They work without a leading driver, and the Diagnostics service
+	// checks the caller's certificate itself.
 	diagpb.Diagnostics_GetPage_FullMethodName:         ForAll,
 	diagpb.Diagnostics_ListKnownStores_FullMethodName: ForAll,
 
@@ -72,7 +73,7 @@ var audiences = map[string]Audience{
 	pdpb.Placement_GetConfig_FullMethodName:      ForMonitors,
 }
 
-// AudienceOf returns the audience of a method, given its full name.
+// AudienceOf returns who may call the RPC method with the given full name.
 func AudienceOf(method string) Audience { return audiences[method] }
 
 // Messages returns constructors for a method's request and response.

@@ -27,7 +27,9 @@ func (o *outage) recordFailure(err error) {
 	cause := err.Error()
 	limit := maxCauses
 	if failed, ok := errors.AsType[roundFailed](err); ok && failed.foreign {
-		limit *= 2 // Log a driver of another cluster even if the errors during that driver's restart have used up the limit.
+		// A driver of another cluster has answered, which is important enough to log. So double the limit on errors
+		// logged per outage. Connection errors may have used up the normal limit while that driver was restarting.
+		limit *= 2
 	}
 	if len(o.causes) >= limit || slices.Contains(o.causes, cause) {
 		return
@@ -36,7 +38,7 @@ func (o *outage) recordFailure(err error) {
 	o.client.options.Log.Warn("placement driver unreachable, retrying", "activity", o.what, "cause", err)
 }
 
-// recordSuccess ends the outage.
+// recordSuccess records that the call or stream has reached the leading driver, which ends any outage.
 func (o *outage) recordSuccess() {
 	o.client.setOutage(o.what, nil)
 	if len(o.causes) == 0 {
@@ -62,7 +64,7 @@ func (c *Client) nextReached() <-chan struct{} {
 	return c.reached
 }
 
-// forget removes the recorded error of a call or stream that has ended.
+// forget is called when a call or stream ends. It clears the last error, so that Client.Trouble no longer reports it.
 func (o *outage) forget() { o.client.setOutage(o.what, nil) }
 
 func (c *Client) setOutage(what string, err error) {

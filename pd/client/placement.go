@@ -20,7 +20,7 @@ type Placement struct{ client *Client }
 // Placement returns the calls that control where replicas are.
 func (c *Client) Placement() Placement { return Placement{c} }
 
-// SteerStore drains, removes, labels or weighs a store.
+// SteerStore drains or removes a store, or sets its labels or weight.
 func (p Placement) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error) {
 	return placement(ctx, p, "steer store", pdpb.PlacementClient.SteerStore, req)
 }
@@ -40,24 +40,26 @@ func (p Placement) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) 
 	return placement(ctx, p, "split shard", pdpb.PlacementClient.SplitShard, req)
 }
 
-// IsolateNamespace begins the next split that gives a namespace a shard of its own.
+// IsolateNamespace works towards giving a namespace a shard of its own. That can take several splits, and each call
+// begins the next one.
 func (p Placement) IsolateNamespace(ctx context.Context, req *pdpb.IsolateNamespaceRequest) (*pdpb.IsolateNamespaceResponse, error) {
 	return placement(ctx, p, "isolate namespace", pdpb.PlacementClient.IsolateNamespace, req)
 }
 
-// PlanBalance is a dry run of balancing, with the current settings or with a proposed change to them.
+// PlanBalance lists the moves that balancing would make, without making them. It uses the current settings, or a
+// proposed change to them.
 func (p Placement) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (*pdpb.PlanBalanceResponse, error) {
 	return placement(ctx, p, "plan balance", pdpb.PlacementClient.PlanBalance, req)
 }
 
-// ListOperators lists running and finished operations. The parameter history limits the number of finished ones.
+// ListOperators lists the running operations, and up to the given number of finished operations.
 func (p Placement) ListOperators(ctx context.Context, history uint32) (*pdpb.ListOperatorsResponse, error) {
 	return placement(ctx, p, "list operators", pdpb.PlacementClient.ListOperators, &pdpb.ListOperatorsRequest{History: history})
 }
 
-// CancelOperator ends an operation before it is done. If the request has the operation's number, the method also
-// looks up the operation's shard and sends both. The number alone may not be enough, because a new leader continues a
-// requested change under another number.
+// CancelOperator cancels a running operation. If the request names the operation by number, CancelOperator looks up
+// its shard and sends both. The shard is needed if the leading driver changes meanwhile, because the new leader gives
+// the operation a new number.
 func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) error {
 	if req.Number != 0 {
 		ops, err := p.ListOperators(ctx, 0)
@@ -73,7 +75,8 @@ func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorR
 	return err
 }
 
-// RaiseLevel raises the cluster's feature level now, without the usual wait after the last start of a process.
+// RaiseLevel raises the cluster's feature level at once. Normally the driver waits for a while after the last start
+// of any store, router or driver. That delay leaves time to roll back an upgrade.
 func (p Placement) RaiseLevel(ctx context.Context) error {
 	_, err := placement(ctx, p, "raise level", pdpb.PlacementClient.RaiseLevel, &pdpb.RaiseLevelRequest{})
 	return err
@@ -96,7 +99,8 @@ func (p Placement) ForgetRouter(ctx context.Context, addr string) error {
 	return err
 }
 
-// AcceptDrivers clears the health issue that the number of placement drivers is even, or lower than before.
+// AcceptDrivers confirms that the given number of placement drivers is intended. Cluster health then stops warning
+// that the number is even, or lower than before.
 func (p Placement) AcceptDrivers(ctx context.Context, count uint32) error {
 	_, err := placement(ctx, p, "accept drivers", pdpb.PlacementClient.AcceptDrivers, &pdpb.AcceptDriversRequest{Count: count})
 	return err

@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// DescribeProcess returns what a store, router or placement driver reports for miructl cluster check.
+// DescribeProcess describes the memory, clock, machine and certificates of a store, router or placement driver. The
+// command "miructl cluster check" uses this report.
 func DescribeProcess(name string, share memory.Share, files tlsconfig.Files, started time.Time) *pdpb.ProcessReport {
 	report := &pdpb.ProcessReport{
 		Name:               name,
@@ -32,7 +33,8 @@ func DescribeProcess(name string, share memory.Share, files tlsconfig.Files, sta
 	return report
 }
 
-// maxReportedAuthorities keeps a report small even if the process trusts a whole bundle of public CAs.
+// maxReportedAuthorities is the longest list of certificate authorities that a process reports. A longer list, such
+// as a bundle of public CAs, is left out to keep the report small.
 const maxReportedAuthorities = 12
 
 func describeAuthorities(a tlsconfig.Ancestry) *pdpb.Authorities {
@@ -49,21 +51,22 @@ func describeAuthorities(a tlsconfig.Ancestry) *pdpb.Authorities {
 	return described
 }
 
-// KernelID is equal for all processes on one machine, also in different containers. It is empty if unknown.
+// KernelID returns an ID of this machine, or "" if it is unknown. All processes on the machine get the same ID, even
+// in different containers.
 func KernelID() string {
 	kernel, _ := machineIDs()
 	return kernel
 }
 
-// machineIDs returns an ID of the running kernel, and an ID of the network namespace. The second ID tells containers
-// on one machine apart. Host names and /etc/machine-id would not do, because machines cloned from one image share
-// them.
+// machineIDs returns an ID of the running kernel, which identifies the machine, and an ID of the network namespace,
+// which identifies the container. The host name and /etc/machine-id are not used, because they are equal on machines
+// cloned from one image.
 func machineIDs() (kernel, container string) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return "", ""
 	}
-	network, _ := os.Readlink("/proc/self/ns/net") // some sandboxes hide it
+	network, _ := os.Readlink("/proc/self/ns/net") // Ignore the error, because some sandboxes hide this link.
 	ofKernel, ofContainer := sha256.Sum256(boot), sha256.Sum256(append(boot, network...))
 	return hex.EncodeToString(ofKernel[:8]), hex.EncodeToString(ofContainer[:8])
 }

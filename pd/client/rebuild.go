@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// OfferRecords offers a store's copy of the cluster's records to the drivers, trying each driver once. The whole copy
-// is sent only if a driver asks for it. Failures are not reported: usually no driver needs the copy, and if no driver
-// answers, the heartbeat logs why.
+// OfferRecords offers the drivers a store's copy of the cluster's etcd records, in case the drivers have lost theirs.
+// It tries each driver once, and sends the whole copy only if a driver asks for it. Failures are ignored: usually no
+// driver needs the copy, and the heartbeat already logs why no driver answers.
 func (c *Client) OfferRecords(ctx context.Context, offer *pdpb.OfferRecordsRequest, whole *pdpb.RecordsCopy) {
 	_ = c.round(ctx, func(ctx context.Context, at endpoint) error {
 		ctx, cancel := context.WithTimeout(ctx, c.options.CallTimeout)
@@ -27,7 +27,8 @@ func (c *Client) OfferRecords(ctx context.Context, offer *pdpb.OfferRecordsReque
 	})
 }
 
-// RecoverDrivers plans or performs the recovery of the drivers' records from the stores.
+// RecoverDrivers restores the placement drivers' etcd records from the copies that the stores keep, or only shows the
+// plan for that.
 func (p Placement) RecoverDrivers(ctx context.Context, req *pdpb.RecoverDriversRequest) (*pdpb.RecoverDriversResponse, error) {
 	return placement(ctx, p, "recover drivers", pdpb.PlacementClient.RecoverDrivers, req)
 }

@@ -9,21 +9,22 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// RouterState returns a new message with a router's state, and a channel that is closed if the
-// next report is due early.
+// RouterState is a function that returns a router's current state, in a newly allocated message. The router closes
+// the returned channel when it wants the next report sent early.
 type RouterState func() (*pdpb.RouterState, <-chan struct{})
 
-// AttachRouter keeps a router listed for Discover until ctx ends.
+// AttachRouter keeps a router registered with the placement driver until ctx ends, so that Discover responses list
+// the router.
 func (c *Client) AttachRouter(ctx context.Context, self *pdpb.RouterReport) error {
 	return c.ReportRouter(ctx, self, nil)
 }
 
-// ReportRouter is like AttachRouter, but also reports the router's state. When the context ends, it tells the
-// placement driver that the router is stopping.
+// ReportRouter keeps a router registered with the placement driver, and regularly reports the router's state. When
+// the context ends, it tells the driver that the router is stopping.
 func (c *Client) ReportRouter(ctx context.Context, self *pdpb.RouterReport, state RouterState) error {
 	return c.runStream(ctx, "attach router", func(attempt context.Context, at endpoint, alive func()) error {
-		// Check the driver's cluster first. A driver of an older release would accept this router even from another
-		// cluster, and would then list the router for its own clients.
+		// Check first that the driver belongs to this router's cluster. Drivers of older releases do not check that,
+		// and would direct another cluster's clients to this router.
 		if _, err := c.identify(attempt, at, &pdpb.DiscoverRequest{}); isForeign(err) {
 			return err
 		}

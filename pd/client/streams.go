@@ -12,10 +12,11 @@ import (
 
 // Heartbeat is a store's side of its stream to the placement driver.
 type Heartbeat struct {
-	// Identity is the first message of every stream. It must match the store's registration, including the boot and
-	// the nonce.
+	// Identity is the first message of every stream. It must match the request with which the store registered,
+	// including the fields Boot and Nonce.
 	Identity *pdpb.RegisterRequest
-	// Copy, if not nil, returns the current value of Identity.Copy.
+	// Copy returns a description of the store's copy of the etcd records. Each store keeps such a copy, in case the
+	// drivers lose their data. The client sends the description at the start of each stream. Copy may be nil.
 	Copy func() *pdpb.RecordsCopy
 	// Interval between reports. Default 1 s; a store that is silent for 5 s
 	// counts as disconnected.
@@ -78,9 +79,11 @@ func (in inbound) end() error {
 	}
 }
 
-// runStream sends reports and handles responses until the stream breaks and the receiver has ended. It reports
-// replicas only after the first response. That response carries the driver's term, which makes the store ignore the
-// instructions of earlier drivers.
+// runStream sends the store's reports on one stream, and handles the driver's responses. It returns the error that
+// broke the stream, once the receiving goroutine has ended.
+//
+// The first message carries only the store's identity. The response tells the store the driver's term, so the store
+// ignores earlier drivers from then on. Only after that does the store report its replicas.
 func (h *Heartbeat) runStream(stream pdpb.PD_HeartbeatClient, in inbound, alive func()) error {
 	identity := proto.CloneOf(h.Identity)
 	if h.Copy != nil {
@@ -131,12 +134,12 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 	return c.WatchRoutesAndAccess(ctx, apply, nil)
 }
 
-// WatchRoutesAndAccess is like WatchRoutes, but also passes the access policy to the callback enforce. That callback
-// runs before the callback apply, so a router never has routes without their policy. It receives each new policy, and
-// nil about once per second while the policy is unchanged.
+// WatchRoutesAndAccess passes route updates to apply(), as WatchRoutes does, and each new access policy to enforce().
+// While the policy is unchanged, enforce() gets nil about once per second. The policy is delivered first, so a router
+// never has routes without their policy.
 //
-// A driver of an older release counts as having the empty policy. A driver whose policy would undo changes of the
-// authentication is skipped (access_fence.go).
+// If a driver is too old to send a policy, enforce() gets an empty one. Once authentication is on, the client skips
+// any driver whose policy is outdated (access_fence.go).
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
@@ -171,7 +174,10 @@ func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.Rout
 				continue
 			}
 			apply(update)
-			if update.Cluster == c.cluster.Load() { // a version means nothing in another cluster
+			// Remember the route version at which the next stream resumes, but only if the client's cluster ID is
+			// fixed (see Bind). Until then, the next stream could reach another cluster, whose versions are
+			// unrelated.
+			if update.Cluster == c.cluster.Load() {
 				seen = update.Version
 			}
 		}

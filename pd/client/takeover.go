@@ -26,8 +26,8 @@ func withCallID(ctx context.Context, id uint64) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, callKey, strconv.FormatUint(id, 10))
 }
 
-// CallID returns the ID of an incoming call. It returns zero if the sender has set no ID, or a forwarder has not
-// passed the ID on.
+// CallID returns the ID of an incoming call, which is the same in all retries of that call. It returns zero if the
+// sender has set no ID, or if the ID was lost when the call was forwarded.
 func CallID(ctx context.Context) uint64 {
 	id, err := strconv.ParseUint(cmp.Or(metadata.ValueFromIncomingContext(ctx, callKey)...), 10, 64)
 	if err != nil {
@@ -36,20 +36,21 @@ func CallID(ctx context.Context) uint64 {
 	return id
 }
 
-// takeoverText marks the error of a new leader that cannot decide a call yet. The mark is part of the error's text,
-// because routers of older releases forward only the text.
+// takeoverText marks the error of a new leading driver that cannot answer a call until the stores have reported. The
+// mark is part of the error's text, because routers of older releases forward only the text.
 const takeoverText = "this placement driver has only just begun to lead"
 
-// NotYet is the error of a leader that cannot decide a call before the stores have reported to it.
+// NotYet returns the error with which a new leading driver tells the caller to retry, because the answer depends on
+// store reports that have not arrived yet.
 func NotYet(why string) error { return fmt.Errorf("%s: %s", takeoverText, why) }
 
-// TakingOver reports whether a call has failed with NotYet.
+// TakingOver reports whether a call has failed because a new leading driver is not ready to answer it (see NotYet).
 func TakingOver(err error) bool {
 	return err != nil && !Refused(err) && strings.Contains(err.Error(), takeoverText)
 }
 
-// SetTimeout sets the timeout of all later calls. It must not be used while a call is running. The timeout restarts
-// while a call waits for a new leader to take over, so only the context bounds that wait.
+// SetTimeout sets the timeout of all later calls. It must not be used while a call is running. A call does not time
+// out while a new leading driver answers that it is not ready yet; only the context ends that wait.
 func (c *Client) SetTimeout(d time.Duration) { c.timeout = d }
 
 // call makes a unary call to the leader.

@@ -9,21 +9,21 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// catchUp tracks, for cluster health, a member that needs entries which its leader no longer has in memory. The
-// record survives changes of the leader, and ends when the member has caught up or left.
+// catchUp tracks the progress of a replica that is far behind, for display in cluster health. Far behind means that
+// the leader no longer has the missing entries in memory. Tracking ends when the replica catches up or leaves the
+// group, but not when the leader changes.
 type catchUp struct {
 	peer  ident.PeerID
 	since time.Time
-	// snapshots counts the transfers that have begun. The size of the running transfer, in totalBytes, is an
-	// estimate.
+	// snapshots counts the snapshot transfers to this member that have begun. sentBytes and totalBytes describe the
+	// current transfer, and totalBytes is an estimate.
 	snapshots             int
 	sentBytes, totalBytes uint64
-	// slowsWrites says that the leader slows the shard's writers for this member.
+	// slowsWrites says that the leader throttles writes to the shard, so that this member can catch up.
 	slowsWrites bool
 
-	// left counts the remaining bytes of the running snapshot, or the missing entries if no snapshot runs. The rate
-	// of progress is measured since the time in the field started. leftAtStart is the amount that was left at that
-	// time.
+	// left is how much the replica has yet to receive: bytes during a snapshot transfer, and otherwise log entries.
+	// leftAtStart is the same amount at the time "started". Their difference gives the rate of progress.
 	left, leftAtStart uint64
 	started           time.Time
 }
@@ -35,7 +35,8 @@ func (sh *shard) observeCatchUps(r *pdpb.ReplicaReport, now time.Time) {
 		i := slices.IndexFunc(sh.catchUps, func(c *catchUp) bool { return c.peer == ident.PeerID(f.Peer) })
 		behind := slices.Contains(r.NeedsSnapshot, f.Peer)
 		switch {
-		// Keep the record also if Match is zero, because a new leader does not know its followers' progress yet.
+		// Keep tracking a member that is still behind, or whose progress a new leader does not know yet (Match is
+		// zero).
 		case i >= 0 && (behind || f.Match == 0):
 			current = append(current, sh.catchUps[i])
 		case behind:
@@ -77,9 +78,9 @@ func (c *catchUp) timeLeft(now time.Time) time.Duration {
 	return time.Duration(float64(now.Sub(c.started)) * float64(c.left) / float64(c.leftAtStart-c.left))
 }
 
-// noteLaggingVoters marks a store as lagging if, according to a leader's report, the store's voter needs a snapshot.
-// A lagging store is given no leaders. Learners do not count, or a store would get no leaders for as long as replicas
-// move to it.
+// noteLaggingVoters marks a store as lagging if a shard's leader reports that the store's voter needs a snapshot. No
+// leadership is transferred to a lagging store. Learners do not count: every replica that moves to a store begins as
+// a learner that needs a snapshot, so the store would be lagging throughout the moves.
 func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
 	for _, p := range r.Peers {
 		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !slices.Contains(r.NeedsSnapshot, p.Id) {
@@ -91,9 +92,9 @@ func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
 	}
 }
 
-// noteMissedEntries compares two consecutive reports of a leader. It marks a store as lagging if the store's voter
-// still lacks many of the entries that were committed at the earlier report. A store that is down gets marked in this
-// way, so it is given no leaders right after its return (R84).
+// noteMissedEntries marks the stores of a shard's voters as lagging if they are far behind. It compares their
+// progress in the leader's report r with the commit index in the previous report, "was". Stores that are down are
+// marked too, so that they are not given a leadership as soon as they return (R84).
 func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 	for _, f := range r.Followers {
 		s := v.stores[ident.PeerID(f.Peer).Store()]
@@ -101,7 +102,8 @@ func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 		if s == nil || !slices.ContainsFunc(r.Peers, votes) {
 			continue
 		}
-		// Also use the follower's own report, because a new leader does not know the progress of its followers yet.
+		// A new leader does not know its followers' progress yet, so f.Match may be too low. Use the applied index
+		// from the follower's own report if that is higher.
 		applied := s.replicas[ident.ShardID(r.Shard)].GetApplied()
 		if max(f.Match, applied)+maxMissedEntries < was.GetCommit() {
 			s.laggedAt = now

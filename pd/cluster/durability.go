@@ -11,35 +11,38 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Durability leads the stores through a change of wal.sync or raft.log (R53).
+// Durability leads the stores through a change of the setting wal.sync or raft.log (R53).
 //
-// The plan in etcd has three sets of settings. Target is what the administrator has asked for, Assigned is what the
-// stores must follow, and Certain is what clients can rely on. A change takes these steps, and each Advance waits
-// until every store has confirmed the plan's current revision:
+// The plan in etcd holds three versions of the settings. "Target" is what the administrator has asked for. "Assigned"
+// is what the stores must follow. "Certain" is what clients can rely on.
 //
-//  1. Change lowers Certain to what both the old and the new settings promise, and assigns the target. If the logs
-//     are to move from disk to memory, that part is not assigned yet.
-//  2. Advance assigns raft.log=memory, because no store relies on the logs being on disk any more.
-//  3. Advance ends the change once all stores run with the target, and sets Certain to the target.
+// A change has up to three steps. Every store must confirm one step before Durability.Advance takes the next.
+//
+//  1. Durability.Change sets "Certain" to the weaker of the old and new settings. It assigns the target, but does not
+//     yet let the logs move from disk to memory.
+//  2. By now no store relies on the logs being on disk. If the target is raft.log=memory, that is assigned too.
+//  3. Once all stores run with the target, "Certain" is set to the target.
 //
 // Invariants:
 //
-//   - Every store, even a store that is down, provides at least the durability in Certain.
+//   - Every store, even a store that is down, provides at least the durability in "Certain".
 //   - No store moves its log to memory while another may rely on all logs being on disk (X22).
 //   - Only one of wal.sync and raft.log changes at a time. Otherwise each store could count on a different setting to
 //     survive a power failure, and no store would report the loss.
 type Durability struct{ view *View }
 
-// Durability returns the part of the view that changes wal.sync and raft.log.
+// Durability returns the helper that manages changes of the settings wal.sync and raft.log.
 func (v *View) Durability() Durability { return Durability{v} }
 
-// Apply records the plan that etcd holds, which is nil before the first change.
+// Apply gives the view etcd's record of the durability settings. That record is nil if the settings have never been
+// changed.
 func (d Durability) Apply(plan *metapb.DurabilityPlan) { d.view.durabilityPlan = plan }
 
-// Stored returns the plan that etcd holds, which is nil before the first change.
+// Stored returns etcd's record of the durability settings, or nil if the settings have never been changed.
 func (d Durability) Stored() *metapb.DurabilityPlan { return d.view.durabilityPlan }
 
-// Plan returns the plan in force.
+// Plan returns the current durability settings, and the state of any change to them. If they have never been changed,
+// they are those with which the cluster was created.
 func (d Durability) Plan() *metapb.DurabilityPlan {
 	if plan := d.Stored(); plan != nil {
 		return plan
@@ -47,8 +50,9 @@ func (d Durability) Plan() *metapb.DurabilityPlan {
 	return metapb.FirstPlan(d.view.settings.GetDurability())
 }
 
-// Certain returns the durability that clients can rely on now. It checks the stores' reports as well as the plan,
-// because a store may have returned with an old copy of its directory, and thus with old settings.
+// Certain returns the durability that clients can rely on now. That is the weakest of what etcd records and what each
+// store reports. The reports matter because a store may have restarted on an old copy of its directory, and thus with
+// old settings.
 func (d Durability) Certain() *metapb.Durability {
 	certain := d.Plan().Certain
 	for _, id := range d.view.StoreIDs() {
@@ -59,8 +63,8 @@ func (d Durability) Certain() *metapb.Durability {
 	return certain
 }
 
-// Change returns the plan that begins a change to the given settings, or nil if they are the target already. They
-// must differ from the present target in a single setting.
+// Change begins a change of the durability settings, and returns the new plan to store in etcd. It returns nil if the
+// plan already has this target. One call may change wal.sync or raft.log, but not both.
 func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, error) {
 	plan := d.Plan()
 	if proto.Equal(target, plan.Target) && len(d.ahead()) == 0 {
@@ -78,7 +82,8 @@ func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, e
 	next.Change = change
 	next.Target = target
 	if len(d.Leases().lost()) > 0 {
-		// etcd has lost the plan that says whether the stores use leases. Turning leases off is always safe.
+		// Some stores have a newer value of reads.lease than etcd, so etcd has lost a change. The intended value is
+		// unknown. Turn read leases off, which is always safe.
 		next.Leases = metapb.LeaseStage_LEASE_STAGE_ENDING
 	}
 	next.Certain = d.Certain().Weaker(target)
@@ -89,8 +94,8 @@ func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, e
 	return next, nil
 }
 
-// Advance returns the plan for the next step of a change of durability, or nil if no step is due. The view must know
-// all stores.
+// Advance takes a change of the durability settings one step further, and returns the new plan to store in etcd. It
+// returns nil if no step is due. The view must know all stores.
 func (d Durability) Advance() *metapb.DurabilityPlan {
 	plan := d.Plan()
 	if !plan.IsChanging() && !plan.Leases.IsChanging() || len(d.unconfirmed()) > 0 {
@@ -111,8 +116,9 @@ func (d Durability) Advance() *metapb.DurabilityPlan {
 	return next
 }
 
-// successor returns a copy of the plan, with a revision higher than that of the plan and of every store. A store can
-// have a higher revision than the plan if etcd was restored from an old copy.
+// successor returns a copy of etcd's record of the durability settings, with a higher revision number. The number
+// also exceeds every revision that a store has reported, because stores can be ahead if etcd was restored from an old
+// copy.
 func (d Durability) successor() *metapb.DurabilityPlan {
 	next := proto.CloneOf(d.Plan())
 	for _, id := range d.view.StoreIDs() {
@@ -126,7 +132,7 @@ func (d Durability) reportOf(id ident.StoreID) *pdpb.DurabilityReport {
 	return d.view.stores[id].stats.GetDurability()
 }
 
-// unconfirmed lists the stores that are not known to follow the plan.
+// unconfirmed lists the stores that have not confirmed the current revision of the durability settings.
 func (d Durability) unconfirmed() (ids []ident.StoreID) {
 	for _, id := range d.view.StoreIDs() {
 		if d.reportOf(id).GetRevision() != d.Plan().Revision || d.Leases().differs(id) {
@@ -136,8 +142,9 @@ func (d Durability) unconfirmed() (ids []ident.StoreID) {
 	return ids
 }
 
-// ahead lists the stores that follow a durability plan which etcd has lost. These stores ignore the plan that is now
-// in etcd, even if both plans have the same revision number.
+// ahead lists the stores whose durability settings are newer than those in etcd, for example because etcd was
+// restored from a backup. A store accepts only a higher revision than its own, so these stores ignore the settings in
+// etcd.
 func (d Durability) ahead() []ident.StoreID {
 	return slices.DeleteFunc(d.view.StoreIDs(), func(id ident.StoreID) bool {
 		revision := d.reportOf(id).GetRevision()
@@ -145,7 +152,8 @@ func (d Durability) ahead() []ident.StoreID {
 	})
 }
 
-// unmoved lists the stores that must restart to move their logs.
+// unmoved lists the stores that must restart to move their Raft logs between memory and disk, as the setting raft.log
+// requires.
 func (d Durability) unmoved() (ids []ident.StoreID) {
 	for _, id := range d.view.StoreIDs() {
 		if d.reportOf(id).GetRunning().GetRaftLog() != d.Plan().Target.RaftLog {

@@ -10,11 +10,11 @@ import (
 
 // Contact records that a store or router has called a placement driver of a different cluster.
 type Contact struct {
-	Member string // such as "store at 10.0.0.1:7610"
-	// Driver is the address of the other cluster's driver. It is empty if a member of the other cluster has called
-	// this driver.
+	Member string // the caller, such as "store at 10.0.0.1:7610"
+	// Driver is the address of another cluster's driver that a store or router of this cluster has called. It is
+	// empty in the opposite case, where another cluster's store or router has called this driver.
 	Driver  string
-	Cluster ident.ClusterID // the other cluster
+	Cluster ident.ClusterID // the ID of the foreign cluster that made or received the call
 }
 
 // NoteForeignMember records a call from a store or router of another cluster. It
@@ -23,8 +23,8 @@ func (v *View) NoteForeignMember(member string, cluster ident.ClusterID, now tim
 	return v.noteContact(Contact{Member: member, Cluster: cluster}, now)
 }
 
-// NoteForeignDrivers records the drivers of other clusters that a store or router has found among its --pd addresses.
-// The list replaces that member's previous list.
+// NoteForeignDrivers records that some --pd addresses of a store or router lead to drivers of other clusters.
+// "member" names that store or router. The list replaces the one that it reported before.
 func (v *View) NoteForeignDrivers(member string, drivers []*pdpb.ForeignDriver, now time.Time) {
 	maps.DeleteFunc(v.contacts, func(c Contact, _ time.Time) bool { return c.Member == member && c.Driver != "" })
 	for _, d := range drivers {
@@ -45,15 +45,17 @@ func (v *View) noteContact(c Contact, now time.Time) (added bool) {
 	return !known
 }
 
-// contactExpired reports whether a call to or from another cluster is too old to show. Nothing expires while this
-// cluster has no shards: the driver may have lost its data, and that warning must stay even if the old cluster's
-// stores have been stopped.
+// contactExpired reports whether a call to or from another cluster is too old to show in cluster health.
+//
+// Calls never expire while this cluster has no shards. A driver that has lost its data starts as such an empty
+// cluster, and gets calls from its former stores. Cluster health must keep warning of that, even after the calls have
+// stopped.
 func (v *View) contactExpired(at, now time.Time) bool {
 	return v.bootstrapped && now.Sub(at) > contactShown
 }
 
-// MayHaveLostData reports whether this cluster has no shards yet and members of
-// another cluster expect their placement driver here.
+// MayHaveLostData reports whether this driver seems to have lost its data and created a new cluster. The signs are
+// that it has no shards yet, and that stores or routers with another cluster ID have called it.
 func (v *View) MayHaveLostData() bool {
 	if v.bootstrapped {
 		return false

@@ -30,7 +30,7 @@ func (v *View) Instructions(to Session) []*pdpb.Order {
 	}
 	instructions = append(instructions, v.discards(s)...)
 	for _, instr := range s.scheduled {
-		// The shard may have been recovered or split since the instruction was scheduled.
+		// Skip the instruction if the shard has been recovered or split since a scheduler issued it.
 		if sh := v.shards[ident.ShardID(instr.Shard.Id)]; sh != nil && sh.record.Generation == instr.Shard.Generation {
 			instructions = append(instructions, instr)
 		}
@@ -38,11 +38,11 @@ func (v *View) Instructions(to Session) []*pdpb.Order {
 	return instructions[:min(maxInstructions, len(instructions))]
 }
 
-// NeedsCoordinator reports whether a shard of the store needs a new record, so that the coordinator
-// should run at once.
+// NeedsCoordinator is called after a store's report. It returns true if the creation, recovery or split of a shard
+// can now take its next step. The caller then wakes the coordinator, the goroutine that takes such steps.
 func (v *View) NeedsCoordinator(from Session, now time.Time) bool {
 	if !v.bootstrapped {
-		return true // the initial shards may have waited for this store to run
+		return true // with this store, there may be enough stores to create the initial shards
 	}
 	for _, sh := range v.shardsOf(v.stores[from.store]) {
 		if v.isDue(sh, now) || v.resolve(sh, now) != nil {
@@ -52,8 +52,9 @@ func (v *View) NeedsCoordinator(from Session, now time.Time) bool {
 	return len(v.SplitSteps(now)) > 0
 }
 
-// shardsOf lists the shards whose records list the store, and the shards of which the store has a replica, ordered by
-// ID. The store's instructions depend on no other shards, so the cost of a report does not grow with the cluster.
+// shardsOf returns the shards that concern a store, ordered by ID: those that etcd assigns to it, and those of which
+// it has a replica. Only these shards can have instructions for the store, so the cost of answering its report does
+// not grow with the cluster.
 func (v *View) shardsOf(s *store) []*shard {
 	all := make([]*shard, 0, len(s.replicas)+len(s.hosts))
 	for _, sh := range s.hosts {
@@ -80,7 +81,7 @@ func (sh *shard) instruction(s *store) *pdpb.Order {
 	r := s.replicas[sh.id()]
 	switch {
 	case sh.ahead():
-		return nil // etcd has lost a record; action required
+		return nil // etcd's record of the shard is outdated, which an administrator must fix
 	case sh.sealing():
 		return sh.sealInstruction(s, r)
 	case sh.mayAct(r):
@@ -161,8 +162,9 @@ func (v *View) gone(s *store, now time.Time) bool {
 	return state == metapb.StoreState_STORE_STATE_DOWN || state == metapb.StoreState_STORE_STATE_REMOVED
 }
 
-// reservedID returns the replica ID that a store has reported as reserved in this term. It returns zero if there is
-// no such ID, or if the ID's store or boot shows that this store cannot have generated it.
+// Before a new shard starts, each of its stores reserves an ID for its replica. reservedID returns the ID that store
+// s has reported, or zero if there is none. An ID that names another store or a future boot is invalid, and also
+// gives zero.
 func (sh *shard) reservedID(s *store) ident.PeerID {
 	r := s.replicas[sh.id()]
 	if !s.hasFullReport || r == nil || r.State != pdpb.ReplicaState_REPLICA_STATE_RESERVED {
@@ -199,8 +201,8 @@ func (sh *shard) isMember(id ident.StoreID) bool {
 	return false
 }
 
-// begins reports whether a store takes part in the start of the recorded generation, as a member or as the source of
-// its initial state.
+// begins reports whether a store takes part in starting the shard's current generation, as recorded in etcd. That is
+// true of the generation's first members, and of the store that supplies their data.
 func (sh *shard) begins(id ident.StoreID) bool {
 	return sh.isMember(id) || sh.record.Generation > 1 && ident.StoreID(sh.record.GetFormation().GetSource()) == id
 }

@@ -9,14 +9,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Inspector is the read-only access to a view that pd/health gets. Its methods return facts, which are plain
-// values. Whether a fact is an issue, and what an administrator should do about it, is for pd/health to say.
+// Inspector gives package pd/health read-only access to a View, the driver's state of the cluster. Its methods return
+// plain facts. pd/health decides which facts are issues, and what an administrator should do.
 //
-// An Inspector describes one instant. Use it under the view's lock, and only until the view changes. The
-// protobuf messages in its results are shared with the view, and must not be modified.
+// An Inspector describes one instant. Use it under the View's lock, and only until the View changes. Do not modify
+// the protobuf messages in its results, because the View shares them.
 type Inspector struct{ readiness }
 
-// Inspect returns the inspector for the given instant.
+// Inspect returns read-only access to the view as of the given time, for the health checks.
 func (v *View) Inspect(now time.Time) Inspector { return Inspector{v.readinessAt(now)} }
 
 // Now returns the instant that the inspector describes.
@@ -26,16 +26,17 @@ func (in Inspector) Now() time.Time { return in.now }
 type TermFacts struct {
 	Cluster ident.ClusterID
 	Age     time.Duration
-	// Bootstrapped is set once all initial shards are recorded.
+	// Bootstrapped is set once etcd has the records of all initial shards.
 	Bootstrapped bool
-	// TakingOver is set while running stores may not have reported to this driver yet.
+	// TakingOver is set while this driver has only just become leader, and still waits for the first report of some
+	// store.
 	TakingOver bool
-	// Stores counts the stores that were not removed. The field Reported counts how many of them have reported in
-	// this term.
+	// Stores counts the stores that were not removed. Reported counts those of them that have reported since this
+	// driver became leader.
 	Stores, Reported int
 }
 
-// Term describes the current term.
+// Term describes this placement driver's current term as leader.
 func (in Inspector) Term() TermFacts {
 	v := in.view
 	f := TermFacts{Cluster: v.cluster, Age: in.now.Sub(v.began), Bootstrapped: v.bootstrapped, TakingOver: v.takingOver(in.now)}
@@ -47,14 +48,16 @@ func (in Inspector) Term() TermFacts {
 type BootstrapFacts struct {
 	Settings *pdpb.ClusterSettings
 	Running  int
-	// OverLimit lists the running stores that would not accept ReplicasPerStore replicas.
+	// OverLimit lists the running stores whose --max-replicas is below ReplicasPerStore. ReplicasPerStore is the most
+	// replicas that the initial shards would put on one store.
 	OverLimit        []ident.StoreID
 	ReplicasPerStore int
-	// MayHaveLostData is set if members of another cluster expect their placement driver here.
+	// MayHaveLostData is set if stores or routers with another cluster ID have called this driver. That suggests that
+	// it was their driver, and has lost its data.
 	MayHaveLostData bool
 }
 
-// Bootstrap describes what the initial shards wait for.
+// Bootstrap returns the facts that explain why the cluster's initial shards have not been created yet.
 func (in Inspector) Bootstrap() BootstrapFacts {
 	running := in.view.RunningStores(in.now)
 	f := BootstrapFacts{Settings: in.view.settings, Running: len(running), MayHaveLostData: in.view.MayHaveLostData()}
@@ -77,17 +80,18 @@ type DurabilityFacts struct {
 	Plan *metapb.DurabilityPlan
 	// Certain is the durability that clients can rely on now.
 	Certain *metapb.Durability
-	// Unconfirmed lists the stores that are not known to follow the plan. Unmoved lists the stores that must restart
-	// to move their Raft logs between memory and disk.
+	// Unconfirmed lists the stores that have not confirmed the current revision of Plan. Unmoved lists the stores
+	// that must restart to move their Raft logs between memory and disk.
 	Unconfirmed, Unmoved []ident.StoreID
-	// Unrecorded lists the stores that run with durability settings of which etcd has lost the record.
-	// UnrecordedLeases does the same for reads.lease.
+	// Unrecorded lists the stores whose durability settings come from a change that etcd has lost, as after a restore
+	// of etcd. UnrecordedLeases is the same list for the setting reads.lease.
 	Unrecorded, UnrecordedLeases []ident.StoreID
-	// LeasesChanging is set while reads.lease changes to LeasesTarget.
+	// LeasesChanging is set while a change of the setting reads.lease is under way. LeasesTarget is the requested
+	// value.
 	LeasesChanging, LeasesTarget bool
 }
 
-// Durability describes the plan for the durability.
+// Durability describes the durability settings, and how far the stores have followed a change to them.
 func (in Inspector) Durability() DurabilityFacts {
 	d := in.view.Durability()
 	return DurabilityFacts{
@@ -102,12 +106,13 @@ func (in Inspector) Durability() DurabilityFacts {
 	}
 }
 
-// NamespaceFacts describes the namespaces.
+// NamespaceFacts holds what the health checks need to know about the cluster's namespaces.
 type NamespaceFacts struct {
 	Records []*pdpb.Namespace
-	// Usage has an entry for the ID of each record.
+	// Usage holds the size and traffic of each namespace, by namespace ID.
 	Usage map[uint64]*pdpb.NamespaceUsage
-	// Blocked is set if existing keys have the prefixes that databases and namespaces need.
+	// Blocked is true if existing keys keep databases and namespaces from being enabled. Both features need certain
+	// key prefixes, such as "__db:", to be unused.
 	Blocked bool
 }
 

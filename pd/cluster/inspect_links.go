@@ -11,14 +11,13 @@ import (
 
 // LinkFacts describes a broken link from a running store or router to a running store.
 type LinkFacts struct {
-	Link // From is zero for a router
+	Link // Link.From is zero if the sender is a router
 	LinkFault
-	// Witnessed is for how long, while the link was broken, the stores at its ends have reported to the driver
-	// without a break. If this time is short, the link may be broken only because one of these stores has started,
-	// stopped or paused.
+	// Witnessed is how long the link has been broken while its stores were running and reporting to the driver. If
+	// this time is short, the network may be fine. One of the stores may just have started, stopped or paused.
 	Witnessed time.Duration
-	// Relayed and ToLeader apply to a router's link. Relayed says that another store forwards the router's requests.
-	// ToLeader says that the unreachable store leads a shard.
+	// Relayed and ToLeader apply only to a broken link from a router to a store. Relayed is set if another store
+	// forwards the router's requests. ToLeader is set if the unreachable store leads a shard.
 	Relayed, ToLeader bool
 }
 
@@ -38,17 +37,18 @@ func (s *store) witnessed(fault LinkFault) time.Duration {
 	return min(s.lastReport.Sub(fault.Since), s.lastReport.Sub(s.storeHealth.lastArrival()))
 }
 
-// RouterFacts describes a router that has not announced its stop.
+// RouterFacts describes a router that may be serving, because it has not told the driver that it is shutting down.
 type RouterFacts struct {
 	ID      RouterID
 	Silence time.Duration
-	// Awaited is set while the router may still be trying to reach the previous placement driver.
+	// Awaited is true if this driver has only just become leader, and the router has not reported yet. The router may
+	// still be trying to reach the previous leader.
 	Awaited bool
-	// Replaced is set if another router has taken this router's address, even if that other router's release reports
-	// no state.
+	// Replaced is set if a new router has taken this router's address. That includes a new router whose release is
+	// too old to send state reports.
 	Replaced bool
-	// Refusal is why the router does not accept the driver's records. Like BrokenLinks, it is empty while the
-	// router does not report.
+	// Refusal says why the router rejects this driver's access policy as outdated. BrokenLinks lists the stores that
+	// the router cannot reach. Both fields come from the router's reports, and are empty while it sends none.
 	Refusal     string
 	BrokenLinks []LinkFacts
 }
@@ -82,7 +82,8 @@ func (in Inspector) linksOf(r rosterEntry) (all []LinkFacts) {
 	return all
 }
 
-// CountRouters counts the attached routers, and those of them that support a feature level.
+// CountRouters returns how many routers are attached (connected) to this driver, and how many of them support feature
+// level l.
 func (in Inspector) CountRouters(l level.Level) (attached, supporting int) {
 	attached = len(in.view.routers)
 	return attached, attached - len(in.view.routersBelow(l))

@@ -12,35 +12,38 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The methods of this file that take a shard's ID require a shard that serves requests: not a parent that has split,
-// or a child that has not started.
+// Any shard ID passed to a method in this file must name a shard that serves requests. Do not pass a shard that has
+// split, or a split's new shard before it has started.
 
 // ShardFacts describes one shard that serves.
 type ShardFacts struct {
 	ID     ident.ShardID
 	Record *metapb.Shard
 
-	// Leader is the connected store that has itself reported to lead the shard, or zero.
+	// Leader is the store that leads the shard. It is zero unless that store is connected, and has reported its
+	// leadership itself.
 	Leader ident.StoreID
 	// SinceLed is the time since a leader of the shard last reported. If none has, it is the time since this driver
-	// learned of the generation.
+	// learned of the shard's current generation.
 	SinceLed time.Duration
-	// Orphaned is set if no leader has reported since the term began, since a recovery, or since the stream of
-	// the last leader ended.
+	// Orphaned is set while the driver waits to hear from a leader of the shard. The wait begins when this driver
+	// takes over, when the shard is recovered, or when the store that led the shard disconnects.
 	Orphaned bool
-	// AwaitsReports is set while a new placement driver may have yet to hear from one of the shard's stores.
+	// AwaitsReports is set while a new leading driver still waits for the first report from one of the shard's
+	// stores.
 	AwaitsReports bool
 
-	// ReportedGeneration is the generation that the stores report. SplitUnrecorded says that they report a split
-	// which etcd does not know. Such a split, or a generation above that of the record, means that etcd has lost
-	// records.
+	// ReportedGeneration and SplitUnrecorded reveal whether etcd has lost updates to the shard's record.
+	// ReportedGeneration is the generation that the stores report, which should never exceed Record.Generation.
+	// SplitUnrecorded is true if the stores report a split that is missing from etcd.
 	ReportedGeneration uint32
 	SplitUnrecorded    bool
 
-	// TxnHome is the shard that decides the leader's oldest open transaction, or zero. TxnAge is that transaction's age.
+	// TxnHome and TxnAge describe the oldest open transaction on this shard's leader. TxnHome is the shard that
+	// decides whether it commits, or zero if no transaction is open.
 	TxnHome ident.ShardID
 	TxnAge  time.Duration
-	// CatchUps are the members that have fallen behind the leader's log in memory.
+	// CatchUps are the members that need log entries which the leader no longer has in memory.
 	CatchUps []CatchUpFacts
 }
 
@@ -48,18 +51,20 @@ type ShardFacts struct {
 type CatchUpFacts struct {
 	Shard ident.ShardID
 	Store ident.StoreID
-	// TimeLeft is an estimate, and zero if there was no progress.
+	// Elapsed is how long the replica has been catching up. TimeLeft estimates the remaining time, and is zero if
+	// there was no progress.
 	Elapsed, TimeLeft time.Duration
-	// Snapshots counts the transfers that have begun. SentBytes is zero unless one is running.
+	// Snapshots counts the snapshot transfers to this replica that have begun. SentBytes is zero unless a transfer is
+	// running.
 	Snapshots             int
 	SentBytes, TotalBytes uint64
-	// Left counts the remaining bytes of the running snapshot, or else the missing entries.
+	// Left is what the replica has yet to receive: bytes during a snapshot transfer, and otherwise log entries.
 	Left uint64
-	// SlowsWrites is set if the leader slows the shard's writers for this replica.
+	// SlowsWrites is set if the leader throttles writes to the shard, so that this replica can catch up.
 	SlowsWrites bool
 }
 
-// Shards describes the shards that serve, by ID.
+// Shards describes the shards that serve requests, ordered by ID.
 func (in Inspector) Shards() []ShardFacts {
 	all := make([]ShardFacts, 0, len(in.view.shards))
 	for _, sh := range in.view.sortedShards() {
@@ -102,7 +107,8 @@ type VoterFacts struct {
 	Store ident.StoreID
 	// Runs is set if the store is connected, and reports this replica as running.
 	Runs bool
-	// Obstacle is why the voter is not ready (R72), or zero.
+	// Obstacle says why the voter is not ready to vote and acknowledge writes (R72). It is zero if the voter is
+	// ready.
 	Obstacle fitness.Conditions
 }
 
@@ -116,17 +122,17 @@ func (in Inspector) Voters(id ident.ShardID) []VoterFacts {
 	return all
 }
 
-// OutageFacts holds the possible causes for which a shard has no leader.
+// OutageFacts holds the facts that may explain why a shard has no leader.
 type OutageFacts struct {
-	// Stateless is set for the child of a split if no connected store has its state. CopiesParent is set if a
-	// store can copy that state from the parent without an administrator's consent.
+	// Stateless is set if a split created this shard, and no connected store has its data. CopiesParent is set if a
+	// store can copy the data from the parent shard again, without a forced recovery.
 	Stateless, CopiesParent bool
 	// Recovery is nil unless the shard is being recovered.
 	Recovery *RecoveryFacts
 	// Members lists the replicas in the shard's route. BrokenLink is a broken link between two of them, or nil.
 	Members    []*metapb.Peer
 	BrokenLink *Link
-	// WithoutLog lists the stores whose replicas have lost their logs and wait to rejoin, by ID.
+	// WithoutLog lists the stores whose replicas have lost their Raft logs and wait to rejoin. It is sorted.
 	WithoutLog []ident.StoreID
 }
 
@@ -135,7 +141,8 @@ type RecoveryFacts struct {
 	// Sealed counts the stores that have stopped the shard and reported their state. Missing lists the others.
 	Sealed  int
 	Missing []ident.StoreID
-	// Next is the generation that can begin. If it is nil, Obstacle says why.
+	// Next describes the generation that the recovery is ready to start. If it is nil, Obstacle says what the
+	// recovery waits for.
 	Next     *metapb.Formation
 	Obstacle string
 }
@@ -165,9 +172,9 @@ func (in Inspector) Outage(id ident.ShardID) OutageFacts {
 	return f
 }
 
-// RebuildOutlook describes the prospects of a store that waits for a snapshot to rebuild its replica (R73). The first
-// result says whether a replica with trusted data could send the snapshot. The second says whether another member is
-// receiving a snapshot, and so comes first.
+// RebuildOutlook helps to explain why a store still waits for the snapshot that rebuilds its replica (R73). The first
+// result is true if some replica has trusted data to send. The second is true if another store is receiving a
+// snapshot of the shard, so that this store must wait its turn.
 func (in Inspector) RebuildOutlook(id ident.ShardID, waiting ident.StoreID) (hasGoodCopy, queued bool) {
 	sh := in.view.shards[id]
 	for _, store := range storeIDs(sh.record.Stores) {
@@ -180,13 +187,14 @@ func (in Inspector) RebuildOutlook(id ident.ShardID, waiting ident.StoreID) (has
 	return hasGoodCopy, queued
 }
 
-// Shortage describes a replica that lacks the disk space for a snapshot beside its old copy (R74).
+// Shortage describes a replica that needs a snapshot, but whose disk cannot hold both the snapshot and the replica's
+// old data (R74).
 type Shortage struct {
 	Shard       ident.ShardID
 	Store       ident.StoreID
 	NeededBytes uint64
-	// Obstacle is why the replica must keep its old copy. It is nil if nothing, or only a pending verification,
-	// stands in the way.
+	// Obstacle says why the replica may not delete its old data to free disk space, or is nil. The normal wait for a
+	// check of the other replicas' data does not count as an obstacle.
 	Obstacle error
 }
 
@@ -217,7 +225,7 @@ type LossFacts struct {
 }
 
 // Losses lists the shards whose recent recoveries may have lost writes, ordered by ID. It includes shards that have
-// split since, because children do not inherit the records of losses.
+// split since, because such a recovery is noted only in the parent's record, and not in the children's.
 func (in Inspector) Losses() (all []LossFacts) {
 	shards := maps.Clone(in.view.shards)
 	maps.Copy(shards, in.view.dormant)

@@ -15,9 +15,10 @@ import (
 type StoreFacts struct {
 	ID     ident.StoreID
 	Record *metapb.Store
-	// Stats are the last that the store has reported, or nil.
+	// Stats holds the statistics that the store reported last, or nil.
 	Stats *pdpb.StoreStats
-	// State is the recorded state, or disconnected or down if the store is silent.
+	// State is the store's state as etcd records it. If the store has stopped reporting, it is DISCONNECTED or DOWN
+	// instead.
 	State metapb.StoreState
 	// Shards counts the shards whose records list the store.
 	Shards int
@@ -31,19 +32,21 @@ type StoreFacts struct {
 	// Connected is set while the store's last report is recent. HungUp is set once the store's heartbeat stream has
 	// ended.
 	Connected, HungUp bool
-	// Awaited is set while the store may be running, and still trying to reach the previous placement driver.
+	// Awaited is set if this driver has only just become leader, and the store has not reported yet. The store may
+	// still be trying to reach the previous leader.
 	Awaited bool
 
-	// Placement avoids a running store that is Slow. It also avoids a store that has reconnected often, and
-	// UnsteadyFor says for how much longer.
+	// Slow is true if the store's writes are much slower than those of other stores. A store that reconnects often
+	// counts as unsteady for a while, and UnsteadyFor is the remaining time. The schedulers avoid both slow and
+	// unsteady stores.
 	Slow        bool
 	UnsteadyFor time.Duration
 	// SinceRebuildStep is the time since the store last made progress in rebuilding a replica whose data is not
 	// trusted.
 	SinceRebuildStep time.Duration
 
-	// OldCopy is the error if the store's last registration was refused for an old copy of its data directory, or
-	// else nil.
+	// OldCopy is set if the store last tried to register from an old copy of its data directory. It is the error with
+	// which the store was refused.
 	OldCopy error
 	// Replacement describes the store's request to be replaced, if something blocks that request. Otherwise it is
 	// nil.
@@ -140,8 +143,8 @@ func (in Inspector) OverdueInstructions(grace time.Duration) map[ident.StoreID]i
 	return overdue
 }
 
-// Successor returns the store that runs in place of the given store (R75), or zero. It also returns how many replicas
-// of the given store have not been rebuilt yet.
+// Successor returns the store that has taken over the given store's address (R75), or zero. It also returns how many
+// replicas of the given store have not been rebuilt yet.
 func (in Inspector) Successor(of ident.StoreID) (id ident.StoreID, leftToRebuild int) {
 	former := in.view.stores[of]
 	if successor := in.view.successorOf(former, in.now); successor != nil {
@@ -150,7 +153,8 @@ func (in Inspector) Successor(of ident.StoreID) (id ident.StoreID, leftToRebuild
 	return 0, 0
 }
 
-// IsSuccession reports whether the stores at one address have succeeded each other, so that at most one of them runs.
+// IsSuccession takes stores that share an address, and reports whether each is the replacement of the one before. If
+// so, at most one of them is running, and the shared address is harmless.
 func (in Inspector) IsSuccession(ids []ident.StoreID) bool {
 	var last *store
 	for _, id := range ids {
@@ -164,14 +168,14 @@ func (in Inspector) IsSuccession(ids []ident.StoreID) bool {
 	})
 }
 
-// StopGrant returns the store that has permission to stop, or zero. The description is the text with which requests
-// to stop other stores are refused.
+// StopGrant returns the store that has permission to stop, or zero. It also returns a description of that permission,
+// which other stores get as the reason why they may not stop.
 func (in Inspector) StopGrant() (holder ident.StoreID, description string) {
 	return in.view.StopHolder(in.now), in.view.describeGrant(in.now)
 }
 
-// Conflicts lists, ordered by address, the processes that were recently refused as possible copies of a store, and
-// have not been admitted since.
+// Conflicts lists the processes that were recently refused because they may run on a copy of another store's data.
+// Those that have been admitted since are left out. The list is ordered by address.
 func (in Inspector) Conflicts() (all []Conflict) {
 	v := in.view
 	for _, addr := range slices.Sorted(maps.Keys(v.conflicts)) {

@@ -31,8 +31,9 @@ func (v *View) CheckReachable(id ident.StoreID, now time.Time) error {
 	return nil
 }
 
-// heldByChildren returns the index up to which the children of a split hold their parent's writes. That is the
-// parent's whole log, unless a forced recovery has started a child from an older state of the parent (S17).
+// heldByChildren says how much of a split shard's data lives on in its two children. It returns the last index of the
+// parent's log that both children include. Normally that is the parent's final entry. It is lower if a forced
+// recovery has restarted a child from older data (S17).
 func (v *View) heldByChildren(parent *shard) uint64 {
 	held := parent.record.Split.GetEndIndex()
 	for _, id := range parent.record.Split.ChildIDs() {
@@ -45,8 +46,8 @@ func (v *View) heldByChildren(parent *shard) uint64 {
 	return held
 }
 
-// discardInstruction tells a store to remove a replica. The parameter held is the index up to which the other
-// replicas have the log. The store deletes its data only if it has applied nothing beyond that index (R63).
+// discardInstruction tells a store to remove a replica. The last argument is the highest log index that the other
+// replicas are known to have. If the replica has applied more than that, the store keeps its data (R63).
 func discardInstruction(sh *shard, peer, held uint64) *pdpb.Order {
 	return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: peer, HeldIndex: &held}}}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// leaderView is the latest known leader and membership of a shard. Once the leader itself has reported, this state
-// does not depend on the order in which reports arrive.
+// leaderView holds a shard's latest known leader and members, merged from the reports of its replicas. Once the
+// leader itself has reported, the result does not depend on the order in which the reports arrived.
 type leaderView struct {
 	// leaderTerm is the newest (generation, term) known to have had a leader. Raft elects at most one leader per
 	// term, so reports of one term cannot disagree.
@@ -19,8 +19,8 @@ type leaderView struct {
 	// names this leader in the same term is stale.
 	steppedDown bool
 
-	// The field peers has the members of the newest configuration that a leader has applied. The field conf is the
-	// position of that configuration.
+	// "peers" lists the members of the newest Raft configuration that a leader has applied. "conf" is the generation
+	// and log index of that configuration.
 	conf  confAt
 	peers []*metapb.Peer
 }
@@ -35,7 +35,8 @@ func (r leaderTerm) compare(other leaderTerm) int {
 	return cmp.Or(cmp.Compare(r.generation, other.generation), cmp.Compare(r.term, other.term))
 }
 
-// confAt orders configurations by the leadership that reported them, and then by log index.
+// confAt says how recent a Raft configuration is. Values are compared by the generation and term of the reporting
+// leader, and then by log index.
 type confAt struct {
 	leaderTerm
 	index uint64
@@ -72,9 +73,9 @@ func (lv *leaderView) observeLeader(seen leaderTerm, peer, leader ident.PeerID) 
 	}
 }
 
-// observeNoLeader handles the report of a replica that knows no leader. Such a report usually proves nothing, however
-// high its term: the replica may be partitioned or removed, and campaign for ever. The report counts only if it comes
-// from the known leader itself, or from a later generation than that leader's.
+// observeNoLeader handles the report of a replica that knows no leader. Such a report does not prove that the shard
+// has none, even if its term is high: a partitioned or removed replica may campaign for ever. So the known leader is
+// forgotten only if the report comes from that leader itself, or from a later generation.
 func (lv *leaderView) observeNoLeader(seen leaderTerm, peer ident.PeerID) {
 	switch {
 	case seen.generation > lv.leaderTerm.generation:

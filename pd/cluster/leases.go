@@ -9,22 +9,25 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Leases leads the stores through a change of reads.lease (R80).
+// Leases leads the stores through a change of the setting reads.lease (R80).
 //
-// The stage of the change is a field of the durability plan, so stores receive, sync and confirm the stage with that
-// plan. Every change, even a change that reverses another, begins with a stage in which voters honour leases but
-// leaders do not use them. Durability.Advance ends that stage once all stores have confirmed it.
+// A leader "uses" a lease when it serves reads without asking its followers. A voter "honours" the lease by not
+// voting while the lease may last. Invariant: while any store uses leases, all stores honour them, including stores
+// that are down.
 //
-// Invariant: while any store uses leases, all stores honour them, including stores that are down.
+// So every change, even one that reverses another, begins with a stage in which leases are honoured but not used.
+// Durability.Advance ends that stage once all stores have confirmed it. The stage is a field of
+// metapb.DurabilityPlan, so stores receive, sync and confirm it together with the durability settings.
 type Leases struct{ durability Durability }
 
-// Leases returns the part of the view that changes reads.lease.
+// Leases returns the helper that manages changes of the setting reads.lease.
 func (d Durability) Leases() Leases { return Leases{d} }
 
 // Target returns the value of reads.lease that the administrator has asked for.
 func (l Leases) Target() bool { return l.stage().Next().Used() }
 
-// Change returns the plan that begins to turn leases on or off, or nil if the requested value is the target already.
+// Change begins to turn read leases on or off. It returns the updated durability settings to store in etcd, or nil if
+// this value has been requested already.
 func (l Leases) Change(on bool) (*metapb.DurabilityPlan, error) {
 	d := l.durability
 	if on == l.Target() && len(d.ahead()) == 0 {
@@ -46,21 +49,22 @@ func (l Leases) stage() metapb.LeaseStage {
 	return l.durability.Stored().LeaseStage(l.durability.view.settings.GetReads().GetLease())
 }
 
-// mayBeUsed reports whether any store may serve reads under a lease. It also checks the stores' reports, because
-// a store may follow a newer plan than an etcd that was restored from an old copy.
+// mayBeUsed reports whether any store may serve reads under a lease. It checks the stores' reports as well as the
+// setting in etcd, because etcd may have been restored from an old copy.
 func (l Leases) mayBeUsed() bool {
 	d := l.durability
 	return l.stage().Honoured() || slices.ContainsFunc(d.view.StoreIDs(), func(id ident.StoreID) bool { return d.reportOf(id).GetLeases().Used() })
 }
 
-// differs reports whether the lease stage that a store has reported differs from the plan's. Older releases report no
-// stage.
+// differs reports whether a store and etcd disagree on whether read leases are off, starting, on or ending. It is
+// false for a store whose release is too old to report that.
 func (l Leases) differs(id ident.StoreID) bool {
 	reported := l.durability.reportOf(id).GetLeases()
 	return reported != metapb.LeaseStage_LEASE_STAGE_UNSPECIFIED && reported != l.stage()
 }
 
-// lost lists the stores whose lease setting comes from a durability plan that etcd has lost.
+// lost lists the stores that have a newer value of reads.lease than etcd has. This happens if etcd has lost a change,
+// for example in a restore from a backup.
 func (l Leases) lost() []ident.StoreID {
 	return slices.DeleteFunc(l.durability.ahead(), func(id ident.StoreID) bool { return !l.differs(id) })
 }

@@ -12,14 +12,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// levels is what the view needs to decide when the feature level is raised (L8).
+// levels holds the state for deciding when to raise the cluster's feature level (L8).
 type levels struct {
-	stored     level.Level // the level that etcd holds
+	stored     level.Level // the cluster's feature level, as saved in etcd
 	reported   level.Level // the highest level that any replica has reported
 	raiseAfter time.Duration
 	drivers    []Process
-	// seen lists the processes at the last check, and lastStart is when a check last found a new process. To a driver
-	// that has just become leader all processes are new, so that driver waits for the whole duration raiseAfter.
+	// seen lists the processes that ran at the last check, and lastStart is when a new one last appeared. The feature
+	// level is not raised until raiseAfter has passed since lastStart. To a new leading driver all processes are new,
+	// so it waits the full time again.
 	seen      []Process
 	lastStart time.Time
 }
@@ -27,35 +28,37 @@ type levels struct {
 // Process is one run of a store, router or placement driver.
 type Process struct {
 	Name string // such as "store 3"
-	// Start distinguishes two runs of a process that have the same name.
+	// Start is a number that identifies this run of the process. It changes with each restart.
 	Start uint64
 	// Newest is the highest feature level that the process supports. It is zero if the process is not connected.
 	Newest level.Level
-	// KnowsStorageQuotas is set only for placement drivers.
+	// KnowsStorageQuotas says that the process's release supports storage quotas. It is filled in only for placement
+	// drivers.
 	KnowsStorageQuotas bool
 }
 
 // Level is the cluster's feature level.
 func (v *View) Level() level.Level { return level.Of(v.levels.stored) }
 
-// SetLevel records the level that etcd holds.
+// SetLevel gives the view the feature level that etcd holds. The view's level never decreases.
 func (v *View) SetLevel(l level.Level) { v.levels.stored = max(v.levels.stored, l) }
 
-// SetRaiseAfter sets how long after the last start of any process the feature level may be raised.
+// SetRaiseAfter sets the delay before the feature level is raised. The delay restarts whenever a store, router or
+// driver starts.
 func (v *View) SetRaiseAfter(d time.Duration) { v.levels.raiseAfter = d }
 
-// SetDrivers records the placement drivers that run.
+// SetDrivers records which placement drivers are running.
 func (v *View) SetDrivers(drivers []Process) { v.levels.drivers = drivers }
 
-// DueLevel is the level that the cluster should have now. It must be called
-// regularly, because it also notices processes that started.
+// DueLevel returns the feature level that the cluster should have now. The level rises only some time after the last
+// start of any store, router or driver. DueLevel detects those starts itself, so it must be called regularly.
 func (v *View) DueLevel(now time.Time) level.Level {
 	if !v.bootstrapped || v.Level() == level.Newest {
 		return v.Level()
 	}
 	if v.levels.reported > v.Level() {
-		// A replica has a higher level than etcd. So etcd was restored from a backup that was taken before the level
-		// was raised.
+		// A replica is at a higher feature level than etcd records. So etcd was restored from a backup taken before
+		// the level was raised. Adopt the replica's level.
 		return min(v.levels.reported, level.Newest)
 	}
 	if v.raiseIn(now) > 0 {
@@ -78,8 +81,8 @@ func (v *View) raiseIn(now time.Time) time.Duration {
 	return max(0, l.raiseAfter-now.Sub(l.lastStart))
 }
 
-// SupportedLevel returns the highest level that all processes support, and the cause and
-// remedy for each process that keeps the cluster at its present level.
+// SupportedLevel returns the highest feature level that all processes support. It also returns a health issue for
+// each process that keeps the level from rising.
 func (v *View) SupportedLevel(now time.Time) (supported level.Level, blockers []*pdpb.Finding) {
 	supported = level.Newest
 	if v.Level() == supported {
@@ -97,7 +100,8 @@ func (v *View) SupportedLevel(now time.Time) (supported level.Level, blockers []
 	return max(supported, v.Level()), blockers
 }
 
-// BootstrapLevel is the level at which a cluster on these stores starts (L14).
+// BootstrapLevel returns the feature level of a new cluster: the highest that the given stores and the drivers all
+// support (L14).
 func (v *View) BootstrapLevel(stores []ident.StoreID) level.Level {
 	l := level.Newest
 	for _, id := range stores {
@@ -125,9 +129,9 @@ func (v *View) processes(now time.Time) []Process {
 	return all
 }
 
-// startEmpty prepares a generation that starts without data. It sets the feature level, and the time from which the
-// versions of keys derive. While the cluster is at the first feature level, both fields stay unset, because a driver
-// of that level could not read a record that has them.
+// startEmpty sets the feature level and start time of a generation that starts without data. The shard derives the
+// versions of its keys from that time. While the cluster is at level.First, both fields stay unset, because a driver
+// of an old release could not read them.
 func (v *View) startEmpty(f *metapb.Formation, now time.Time) {
 	if v.Level() > level.First {
 		f.Level, f.AtMs = uint32(v.Level()), uint64(now.UnixMilli())
@@ -149,7 +153,7 @@ func (v *View) levelStatus(now time.Time) *pdpb.LevelStatus {
 	return status
 }
 
-// shardLevel is the highest level that a replica of the current generation has applied.
+// shardLevel returns the highest feature level that any replica of the shard's current generation has reached.
 func (v *View) shardLevel(sh *shard) level.Level {
 	l := level.Of(sh.record.GetFormation().GetLevel())
 	for _, id := range sh.record.Stores {

@@ -2,50 +2,55 @@ package cluster
 
 import "time"
 
-// For foreign.go.
+// These limits apply to calls between different clusters (foreign.go).
 const (
 	// contactShown is how long cluster health reports a call to or from another cluster. Stores and routers repeat
 	// such calls about every 10 s.
 	contactShown = 30 * time.Second
-	// maxContacts and maxContactText bound the number and the text size of the recorded calls between clusters, so
-	// that callers cannot fill the driver's memory.
+	// The driver remembers contacts (calls between different clusters), to show them in cluster health. maxContacts
+	// limits their number, and maxContactText limits the length of each name or address. Otherwise callers could fill
+	// the driver's memory.
 	maxContacts    = 256
 	maxContactText = 300
 )
 
-// For forming.go.
+// These limits apply to the instructions for stores (forming.go).
 const (
 	// maxInstructions bounds the instructions in one response to a store. The rest follow in later responses.
 	maxInstructions = 256
 )
 
-// For loss.go.
+// These limits apply to the reporting of lost writes (loss.go).
 const (
-	// LossShown is how long a recovery that may have lost writes is reported, and kept in the shard's record.
+	// LossShown is how long the driver warns that a recovery may have lost writes. The shard's record in etcd keeps a
+	// note of the loss for this time.
 	LossShown = 24 * time.Hour
-	// maxEarlierLosses bounds the notes of possibly lost writes in a shard's record. The record must stay small,
-	// because every instruction carries it.
+	// A shard's record lists the earlier recoveries that may have lost writes. maxEarlierLosses limits the length of
+	// that list. The record must stay small, because every instruction carries it.
 	maxEarlierLosses = 8
 )
 
-// For readiness.go.
+// These limits decide whether a replica is ready to acknowledge writes (readiness.go).
 const (
-	// applyWithin is how long a ready replica may take to apply a committed entry and report it. A stuck replica is
-	// noticed within twice this time plus one report interval.
+	// applyWithin is how long a replica may take to apply a committed entry and report that. A slower replica does
+	// not count as ready to acknowledge writes. The driver notices a stuck replica within twice this time plus one
+	// report interval.
 	applyWithin = 3 * time.Second
 )
 
-// For replace.go.
+// These limits apply to the replacement of stores (replace.go).
 const (
-	// replacementPause is the time after a store's replacement during which a further replacement needs an
-	// administrator's approval. It guards against an administrator who mounts wrong volumes on one store after
-	// another, waiting for each rebuild. So it is longer than the rebuild of a large store.
+	// replacementPause is the minimum time between two automatic replacements of stores. Within this time, a second
+	// replacement needs an administrator's approval. This guards against a faulty rollout that mounts a wrong volume
+	// on one store after another. The rollout may wait for each store to be rebuilt, so the pause is longer than the
+	// rebuild of a large store.
 	replacementPause = 6 * time.Hour
 )
 
-// For routers.go.
+// These limits apply to the list of routers (routers.go).
 const (
-	// routerSilentAfter is how long after its last report an attached router still counts as present.
+	// routerSilentAfter is how long a router may go without reporting. After that it counts as missing, even if its
+	// stream to the driver is still open.
 	routerSilentAfter = 5 * time.Second
 	// lostRouterShown is how long a router that has stopped reporting stays in the list of routers.
 	lostRouterShown = 24 * time.Hour
@@ -53,115 +58,121 @@ const (
 	maxRoster = 1024
 )
 
-// For snapshot_build.go.
+// These limits apply to the cluster state that the schedulers see (snapshot_build.go).
 const (
 	// settleTime is how long a new leading driver waits for stores that do not report, before it plans without them.
 	settleTime = 15 * time.Second
-	// caughtUpEntries is how far a follower may lag the commit index and count as caught up. It
-	// allows for entries in flight under load.
+	// A follower counts as caught up if it is at most caughtUpEntries behind the commit index. The margin is needed
+	// because a busy shard always has entries in flight.
 	caughtUpEntries = 4096
 )
 
-// For split.go.
+// These limits apply to a running split (split.go).
 const (
-	// readyBacklogBytes bounds the parent's writes that a store has yet to apply to the children when a split becomes ready.
+	// readyBacklogBytes is how far the children of a split may lag behind the parent, in bytes of writes. The split
+	// switches to the children only once every store is within this limit.
 	readyBacklogBytes = 1 << 20
 	// splitStallTime is how long a split may make no progress before it is given up.
 	splitStallTime = 10 * time.Minute
 )
 
-// For split_begin.go and split_range.go.
+// These limits decide whether a split may begin (split_begin.go, split_range.go).
 const (
-	// MinShardHashes is the smallest number of hashes in a shard's range. Page tokens rely on this minimum, and it
-	// limits a cluster to 4,096 shards.
+	// MinShardHashes is the minimum width of a shard's hash range. Hashes have 32 bits, so a cluster can have at most
+	// 4,096 shards. Page tokens rely on this minimum.
 	MinShardHashes = 1 << 20
-	// SplitReplicas is how many of a store's replica slots a split takes: one for each child, and one for the
-	// parent's writes during the copy.
+	// SplitReplicas is how much room a split needs within a store's limit on replicas. The two new shards count as
+	// one replica each. The writes that arrive during the copying are stored separately, and count as a third.
 	SplitReplicas = 3
 )
 
-// For stopping_grant.go.
+// These limits apply to the permission to stop a store (stopping_grant.go).
 const (
-	// StopGrantTime is how long the permission to stop a store lasts. It need not cover a long maintenance: once the
-	// store has stopped, the count of running voters prevents further stops that would harm its shards.
+	// StopGrantTime is how long the permission to stop a store lasts. It may safely expire while that store is still
+	// down: a second store gets permission only if every shard keeps a majority without both stores.
 	StopGrantTime = 5 * time.Minute
 )
 
-// For storehealth.go.
+// These limits decide when a store counts as slow or flapping (storehealth.go).
 const (
-	// A store that has connected flapArrivals times within flapTime counts as unsteady, until it has been stable for
-	// flapTime.
+	// A store is flapping if it connects flapArrivals times within flapTime. The schedulers then avoid it until it
+	// has stayed connected for flapTime.
 	flapArrivals = 3
 	flapTime     = time.Minute
-	// A store that was silent for unresponsiveAfter, twice the report interval, counts as having reconnected. Such a
-	// store has lost its leaderships, even if its stream stayed open.
+	// unresponsiveAfter is how long a store may be silent before it counts as unresponsive: twice the report
+	// interval. By then it has lost its leaderships, as if it had disconnected. So its next report counts as a
+	// reconnect, even if its stream stayed open.
 	unresponsiveAfter = 2 * time.Second
-	// A store's writes lag if their latency exceeds both the constant slowest and slowTimes times the median of all
-	// stores. The store counts as slow once its writes have lagged for slowAfter. It counts as normal again after the
-	// same time without lag.
+	// A store's write latency is too high if it exceeds both 20 ms and 5 times the median of all stores. After 10 s
+	// of such latency, the store counts as slow. After 10 s of normal latency, it counts as normal again.
 	slowest   = 20 * time.Millisecond
 	slowTimes = 5
 	slowAfter = 10 * time.Second
 )
 
-// For view.go.
+// These are the default settings of a View (view.go).
 const (
-	// Defaults of the settings that both the view and placement.Rules use. Rules explains them.
+	// By default, a silent store counts as disconnected after the first duration, and as down after the second.
+	// DefaultReplicas is the number of voters per shard. placement.Rules has the same defaults.
 	DefaultDisconnectedAfter = 5 * time.Second
 	DefaultDownAfter         = 5 * time.Minute
 	DefaultReplicas          = 3
 )
 
-// For catchup.go.
+// These limits decide when a store counts as lagging (catchup.go).
 const (
-	// A replica has a backlog if a committed entry is not applied after maxApplyDelay. Followers usually take 100 ms.
+	// maxApplyDelay is how long a replica may take to apply a committed entry before its store counts as lagging.
+	// Followers usually take 100 ms.
 	maxApplyDelay = 500 * time.Millisecond
-	// maxMissedEntries is how far a voter may be behind the commit index of its leader's previous report without
-	// counting as lagging. Some entries may still be in flight, because two reports can follow each other closely.
+	// A voter is lagging if it is more than maxMissedEntries behind the commit index in the leader's previous report.
+	// The margin is needed because that report may be very recent, so even a healthy voter can be slightly behind.
 	maxMissedEntries = 64
-	// catchUpSettles is how long a store counts as catching up after it was last seen lagging. It bridges the gaps
-	// between reports.
+	// catchUpSettles is how long a store still counts as lagging after a report last showed it behind. Without this
+	// delay, the store would look caught up between two reports.
 	catchUpSettles = 3 * time.Second
 )
 
-// The verification of replicas.
+// These limits apply to the verification that a shard's replicas have the same data.
 const (
-	// DefaultVerifyInterval is the default of the setting verify.interval.
+	// DefaultVerifyInterval is the default of verify.interval, which says how often a shard's replicas are compared.
 	DefaultVerifyInterval = 24 * time.Hour
 	// verifyRetryAfter is the time until a shard is verified again, if its last verification did not find all
 	// replicas good.
 	verifyRetryAfter = time.Hour
-	// One round of a verification compares 32 MiB, divided into 64 parts. If a part differs, four more rounds narrow
-	// the difference down to single records.
+	// A verification compares a shard's replicas 32 MiB at a time. It divides that data into verifyParts parts of
+	// verifyPartBytes, and compares their hashes. If a part differs, four finer comparisons narrow the difference
+	// down to single records.
 	verifyParts     = 64
 	verifyPartBytes = 512 << 10
-	// After a round, a store pauses for verifyRestFactor times the round's duration, so verification takes 2 % of
-	// one core. verifyRoundCost is added to that duration for the log entry and the reports. maxVerifyRest bounds
-	// the pause after a round in which the disk hung.
+	// These constants limit verification to 2 % of one core. After each round (the comparison of one key range), a
+	// store pauses verifyRestFactor times as long as the round took. verifyRoundCost is added to the measured time,
+	// to account for the round's log entry and reports. maxVerifyRest caps the pause, in case a hung disk made a
+	// round very long.
 	verifyRestFactor = 50
 	verifyRoundCost  = 2 * time.Millisecond
 	maxVerifyRest    = 10 * time.Minute
-	// verifyReadTimeout is how long a replica may take for one range of a verification. It is long enough for a slow
-	// disk to read the range, and the table files that begin in that range.
+	// verifyReadTimeout is how long a replica may take to read one key range for a verification. It is long because
+	// the disk may be slow, and the replica also checks every SST file that begins in the range.
 	verifyReadTimeout = 2 * time.Minute
-	// verifyAttempts is the number of attempts after which a verification goes on without a replica that does not
-	// answer.
+	// verifyAttempts is how many times a verification asks a silent replica before it goes on without that replica.
 	verifyAttempts = 3
-	// verifyRequestLife is how long an administrator's request lasts unless it is repeated.
+	// verifyRequestLife is how long an administrator's request to verify a shard stays in force unless it is
+	// repeated.
 	verifyRequestLife = 10 * time.Second
 	maxDifferingKeys  = 5
 )
 
-// For room.go.
+// These limits apply when a replica lacks the disk space for a snapshot (room.go).
 const (
-	// roomVerifyAgainAfter is the time until a shard is verified again for a replica that lacks disk space, if the
-	// last pass found too few good copies.
+	// A replica may have to delete its data to make room for a snapshot. The driver first verifies that enough other
+	// replicas have intact data. If that verification fails, it is repeated after roomVerifyAgainAfter.
 	roomVerifyAgainAfter = time.Minute
 )
 
-// For oldcopy_witness.go.
+// These limits apply when the driver refuses a process as a suspected clone of a store (oldcopy_witness.go).
 const (
-	// conflictShown is how long health reports a refused store. It spans several of the store's attempts.
+	// conflictShown is how long cluster health shows that the driver has refused a suspected clone of a store. The
+	// clone retries more often than this, so the issue stays visible until the clone is stopped.
 	conflictShown = 10 * time.Second
 	maxConflicts  = 64
 )

@@ -20,8 +20,8 @@ type LinkFault struct {
 	Cause string
 }
 
-// BrokenLinks holds the links between stores that carry no messages. A link can be broken although both stores send
-// heartbeats to the placement driver, and although their idle shards look up to date.
+// BrokenLinks holds the pairs of stores in which one store cannot reach the other. Such a fault may show nowhere
+// else: both stores can still reach the placement driver, and the replicas of an idle shard do not fall behind.
 type BrokenLinks map[Link]LinkFault
 
 // Between returns a broken link between the given store and any of the other stores. It checks both directions,
@@ -43,8 +43,8 @@ func (b BrokenLinks) Separate(store, other ident.StoreID) bool {
 	return broken
 }
 
-// Reached counts the stores of a group to which the given store can replicate. The given store itself counts too, if
-// it is in the group.
+// Reached returns how many stores in "group" can exchange messages with the store "from". That store counts too if it
+// is in the group.
 func (b BrokenLinks) Reached(from ident.StoreID, group []ident.StoreID) (n int) {
 	for _, to := range group {
 		if !b.Separate(from, to) {
@@ -57,9 +57,9 @@ func (b BrokenLinks) Reached(from ident.StoreID, group []ident.StoreID) (n int) 
 // String describes a link that is broken.
 func (l Link) String() string { return fmt.Sprintf("store %v cannot reach store %v", l.From, l.To) }
 
-// brokenLinks collects the broken links that running stores report, from both ends of each link. The sender knows the
-// cause. The receiver notices a stream that is open but delivers nothing, and is the only source if the sender's
-// release reports no links.
+// brokenLinks collects the broken links between stores from the reports of both ends. The sending store's report is
+// preferred, because it has the cause. The receiving store's report covers two more cases: a stream that is open but
+// delivers nothing, and a sender whose release is too old to report links.
 func (v *View) brokenLinks(now time.Time) BrokenLinks {
 	all := BrokenLinks{}
 	for id, s := range v.stores {
@@ -81,12 +81,14 @@ func (v *View) brokenLinks(now time.Time) BrokenLinks {
 	return all
 }
 
-// present reports whether the store's current process is reporting.
+// present reports whether the store has an open heartbeat stream, has sent a full report on it, and was heard from
+// recently.
 func (v *View) present(s *store, now time.Time) bool {
 	return v.connected(s, now) && s.hasFullReport && !s.absent
 }
 
-// sendsHeartbeats reports whether this store should be sending heartbeats to the given store.
+// sendsHeartbeats reports whether the store "to" can expect heartbeats from store s. That is the case if they share a
+// Raft group, and s is connected and healthy enough to send them.
 func (s *store) sendsHeartbeats(to ident.StoreID) bool {
 	for _, r := range s.replicas {
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_RUNNING && peerOn(r.Peers, to) != nil {
@@ -100,7 +102,7 @@ func faultOf(l *pdpb.BrokenLink, reportedAt time.Time) LinkFault {
 	return LinkFault{reportedAt.Add(-time.Duration(l.ForMs) * time.Millisecond), phrase.Printable(l.Cause)}
 }
 
-// among returns a broken link between the stores of some peers.
+// among returns a broken link between the stores of any two of the given peers, if there is one.
 func (b BrokenLinks) among(peers []*metapb.Peer) (Link, bool) {
 	for i, p := range peers {
 		for _, other := range peers[:i] {

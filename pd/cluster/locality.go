@@ -8,10 +8,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Origins says through which routers the requests come.
+// Origins describes how the client traffic is distributed over the routers.
 type Origins struct {
 	Routers []RouterInfo
-	// Unknown says why the field Routers may lack a part of the traffic. It is usually empty.
+	// Unknown is empty if all routers report their client traffic. Otherwise the list in Routers is incomplete, and
+	// Unknown says why.
 	Unknown string
 	// Awaited is set while a new leading driver waits for reports from the routers that its predecessor knew.
 	Awaited bool
@@ -24,8 +25,8 @@ type RouterInfo struct {
 	Unreachable []ident.StoreID
 }
 
-// originsOf collects the traffic that routers report. It need not copy their messages, because the view never
-// modifies them.
+// originsOf describes where client traffic comes from, based on the routers' latest reports. The result points into
+// these reports without copying them. That is safe because stored reports are never modified.
 func (v *View) originsOf(now time.Time) Origins {
 	var o Origins
 	silent := v.routersWithoutState()

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// recentLosses lists the shard's recoveries that may have lost writes and are still reported, oldest first.
+// recentLosses lists the shard's recoveries that may have lost writes, oldest first. Recoveries older than LossShown
+// are left out.
 func recentLosses(record *metapb.Shard, now time.Time) []*metapb.Loss {
 	losses := slices.Clone(record.EarlierLosses)
 	if f := record.Formation; f.GetLoss() != "" {
@@ -21,11 +22,12 @@ func ageOf(l *metapb.Loss, now time.Time) time.Duration {
 	return now.Sub(time.UnixMilli(int64(l.AtMs)))
 }
 
-// carriedLosses returns the notes of possibly lost writes that the record of the next generation keeps. If some must
-// be dropped, the oldest stays, because it tells an administrator how far back to check the data.
+// carriedLosses lists the earlier recoveries that may have lost writes, to be copied into the record of the shard's
+// next generation. If the list must be shortened, the oldest entry stays, because it tells an administrator how far
+// back to check the data.
 func carriedLosses(record *metapb.Shard, at level.Level, now time.Time) []*metapb.Loss {
 	if at < level.Repair {
-		return nil // a driver of an older release would refuse the field (L12)
+		return nil // a driver of an older release would reject a record that has EarlierLosses (L12)
 	}
 	losses := recentLosses(record, now)
 	if excess := len(losses) - maxEarlierLosses; excess > 0 {

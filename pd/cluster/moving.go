@@ -9,19 +9,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A store joins and leaves a shard in steps (R23). The next leader can resume each step from records and reports
-// alone. This is how a replica moves from an old store to a new store:
+// A replica moves from an old store to a new store in these steps (R23):
 //
-//	record   the shard's record lists the new store, before any instruction is sent
-//	Create   the new store has an empty replica, which waits; any replica that it had
-//	         of an earlier generation is gone
-//	Change   the group adds the new store and removes the old store, under a fence
-//	MayLeave the old store has left permanently: no instruction in flight can
-//	         bring it back, and no voter can forget that it left
-//	record   the shard's record no longer lists the old store
-//	Discard  the old store deletes its data
+//  1. The driver adds the new store to the shard's record in etcd, before it sends any instruction.
+//  2. A Create instruction gives the new store an empty replica. Any replica of an earlier generation is deleted.
+//  3. A Change instruction, which carries a fence, makes the Raft group add the new store and remove the old one.
+//  4. MayLeave checks that the removal is permanent. No delayed instruction can undo it, and no voter can forget it.
+//  5. The driver removes the old store from the shard's record.
+//  6. A Discard instruction makes the old store delete its data.
 //
-// View.Instructions derives Create and Discard from the records. The schedulers decide which stores join and leave.
+// A new leading driver can resume at any step, from etcd and the stores' reports alone. The schedulers decide which
+// stores join and leave. View.Instructions derives Create and Discard from the shard's record.
 
 // NextFence returns a fence that is higher than all earlier fences, including those of earlier drivers. Every
 // membership change gets a new fence.
@@ -39,10 +37,13 @@ func below(f, fence *metapb.Fence) bool {
 	return f.GetNumber() < fence.GetNumber()
 }
 
-// moveInstruction returns the instruction for a store that is not a member of the shard: create a replica if the
-// shard's record lists the store, and otherwise discard the replica. Both instructions may delete data, so neither is
-// given until the shard's leader has reported the members. The record alone is not enough: a restored etcd may lack a
-// member, and a member that is about to be sealed briefly reports nothing.
+// moveInstruction returns the instruction for a store that is not in the shard's Raft group. If the shard's record
+// lists the store, the instruction is to create a replica. If not, it is to discard any leftover replica.
+//
+// Both instructions may delete data, so they must never go to a member. moveInstruction therefore returns nil until
+// the shard's leader has reported the members. The other sources are unreliable:
+//   - The record may omit a member, if etcd was restored from an old copy.
+//   - A store's report briefly omits a replica that is being sealed.
 func (sh *shard) moveInstruction(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
 	leaderTold := sh.leaderView.conf.generation == sh.record.Generation
 	member := peerOn(sh.leaderView.peers, s.id()) != nil
@@ -51,21 +52,25 @@ func (sh *shard) moveInstruction(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
 	case sh.mayHost(s.id()) && (r == nil || !sh.entered(r)):
 		return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}}
 	case !sh.mayHost(s.id()) && r != nil:
-		// The other replicas hold the log up to the current configuration. That covers all of this replica's data,
-		// because a replica applies nothing after its removal.
+		// Discarding loses nothing. The other replicas have every log entry up to the latest membership change, and
+		// this replica applied nothing after the change that removed it.
 		return discardInstruction(sh, r.Peer, sh.leaderView.conf.index)
 	}
 	return nil
 }
 
-// Waits reports whether a replica waits to join the shard's group. A replica that a delayed instruction has created
-// in an earlier generation does not count, because it would receive no messages.
+// Waits reports whether a replica waits to join the shard's Raft group in the current generation. A delayed
+// instruction can create a replica for an earlier generation. That replica does not count, because it would receive
+// no messages.
 func Waits(r *pdpb.ReplicaReport, record *metapb.Shard) bool {
 	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_WAITING && r.GetEpoch().GetGeneration() == record.Generation
 }
 
-// admission relays a replica's request to rejoin to the shard's leader. The replica itself asks only the members that
-// it knows (R7), and all those members may have left while the replica's store was down.
+// admission returns an instruction that tells the shard's leader to let a replica rejoin the group. It returns nil if
+// no replica is waiting for that.
+//
+// Usually a replica asks the other members itself (R7). But they may all have been replaced while its store was down,
+// so that it knows no current member.
 func (v *View) admission(sh *shard, s *store) *pdpb.Order {
 	if sh.sealing() || sh.leaderView.leader.Store() != s.id() {
 		return nil
@@ -104,8 +109,10 @@ func joint(peers []*metapb.Peer) bool {
 // such replica.
 type Reports func(ident.StoreID) *pdpb.ReplicaReport
 
-// MayLeave returns why a store must stay in the shard's record, or nil. The fence must come from this driver's term,
-// and be later than any instruction that could add the store.
+// MayLeave returns nil if a store may be removed from the shard's record, and otherwise the reason why not.
+//
+// A delayed instruction must not add the store back afterwards. So the caller must pass a fence that is newer than
+// every instruction to add the store. The fence must come from this driver's current term.
 func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.Fence) error {
 	sh := v.shards[id]
 	if sh == nil {
@@ -114,7 +121,7 @@ func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.F
 	return MayLeave(sh.record, leaving, fence, sh.leaderView.leader.Store(), v.reportsOf(id))
 }
 
-// reportsOf returns a function that looks up each store's report of a shard in this term.
+// reportsOf returns a function that looks up a store's latest report about the given shard.
 func (v *View) reportsOf(id ident.ShardID) Reports {
 	return func(store ident.StoreID) *pdpb.ReplicaReport {
 		if s := v.stores[store]; s != nil && s.hasFullReport {
@@ -125,12 +132,12 @@ func (v *View) reportsOf(id ident.ShardID) Reports {
 }
 
 // MayLeave decides from the reports of the shard's leader and voters whether a store may be removed from the shard's
-// record (R23). Both of these must hold:
+// record (R23). All of these must hold:
 //
-//   - The leader has applied a non-joint configuration without the store, and a fence at least as high as the given
-//     fence. So no earlier instruction can bring the store back.
-//   - Every voter has applied and synced that configuration. So any recovery of the shard knows that the store has
-//     left.
+//   - The leader's configuration is not joint, and does not include the store.
+//   - The leader has applied the given fence or a higher one. So no earlier instruction can bring the store back.
+//   - Every voter has applied and synced the leader's configuration. So any recovery of the shard knows that the
+//     store has left.
 //
 // Only then may the store's data be deleted.
 func MayLeave(record *metapb.Shard, leaving ident.StoreID, fence *metapb.Fence, leader ident.StoreID, reports Reports) error {

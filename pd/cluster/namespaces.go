@@ -16,7 +16,8 @@ import (
 // The placement driver reads no keys, so it asks the routers to look for such keys (state CHECKING). It reserves the
 // prefixes for good once a router has found them unused. A new cluster has no keys and needs no check.
 
-// namespaces is the part of the access policy that placement needs.
+// namespaces holds the cluster's namespaces, as listed in the access policy. "state" says whether their key prefixes
+// are reserved yet.
 type namespaces struct {
 	state   pdpb.KeyspaceState
 	records []*pdpb.Namespace
@@ -39,8 +40,9 @@ func (v *View) DueKeyspaceState() pdpb.KeyspaceState {
 	return pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING
 }
 
-// checkedKeyspaces reports whether an attached router has found the prefixes of databases and namespaces unused. If a
-// router has found a key with such a prefix, the results are false and that key.
+// Databases and namespaces can be enabled only if no existing key has one of their prefixes. The routers search for
+// such keys, and checkedKeyspaces returns the result. If a connected router has found a key, blockedBy is that key.
+// Otherwise "free" is true once any router has finished its search.
 func (v *View) checkedKeyspaces() (free bool, blockedBy []byte) {
 	for _, id := range v.Roster() {
 		r := v.roster[id]
@@ -55,8 +57,9 @@ func (v *View) checkedKeyspaces() (free bool, blockedBy []byte) {
 	return free, nil
 }
 
-// KeyspaceObstacle says why the cluster cannot have databases and namespaces, or returns "" if it can. The text names
-// a key only if the callback reports that the user may see that key.
+// KeyspaceObstacle says why databases and namespaces cannot be enabled, or returns "" if they can. One possible
+// reason is an existing key with a prefix such as "__db:". The message names that key only if sees(key) is true,
+// meaning that the user may see the key.
 func (v *View) KeyspaceObstacle(sees func(key []byte) bool) string {
 	_, key := v.checkedKeyspaces()
 	switch {
@@ -112,7 +115,8 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 				sum.WritesPerSecond += u.WritesPerSecond
 				sum.BytesPerSecond += u.BytesPerSecond
 				sum.Throttled = sum.Throttled || u.Throttled
-				// Take the maximum and not the sum, because each router learns of all evictions.
+				// Take the maximum and not the sum, because each router's count already covers the evictions of the
+				// whole cluster.
 				sum.EvictedKeys = max(sum.EvictedKeys, u.EvictedKeys)
 				sum.EvictionExhausted = sum.EvictionExhausted || u.EvictionExhausted
 			}

@@ -10,17 +10,19 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// NamespaceInfo is a namespace whose keys have one hash, as routers report it.
+// NamespaceInfo describes a namespace whose keys all have the same hash, and so lie in one shard. Its size and
+// traffic come from the routers' reports.
 type NamespaceInfo struct {
 	Name string
 	Hash partition.Hash
 	// Bytes is the namespace's size before compression, so it is only roughly comparable to the size of a shard.
 	Bytes uint64
-	// Heat is in requests per second.
+	// Heat is the namespace's traffic, in requests per second.
 	Heat float64
 }
 
-// namespacesByHash lists the namespaces whose keys share one hash, except those that are being removed.
+// namespacesByHash lists the namespaces that each lie in a single shard, ordered by the hash of their keys. It leaves
+// out those that are being removed.
 func (v *View) namespacesByHash(now time.Time) (all []NamespaceInfo) {
 	usage := v.namespaceUsage(now)
 	for _, n := range v.namespaces.records {
@@ -32,7 +34,8 @@ func (v *View) namespacesByHash(now time.Time) (all []NamespaceInfo) {
 	return all
 }
 
-// namespacesIn returns the namespaces whose hashes lie in a range.
+// namespacesIn returns the namespaces that lie in the hash range r. Each namespace in byHash has a single hash for
+// all its keys, and the list must be sorted by that hash.
 func namespacesIn(byHash []NamespaceInfo, r partition.Range) (found []NamespaceInfo) {
 	at, _ := slices.BinarySearchFunc(byHash, r.First, func(n NamespaceInfo, hash partition.Hash) int { return cmp.Compare(n.Hash, hash) })
 	for ; at < len(byHash) && byHash[at].Hash <= r.Last; at++ {
@@ -41,7 +44,8 @@ func namespacesIn(byHash []NamespaceInfo, r partition.Range) (found []NamespaceI
 	return found
 }
 
-// markIsolated marks each namespace that has a shard to itself, if that shard cannot split again (S30).
+// markIsolated sets IsolatedIn for each namespace that splits have fully isolated: no other namespace is in its
+// shard, and the shard's range is too small to split again (S30).
 func markIsolated(all []*pdpb.NamespaceStatus, recordOf func(shard uint64) *metapb.Shard) {
 	residents := map[uint64][]*pdpb.NamespaceStatus{}
 	for _, n := range all {

@@ -9,15 +9,19 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// CheckLineage refuses a store that registers from an old copy of its data directory (R1), and notes the refusal for
-// cluster health. Unlike the record in etcd, the view knows what the store's last boot has synced. Requests that are
-// wrong in other ways pass here, and are refused when the store is registered in etcd.
+// CheckLineage returns an error if a store registers from an old copy of its data directory (R1). Cluster health then
+// shows the error.
+//
+// The other checks of a registration run later, against the store's record in etcd. This check runs here because that
+// record does not say how far the store had synced its data.
 func (v *View) CheckLineage(req *pdpb.RegisterRequest) error {
 	s := v.stores[ident.StoreID(req.Store)]
 	if s == nil || s.record.DirectoryId != req.DirectoryId {
 		return nil
 	}
-	if s.record.Replaced { // this refusal leads the process to set its files aside (R48)
+	// If this store has been replaced, its data directory is obsolete. Return an OldCopyError, which tells the
+	// calling process to move the directory's files out of the way (R48).
+	if s.record.Replaced {
 		return &lineage.OldCopyError{Detail: &metapb.OldCopy{SeenBoot: s.record.Boot, Cause: "the store has been replaced"}}
 	}
 	if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {

@@ -11,18 +11,21 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The placement driver remembers each store's boot, synced sequence number and address. With these, the driver can
-// tell a store from a copy of the store's data directory (R1, R69), and notice when its own records are outdated
-// (R70).
+// The placement driver remembers each store's boot and address, and the last RocksDB sequence number that the store
+// has synced to disk. With these, the driver can tell the real store from a process that runs on a copy of its data
+// directory (R1, R69). It can also notice when its own records in etcd are outdated (R70).
 
-// Synced is the highest sequence number of the engine that one boot of a store has reported as synced.
+// Synced says how far a store has synced its data to disk in one boot. Sequence is the highest RocksDB sequence
+// number that it has reported as synced.
 type Synced struct {
 	Store    ident.StoreID
 	Boot     uint64
 	Sequence uint64
 }
 
-// Synced returns how far each store has synced. The next leader needs that to refuse old copies of data directories.
+// Synced returns how far each store has synced its data to disk. A store that later starts with less data runs on an
+// old copy of its data directory. The caller saves the result, so that the next leading driver can detect such a
+// store too.
 func (v *View) Synced() (all []Synced) {
 	for _, s := range v.sortedStores() {
 		if s.synced != 0 {
@@ -32,14 +35,16 @@ func (v *View) Synced() (all []Synced) {
 	return all
 }
 
-// RestoreSynced records how far a store had synced according to an earlier leader.
+// RestoreSynced tells a new leading driver how far a store had synced its data to disk. The previous leader saved
+// this value. It is ignored if the store has restarted since.
 func (v *View) RestoreSynced(earlier Synced) {
 	if s := v.stores[earlier.Store]; s != nil && s.record.Boot == earlier.Boot {
 		s.synced = max(s.synced, earlier.Sequence)
 	}
 }
 
-// RecordOf returns the record of the caller's store, or nil if there is none for its directory.
+// RecordOf returns the etcd record of the store that sent the request. It returns nil if the store is unknown, or is
+// registered with a different data directory.
 func (v *View) RecordOf(caller *pdpb.RegisterRequest) *metapb.Store {
 	if s := v.stores[ident.StoreID(caller.GetStore())]; s != nil && s.record.DirectoryId == caller.DirectoryId {
 		return s.record
@@ -47,12 +52,17 @@ func (v *View) RecordOf(caller *pdpb.RegisterRequest) *metapb.Store {
 	return nil
 }
 
-// Vouched reports whether enough stores of some shard have confirmed that the driver's records are current (R51).
+// Vouched reports whether enough stores have confirmed that the records in etcd are up to date (R51). Each store
+// keeps a copy of these records, and confirms if its copy is not newer than etcd. The map "reported" has true for a
+// store that confirms, and false for a store without a copy.
 //
-// Each store keeps a copy of the records. The given map has an entry for each store that has reported and has nothing
-// newer than etcd. The entry is true if the store has a copy, and false if not. A store without a copy proves
-// nothing. But the records are accepted once all stores of a shard have reported, because no other store is left to
-// ask. Stores without replicas do not count, because their copies may come from this very driver.
+// At least one shard must meet one of these conditions:
+//   - A majority of its stores confirms.
+//   - One of its stores confirms, and needsMajority is false.
+//   - All its stores are in the map, so none is left to ask.
+//
+// Stores without replicas do not count, because their copies may come from this very driver. A cluster that is still
+// being created needs no confirmation.
 func (v *View) Vouched(reported map[uint64]bool, needsMajority bool) bool {
 	for _, sh := range v.shards {
 		var stores, heard, vouching int
@@ -75,8 +85,8 @@ func (v *View) Vouched(reported map[uint64]bool, needsMajority bool) bool {
 	return !v.bootstrapped
 }
 
-// CheckMove refuses a store that registers at a new address while it may still run at its recorded address. The
-// refused store tries again.
+// CheckMove refuses a store that registers at a new address while it may still run at its old address. The refusal is
+// temporary: a store that has really moved is accepted on a later retry.
 func (v *View) CheckMove(caller *pdpb.RegisterRequest, now time.Time) error {
 	record := v.RecordOf(caller)
 	if record == nil || record.Addr == caller.Addr || record.State == metapb.StoreState_STORE_STATE_REMOVED {
@@ -91,7 +101,8 @@ func (v *View) CheckMove(caller *pdpb.RegisterRequest, now time.Time) error {
 		"stop one of them; a clone needs placement drivers of its own in --pd (docs/operations/volume-snapshots.md)")
 }
 
-// RefuseUnknownRecords returns the error for a store that has seen records which the driver lacks.
+// RefuseUnknownRecords returns the error for a store whose copy of the etcd records has changes that etcd lacks.
+// Either the store comes from a clone of the cluster, or etcd has gone back to an older state.
 func (v *View) RefuseUnknownRecords(caller *pdpb.RegisterRequest, now time.Time) error {
 	return v.refuseConflict(caller, now,
 		fmt.Sprintf("store %d at %s is refused, because it has seen records that the placement drivers lack", caller.Store, phrase.Printable(caller.Addr)),
@@ -99,8 +110,8 @@ func (v *View) RefuseUnknownRecords(caller *pdpb.RegisterRequest, now time.Time)
 			"recover them from the stores (docs/operations/volume-snapshots.md)")
 }
 
-// Conflict records the refusal of a process that claims to be a known store, but may run on a copy of that store's
-// data.
+// Conflict describes a process that the driver has refused as a suspected clone. The process has the ID of a known
+// store, but seems to use a copy of that store's data directory.
 type Conflict struct {
 	Store         ident.StoreID
 	Cause, Remedy string

@@ -11,43 +11,51 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A shard that lost most of its logs at once cannot elect a leader. Its acknowledged writes are in the applied states
-// of its stores. So a recovery ends the generation, and starts a new generation from the most advanced state (R18 to
-// R22). The shard's record goes through these states, and each is written to etcd before stores are instructed:
+// If most replicas of a shard lose their Raft logs at once, the shard cannot elect a leader. The acknowledged writes
+// still exist in the data that the replicas have applied. So a recovery starts a new generation from the most
+// advanced replica's data (R18 to R22).
 //
-//	open     nothing is wrong, or nothing can be done
-//	sealing  every store of the shard is told to stop permanently and report
-//	open     either the next generation has begun, or the attempt was abandoned
-//	         and the sealed replicas may run again in the same generation
+// The shard's record goes through these states. Each is written to etcd before the stores get instructions.
 //
-// A new leader resumes from the record. Decisions rest on durable seals, and are written by compare-and-swap, so two
-// drivers that decide at once do no harm.
+//  1. OPEN: no recovery is needed, or none is possible.
+//  2. SEALING: every store must seal its replica and report its state. The replica stays stopped even across a
+//     restart.
+//  3. OPEN again: the next generation has begun, or the attempt was abandoned. In the second case, the sealed
+//     replicas resume the old generation.
+//
+// A new leading driver resumes from the record. Two drivers that decide at once do no harm, because seals are durable
+// and records are written by compare-and-swap.
 
-// Timing holds the view's timeouts. Only Grace matters for safety.
+// Timing holds the timeouts for detecting failures and recovering shards. Only Grace matters for correctness. The
+// others affect how soon the driver reacts.
 type Timing struct {
 	// Disconnected is how long a store may be silent before it counts as disconnected.
 	Disconnected time.Duration
 	// Leaderless is how long a shard must be without a leader before a recovery may begin. The default is five
 	// election timeouts.
 	Leaderless time.Duration
-	// Gone is how long a store may be silent before a recovery stops expecting it back soon.
+	// Gone is how long the driver expects a silent store to return. After that, it leaves out the store's vote when
+	// it checks whether a shard can still elect a leader.
 	Gone time.Duration
-	// Grace is how long a recovery waits after the last seal before it goes on without one of the shard's stores. It
-	// exceeds two election timeouts, so that any lease of the missing store has expired.
+	// Grace is an extra wait before a shard is recovered without one of its stores. The wait starts when the last of
+	// the other replicas is sealed. It exceeds two election timeouts, so that any leader lease of the missing store
+	// expires first.
 	Grace time.Duration
-	// AbandonAfter is how long a recovery attempt may have sealed only a minority before it is abandoned.
+	// AbandonAfter is how long a recovery attempt waits for a majority of the stores to seal the shard. After that,
+	// the attempt may be abandoned.
 	AbandonAfter time.Duration
 }
 
-// DefaultTiming fits stores that elect within a second.
+// DefaultTiming assumes that the stores' Raft elections take at most a second.
 var DefaultTiming = Timing{
 	Disconnected: DefaultDisconnectedAfter, Leaderless: 5 * time.Second, Gone: 30 * time.Second, Grace: 3 * time.Second, AbandonAfter: time.Minute,
 }
 
-// SetTiming replaces the timing.
+// SetTiming sets the timeouts for detecting failures and recovering shards.
 func (v *View) SetTiming(t Timing) { v.timing = t }
 
-// Resolutions returns the next record of each shard whose recovery can advance.
+// Resolutions finds the shards whose recovery can take a step, and returns their updated records, to be written to
+// etcd.
 func (v *View) Resolutions(now time.Time) []*metapb.Shard {
 	var next []*metapb.Shard
 	for _, sh := range v.sortedShards() {
@@ -79,12 +87,13 @@ func (v *View) resolve(sh *shard, now time.Time) *metapb.Shard {
 	return nil
 }
 
-// sealing reports whether the shard's generation is about to end.
+// sealing reports whether a recovery of the shard is under way, for which the stores must seal their replicas.
 func (sh *shard) sealing() bool {
 	return sh.record.GetSeal().GetState() == metapb.SealState_SEAL_STATE_SEALING
 }
 
-// sealed returns the shard's record with a new attempt at a recovery, which makes the stores seal their replicas.
+// sealed returns a copy of the shard's record that begins a new recovery attempt. Once that record is stored, the
+// stores are told to seal their replicas.
 func (sh *shard) sealed(accepted *metapb.Recovery) *metapb.Shard {
 	next := proto.CloneOf(sh.record)
 	next.Seal = &metapb.Seal{
@@ -100,8 +109,8 @@ func (sh *shard) retired() *metapb.Shard {
 	return next
 }
 
-// reformed returns the record of the next generation. Its allowed stores are those of the new members, and the
-// store that has the state from which they start.
+// reformed returns the shard's record for the generation that a recovery starts. The record lists the stores of the
+// new members, and the store that supplies their initial data.
 func (sh *shard) reformed(f *metapb.Formation) *metapb.Shard {
 	next := sh.retired()
 	next.Generation = f.Generation
@@ -116,8 +125,8 @@ func (sh *shard) reformed(f *metapb.Formation) *metapb.Shard {
 	return next
 }
 
-// outage reports whether the shard has no leader, will not have one, and enough
-// of its stores answer to do something about it (R18).
+// outage reports whether a recovery of the shard should begin (R18). That requires that the shard has no leader and
+// cannot elect one, and that a majority of its stores is connected.
 func (v *View) outage(sh *shard, now time.Time) bool {
 	if v.led(sh, now) || now.Sub(sh.lastLed) < v.timing.Leaderless {
 		return false
@@ -132,8 +141,8 @@ func (v *View) outage(sh *shard, now time.Time) bool {
 	return 2*responding > len(needed) && v.leaderImpossible(sh, now)
 }
 
-// leaderImpossible reports whether no leader can be elected in any of the Raft configurations that the shard's
-// replicas have applied.
+// leaderImpossible reports whether the shard is unable to elect a leader. The replicas may have applied different
+// Raft configurations, so it checks each of them.
 func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 	known := false
 	for _, id := range sh.record.Stores {
@@ -153,9 +162,9 @@ func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 	return known
 }
 
-// mayCampaign reports whether any replica could campaign in the Raft configuration of the given report. The reporting
-// replica could, if it is a voter. So could a silent voter, which may have applied the same configuration. The caller
-// judges the other reporting replicas by their own configurations.
+// mayCampaign reports whether some voter could start an election using the Raft configuration in report r. The sender
+// of r could, if it is a voter. So could a live voter that has not reported, because it may have the same
+// configuration. All other voters have sent their own reports, which the caller checks separately.
 func (v *View) mayCampaign(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return slices.ContainsFunc(r.Peers, func(p *metapb.Peer) bool {
 		votes := p.Role != metapb.PeerRole_PEER_ROLE_LEARNER
@@ -172,9 +181,10 @@ func acts(r *pdpb.ReplicaReport) bool {
 	}
 }
 
-// mayElect reports whether a majority of a replica's applied configuration may still vote. A joint configuration
-// needs a majority in both halves, but reports do not list the outgoing half in full. So that half is taken to be the
-// replicas with the role OUTGOING, plus the voters on the remaining stores.
+// mayElect reports whether a majority of the Raft configuration in report r may still vote.
+//
+// A joint configuration needs a majority in both its old and its new set of voters. A report does not list the old
+// set, so mayElect estimates it. It takes the OUTGOING replicas, plus each voter whose store has no OUTGOING replica.
 func (v *View) mayElect(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	leaving := map[uint64]bool{}
 	for _, p := range r.Peers {
@@ -199,7 +209,8 @@ func (v *View) mayElect(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return incoming.majority() && outgoing.majority()
 }
 
-// tally counts all replicas of a set, and how many of them may still vote.
+// tally is used to check whether a set of Raft voters has a majority. "all" is the number of voters, and "alive" is
+// how many can still vote.
 type tally struct{ all, alive int }
 
 func (t *tally) count(alive bool) {
@@ -211,10 +222,11 @@ func (t *tally) count(alive bool) {
 
 func (t *tally) majority() bool { return 2*t.alive > t.all }
 
-// ahead reports whether the given peer has applied a later configuration than the reporting replica. If so, that
-// replica cannot count on the peer's vote. Strictly, the peer refuses its vote only if it has the longer log, which
-// reports do not show. But if the peer were willing to vote, the replica would have won during the five election
-// timeouts that have passed.
+// ahead reports whether peer p has applied a later Raft configuration than the sender of report r.
+//
+// If so, the caller assumes that p will not vote for the sender. Raft really decides by comparing logs, which reports
+// do not show. But the shard has had no leader for five election timeouts, so if p were willing to vote, it would
+// have done so by now.
 func (v *View) ahead(sh *shard, p *metapb.Peer, r *pdpb.ReplicaReport, now time.Time) bool {
 	return v.peerReport(sh, p, now).GetConfIndex() > r.ConfIndex
 }
@@ -243,8 +255,13 @@ func (v *View) alive(sh *shard, p *metapb.Peer, now time.Time) bool {
 	return r.GetPeer() == p.Id && r.GetState() != pdpb.ReplicaState_REPLICA_STATE_JOINING && !r.Retired
 }
 
-// shouldAbandon reports whether a recovery has sealed only a minority after a long time, while the other stores are
-// silent. The silent stores may have a leader, which the sealed replicas could follow if the recovery were abandoned.
+// shouldAbandon reports whether to give up a recovery attempt. All of these must hold:
+//   - No administrator has forced the recovery.
+//   - Timing.AbandonAfter has passed, and no majority of the stores is sealed.
+//   - One of the unsealed stores is disconnected.
+//
+// The unsealed stores may then have a leader that the driver cannot see. Giving up lets the sealed replicas follow
+// that leader.
 func (v *View) shouldAbandon(sh *shard, now time.Time) bool {
 	if sh.record.Seal.Recovery != nil || now.Sub(sh.sealingSince) < v.timing.AbandonAfter {
 		return false

@@ -6,11 +6,11 @@ import (
 	"github.com/miruvor/miruvor/pd/phrase"
 )
 
-// SetStorageQuotas records whether the access policy has a quota of storage.
+// SetStorageQuotas records whether the access policy has any storage quota.
 func (v *View) SetStorageQuotas(exist bool) { v.hasStorageQuotas = exist }
 
-// TooOldForStorageQuotas names the running processes whose release knows no quotas of storage. Such a router
-// would ignore the quota. Such a placement driver could not read the access policy, and so could not lead.
+// TooOldForStorageQuotas names the running routers and drivers whose release does not support storage quotas. Such a
+// router would ignore a quota. Such a driver could not read an access policy that has one, and so could not lead.
 func (v *View) TooOldForStorageQuotas() (names []string) {
 	for _, d := range v.levels.drivers {
 		if !d.KnowsStorageQuotas {

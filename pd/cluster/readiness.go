@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// readiness decides which replicas are ready (R72). A replica is ready if it could vote and acknowledge writes
-// without delay when another store stops. A cluster is healthy only if all voters are ready, and a store may stop
-// only if a majority of ready voters stays.
+// readiness decides which replicas are ready, that is, able to vote and acknowledge writes without delay (R72). A
+// cluster is healthy only if all voters are ready. A store may stop only if, in each shard, the ready voters on other
+// stores form a majority.
 type readiness struct {
 	view  *View
 	links BrokenLinks
@@ -24,8 +24,9 @@ const noObstacle fitness.Conditions = 0
 
 func (v *View) readinessAt(now time.Time) readiness { return readiness{v, v.brokenLinks(now), now} }
 
-// obstacleOf returns why a member of a shard is not ready. The last parameter names a store that is about to stop, or
-// is zero. If that store leads the shard, a broken link between the leader and the member is ignored.
+// obstacleOf returns why a member of a shard is not ready to vote and acknowledge writes. "stops" is a store that is
+// about to stop, or zero. A member that cannot reach the leader is normally not ready. That check is skipped if the
+// leader is on the stopping store, because the leader is about to change.
 func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
 	s := c.view.stores[ident.StoreID(p.Store)]
 	if !c.view.present(s, c.now) || c.view.silence(s, c.now) > unresponsiveAfter {
@@ -41,7 +42,7 @@ func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fi
 	return all.Obstacle(fitness.Count)
 }
 
-// conditions returns the conditions of the store itself, which apply to all its replicas.
+// conditions returns the problems of the store as a whole, such as slowness. They affect all its replicas.
 func (s *store) conditions(now time.Time) fitness.Conditions {
 	return fitness.FromStats(s.stats) |
 		fitness.Unsteady.If(s.storeHealth.unsteady(now)) |
@@ -71,17 +72,20 @@ func (c readiness) fullyReplicated(sh *shard, target int) bool {
 	return c.view.led(sh, c.now) && len(voters) >= target && !slices.ContainsFunc(voters, unready)
 }
 
-// commitMarks remembers what a shard had committed a few seconds ago, so that a replica's lag can be judged by time.
-// The number of missing entries would mislead: the entries may be large, or few because the shard is stuck.
+// commitMarks detects replicas that apply entries too slowly. It remembers the shard's commit index from a few
+// seconds ago, which every replica should have applied by now.
+//
+// A limit on the number of unapplied entries would miss two cases. A few large entries can take long to apply. And a
+// stuck shard commits little, so the number stays small.
 type commitMarks struct {
 	generation uint32
-	// recent is the commit index at the time markedAt. The field due is the commit index that was noted before that,
-	// at least applyWithin earlier. Every replica should therefore have applied that older index.
+	// These are the last two samples of the commit index. "recent" is the newer one, and markedAt is when it was
+	// taken. "due" is older than applyWithin, so every replica should have applied its log up to there.
 	recent, due uint64
 	markedAt    time.Time
 }
 
-// observe notes the commit index from a report of the shard's leader, at most once per applyWithin.
+// observe samples the commit index from a report of the shard's leader. Samples are at least applyWithin apart.
 func (m *commitMarks) observe(r *pdpb.ReplicaReport, now time.Time) {
 	if generation := r.GetEpoch().GetGeneration(); generation != m.generation {
 		*m = commitMarks{generation: generation}

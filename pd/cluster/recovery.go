@@ -14,19 +14,18 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Only an administrator can force a recovery that may lose writes (R24). No timeout or setting
-// does.
+// Only an administrator can force a recovery that may lose writes (R24). No timeout or setting ever forces one.
 
-// chooseAccepted chooses the next generation in a forced recovery. The old generation must be unable to continue:
-// either a majority is sealed, or all unsealed stores are declared dead. Writes that only the unsealed stores have
-// applied are lost.
+// chooseAccepted plans the next generation in a forced recovery, where an administrator has accepted a loss of
+// writes. The old generation must be unable to continue: either a majority of the stores is sealed, or all unsealed
+// stores are declared dead. Writes that only the unsealed stores have applied are lost.
 func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.StoreID, now time.Time) choice {
 	dead := storeIDs(sh.record.Seal.Recovery.DeadStores)
 	if why := v.whyNotForced(sh, sealed, missing, dead, now); why != "" {
 		return choice{why: why}
 	}
 	base := slices.MaxFunc(sealed, func(a, b sealReport) int {
-		// Data of an earlier generation is better than a state that is empty or unreadable.
+		// Prefer any replica that has data, even of an earlier generation, to a replica that is empty or unreadable.
 		return cmp.Or(cmp.Compare(min(a.Applied, 1), min(b.Applied, 1)), a.compare(b))
 	})
 	f, why := v.formAt(sh, base, sealed, dead, now)
@@ -118,7 +117,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 	return r
 }
 
-// recoveryObstacle says why a shard is not to be recovered at all.
+// recoveryObstacle returns the reason why an administrator may not force a recovery of the shard now, or "".
 func (v *View) recoveryObstacle(sh *shard, dead []ident.StoreID, now time.Time) string {
 	switch {
 	case sh.record.Generation == 0:
@@ -177,8 +176,10 @@ func (v *View) absence(s *store, dead []ident.StoreID, now time.Time) string {
 	return "does not answer"
 }
 
-// Accepted reports whether this forced recovery is already recorded, which means that the request is a retry. The
-// recorded attempt number may be one higher than the request's, because recording a recovery can begin a new attempt.
+// Accepted reports whether etcd has already recorded this request to force a recovery. If so, the request is a retry.
+//
+// The driver numbers its attempts to recover a shard, and "attempt" is the number given in the request. etcd's number
+// may be one higher, because recording the request can itself start a new attempt.
 func (v *View) Accepted(id ident.ShardID, dead []ident.StoreID, generation uint32, attempt uint64) bool {
 	sh := v.shards[id]
 	if sh == nil || !sh.sealing() || sh.record.Seal.Recovery == nil || sh.record.Generation != generation {
@@ -188,7 +189,8 @@ func (v *View) Accepted(id ident.ShardID, dead []ident.StoreID, generation uint3
 	return attempt <= kept.Attempt && kept.Attempt <= attempt+1 && slices.Equal(storeIDs(kept.Recovery.DeadStores), dead)
 }
 
-// Recovered returns the shard's next record, which notes that an administrator has forced a recovery.
+// Recovered returns an updated shard record, which says that an administrator has forced a recovery. The recovery
+// itself is still to come.
 func (v *View) Recovered(id ident.ShardID, dead []ident.StoreID, now time.Time) *metapb.Shard {
 	sh := v.shards[id]
 	accepted := &metapb.Recovery{}

@@ -13,19 +13,19 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// choice is the next generation, or the reason why it cannot start yet.
+// choice holds a recovery's plan for the shard's next generation, or the reason why that generation cannot start yet.
 type choice struct {
 	formation *metapb.Formation
 	why       string
 }
 
-// sealReport is the report of a sealed store.
+// sealReport is a store's report about a replica that it has sealed for a recovery.
 type sealReport struct {
 	store ident.StoreID
 	*pdpb.ReplicaReport
 }
 
-// generation returns the generation of the sealed state, or zero if the store has no state.
+// generation returns the generation of the sealed replica's data, or zero if the store has no data of the shard.
 func (t sealReport) generation() uint32 { return t.GetEpoch().GetGeneration() }
 
 func (t sealReport) compare(other sealReport) int {
@@ -39,9 +39,9 @@ func (v *View) neededStores(sh *shard) []ident.StoreID {
 	return slices.DeleteFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool { return v.stores[id].wasReplaced() })
 }
 
-// collect divides the result of neededStores into the stores that the current recovery attempt has sealed, and the
-// rest. A store that has gone silent since its report still counts as sealed, because its seal holds until the
-// attempt ends.
+// collect returns the reports of the stores that have sealed the shard in the current recovery attempt, and the IDs
+// of the stores that are still missing. A store that has gone silent since its report still counts as sealed, because
+// its seal holds until the attempt ends.
 func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID) {
 	for _, id := range v.neededStores(sh) {
 		s := v.stores[id]
@@ -54,9 +54,10 @@ func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID)
 	return sealed, missing
 }
 
-// choose plans the next generation from the most advanced sealed state. Either all stores that may have answered a
-// client must have reported (R20), or the sealed states must include every write that the missing stores may have
-// acknowledged or shown (R22).
+// choose plans the generation that a recovery starts, from the data of the most advanced sealed replica. The recovery
+// must not lose any write that a client has seen. So one of these must hold:
+//   - All stores that may have answered a client have reported (R20).
+//   - The sealed replicas provably have every write that a client may have seen through the missing stores (R22).
 func (v *View) choose(sh *shard, now time.Time) choice {
 	sealed, missing := v.collect(sh)
 	if sh.record.Seal.Recovery != nil {
@@ -69,10 +70,12 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	if why := findInconsistency(sh, base, sealed); why != "" {
 		return choice{why: why}
 	}
-	// A store is replaced only while another store leads, so a replaced store should not be the last leader. There
-	// are two ways in which it can be. Peers that had not heard of the replacement may have elected the store
-	// afterwards; the recovery must then wait. Or a power failure took the other stores back to an earlier term, in
-	// which the replaced store led.
+	// Hold back the recovery if the shard's last leader was on a store that has been replaced. The driver replaces a
+	// store only while other stores lead. So this store was elected later, by peers that had not heard of the
+	// replacement. It may have writes that the others lack.
+	//
+	// Skip this check after a power failure. The stores may then have forgotten their latest terms, and wrongly name
+	// an earlier leader as the last one.
 	if last := ident.PeerID(base.Sealed.EpochLeader).Store(); v.stores[last].wasReplaced() && sh.mayHost(last) && powerLoss(sealed) == "" {
 		return choice{why: fmt.Sprintf("store %v has led after its replacement, and may have acknowledged writes that no other store has applied", last)}
 	}
@@ -91,7 +94,8 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	return choice{f, why}
 }
 
-// findInconsistency says why the reports cannot be trusted; "" if they can.
+// findInconsistency checks the reports of the sealed replicas for lost or contradictory data. It describes the first
+// problem, or returns "" if a recovery can trust the reports.
 func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 	for _, t := range sealed {
 		switch {
@@ -102,7 +106,8 @@ func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 		}
 	}
 	for _, t := range sealed {
-		// Within one generation, all states must be prefixes of the same log.
+		// Check that each replica's applied log can be a prefix of the log of "base", the most advanced replica. Logs
+		// of different generations cannot be compared.
 		if t.generation() != base.generation() {
 			continue
 		}
@@ -114,15 +119,16 @@ func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 	return ""
 }
 
-// uncovered says why a missing store may have shown clients a write that no sealed store has. It returns "" if that
-// is impossible (R22). The argument base is the most advanced sealed state.
+// uncovered says why a recovery must wait for the missing stores, or returns "" if it can go on. It must wait if a
+// client may have seen a write that only a missing store has (R22).
 //
-// The missing store could have shown such a write only as the leader of some Raft term, so the checks rule out each
-// term:
+// Only the leader of a Raft term can have such a write. Let T be the last term applied by "base", the most advanced
+// sealed replica. The recovery can go on if all terms are safe:
 //
-//   - The base's last term must have been led by a sealed store.
-//   - A later term would have needed a vote from the sealed majority, so no sealed store may have voted in one.
-//   - The writes of earlier terms are all in the base.
+//   - Terms before T are safe, because "base" has all their writes.
+//   - Term T is safe if its leader is on a sealed store.
+//   - Later terms are safe if a majority is sealed and none of those stores has voted after T. No leader can then
+//     have been elected.
 func (v *View) uncovered(sh *shard, base sealReport, sealed []sealReport, now time.Time) string {
 	if why := sh.moving(sealed); why != "" {
 		return why
@@ -151,9 +157,11 @@ func (v *View) uncovered(sh *shard, base sealReport, sealed []sealReport, now ti
 	return ""
 }
 
-// moving says why a membership change may be in progress among the shard's stores, or returns "". During such a
-// change, a sealed majority does not prove that the missing stores cannot elect a leader. Each store must also remain
-// a voter after a joint configuration ends, or the missing stores could then elect a leader by themselves.
+// moving checks whether the shard's members may have been changing when it was sealed. It returns a reason if so, and
+// otherwise "". During such a change, even a minority of unsealed stores might elect a leader.
+//
+// It compares each sealed replica's Raft configuration with the shard's record in etcd. They match if every store in
+// the record has a voter that is staying, and no other store has a member.
 func (sh *shard) moving(sealed []sealReport) string {
 	same := func(peers []*metapb.Peer) bool {
 		var stores []uint64
@@ -174,9 +182,11 @@ func (sh *shard) moving(sealed []sealReport) string {
 	return ""
 }
 
-// formAt describes a new generation that starts from the given sealed state. A member that was not sealed is listed
-// with its old replica ID, which never acts again. That member rejoins with a new ID when its store is back. Stores
-// that were replaced or declared dead are left out.
+// formAt plans a new generation that starts from the data of the sealed replica "base". If that is impossible, it
+// returns the reason.
+//
+// Voters on stores that were replaced or declared dead are left out. Any other voter whose store has not sealed the
+// shard keeps its old replica ID as a placeholder. It rejoins with a new ID when its store is back.
 func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []ident.StoreID, now time.Time) (*metapb.Formation, string) {
 	if base.Applied == 0 && sh.record.Parent != 0 {
 		return nil, "it comes from a split, and no sealed store has its state"
@@ -189,11 +199,14 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 		v.startEmpty(f, now)
 	}
 	if v.Level() >= level.Repair {
-		// Stores need the bases of earlier generations to tell whether an old copy has writes that were lost (R63).
+		// Record the log position at which each earlier generation started. A store may return later with data of an
+		// old generation. These positions tell it whether a recovery has dropped some of its writes (R63).
 		f.Earlier = sh.record.Formation.Bases()
 	}
 	if v.Level() >= level.Watch {
-		f.LossyGeneration = sh.record.Formation.NewestLoss() // watchers must still learn of an earlier loss (F5)
+		// Carry over the number of the last generation whose recovery may have lost writes. Clients that watch keys
+		// must learn of that loss even after further recoveries (F5).
+		f.LossyGeneration = sh.record.Formation.NewestLoss()
 	}
 	names := map[uint64]uint64{}
 	for _, t := range sealed {
@@ -217,8 +230,8 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 		}
 		f.Members = append(f.Members, m)
 	}
-	// List the store that has the initial state first. That store is ready before the others, and the first member in
-	// the list campaigns at once.
+	// The first member in the list starts an election at once. Put the source of the initial data first, because it
+	// is ready before the others.
 	rank := func(p *metapb.Peer) int {
 		if p.Store == f.Source {
 			return 0
@@ -231,8 +244,9 @@ func (v *View) formAt(sh *shard, base sealReport, sealed []sealReport, dead []id
 	return f, ""
 }
 
-// votersAt returns the voters in the given sealed state. If that state is from before the recorded generation, no
-// replica has started that generation, and its recorded first members are returned instead.
+// votersAt returns the voters for a recovery that starts from "base", the most advanced sealed replica. Normally they
+// come from that replica's Raft configuration. But etcd may hold a newer generation that was planned and never
+// started. In that case, votersAt returns the planned members.
 func (sh *shard) votersAt(base sealReport) []*metapb.Peer {
 	if base.generation() < sh.record.Generation {
 		return sh.record.Formation.GetMembers()
@@ -240,13 +254,13 @@ func (sh *shard) votersAt(base sealReport) []*metapb.Peer {
 	return votersOf(base.Peers)
 }
 
-// votersOf leaves out learners, and the voters that a joint configuration removes.
+// votersOf returns the peers that are voters, except those that a joint configuration is removing.
 func votersOf(peers []*metapb.Peer) []*metapb.Peer {
 	return slices.DeleteFunc(slices.Clone(peers), func(p *metapb.Peer) bool { return p.Role != metapb.PeerRole_PEER_ROLE_VOTER })
 }
 
-// named reports whether any sealed state lists a replica on the store. If none does, the store was only about to join
-// the shard.
+// named reports whether any sealed replica lists the given store as a member of the shard. If none does, the store
+// was only about to join.
 func named(store ident.StoreID, sealed []sealReport) bool {
 	return slices.ContainsFunc(sealed, func(t sealReport) bool { return peerOn(t.Peers, store) != nil })
 }

@@ -17,31 +17,36 @@ import (
 // Replacements decides whether a store with an unusable data directory may be removed, so that its process can join
 // as a new store (R48).
 //
-// A removal is final, and the directory may hold the only copy of a write. An administrator could still repair the
-// directory, or mount the right volume. So each of the store's shards must first be safe without the store. If a
-// majority follows a leader after the store has stopped, that leader's log has all that the store may have
-// acknowledged. Logs can be lost, so that majority must also have applied and synced those entries.
+// The directory may hold the only copy of a write. Until the removal, an administrator could save that write by
+// repairing the directory or mounting the right volume. The removal is final, so each of the store's shards must
+// first meet two conditions:
+//
+//   - A majority follows a leader after the store has stopped. That leader's log then has every write that the store
+//     may have acknowledged.
+//   - That majority has applied and synced those entries, because Raft logs can be lost.
 type Replacements struct{ view *View }
 
-// Replacements returns the part of the view that decides about replacements.
+// Replacements returns the helper that decides whether a store with an unusable data directory may be replaced by a
+// new store.
 func (v *View) Replacements() Replacements { return Replacements{v} }
 
-// replaceRequest is a store's request to be replaced. It comes from a process that runs no replica.
+// replaceRequest is a store's request to be removed and to join as a new store, because its data directory is
+// unusable. The store runs no replicas while it asks.
 type replaceRequest struct {
 	nonce    uint64
 	cause    string
 	since    time.Time
 	obstacle error
-	// approved says that an administrator has approved the replacement. If the process restarts and asks again, the
-	// new request inherits the approval, which thus lasts until the store runs again.
+	// approved says that an administrator has approved the replacement. The approval stays valid if the store
+	// restarts and asks again. It ends if the store resumes normal operation.
 	approved bool
-	// logEnds has, for each shard, the log index up to which the other stores must sync. The index is the end of the
-	// leader's log when it is first checked. It does not advance with the log, because the syncs of a busy shard
-	// would never catch up.
+	// logEnds holds a target log index for each shard. The other stores must sync up to it before this store may be
+	// replaced. The target is the leader's last index at the first check, and changes only with a new leader or term.
+	// It must stay fixed, because the stores of a busy shard would never reach a moving target.
 	logEnds map[ident.ShardID]logEnd
 }
 
-// logEnd is the last index that a leader has reported.
+// logEnd is the last log index of a shard's leader, together with that leader's generation and term.
 type logEnd struct {
 	leaderTerm
 	index uint64
@@ -54,7 +59,8 @@ func (r Replacements) CheckCaller(req *pdpb.ReplaceStoreRequest) error {
 	switch {
 	case s == nil || s.record.DirectoryId != req.DirectoryId:
 		return fmt.Errorf("no store %d is registered with this data directory", req.Store)
-	// A stray copy of the directory must not get the original store removed while the original restarts.
+	// Refuse a request from any address but the store's registered one. Otherwise a clone with a copy of the data
+	// directory could get the real store removed during a restart.
 	case s.record.Addr != req.Addr:
 		return fmt.Errorf("store %d last ran at %s, not at %s", req.Store, s.record.Addr, req.Addr)
 	case !s.record.Replaced && s.record.State != metapb.StoreState_STORE_STATE_UP:
@@ -63,8 +69,8 @@ func (r Replacements) CheckCaller(req *pdpb.ReplaceStoreRequest) error {
 	return nil
 }
 
-// Obstacle says why the store cannot be replaced yet, and notes the reason for cluster health. The request must have
-// passed CheckCaller.
+// Obstacle returns the reason why the store cannot be replaced yet, or nil. It also saves the reason, so that cluster
+// health can show it. The request must have passed CheckCaller.
 func (r Replacements) Obstacle(req *pdpb.ReplaceStoreRequest, now time.Time) error {
 	s := r.view.stores[ident.StoreID(req.Store)]
 	if s.record.Replaced {
@@ -83,8 +89,9 @@ func (r Replacements) Obstacle(req *pdpb.ReplaceStoreRequest, now time.Time) err
 
 var errNeedsApproval = errors.New("a second replacement so soon needs an administrator's approval")
 
-// checkRecent holds back a replacement that comes soon after that of another store (R67). Disks rarely fail together,
-// so the cause is probably a mistake that would remove one store after the other.
+// checkRecent returns an error if another store was replaced recently, unless an administrator has approved this
+// replacement (R67). Two disks rarely fail together, so a second request suggests a mistake, such as wrongly mounted
+// volumes. Without this check, such a mistake could remove one store after another.
 func (r Replacements) checkRecent(s *store, now time.Time) error {
 	if s.replace.approved {
 		return nil
@@ -98,9 +105,9 @@ func (r Replacements) checkRecent(s *store, now time.Time) error {
 	return nil
 }
 
-// Approve allows a store to be replaced although another store was replaced recently. The store's shards must still
-// be safe without it. The approval is not stored in etcd, so cluster health asks for it again if another placement
-// driver becomes leader.
+// Approve allows a store to be replaced although another store was replaced recently. The other safety checks still
+// apply. The approval is not stored in etcd, so the administrator must repeat it if another placement driver becomes
+// leader.
 func (r Replacements) Approve(id ident.StoreID, dryRun bool) error {
 	s := r.view.stores[id]
 	switch {
@@ -124,8 +131,9 @@ func MarkReplaced(record *metapb.Store, at level.Level, now time.Time) {
 	record.Replaced = true
 }
 
-// checkShards returns the first reason for which a shard still needs the store. It visits the remaining shards too,
-// so that one call fills in all of replaceRequest.logEnds.
+// checkShards returns an error if a shard still needs the store that is to be replaced. It checks all shards even
+// after an error, because the check has a side effect. It records the log index that the shard's other stores must
+// sync (replaceRequest.logEnds).
 func (r Replacements) checkShards(s *store, now time.Time) (first error) {
 	if why := r.view.unsettled(now); why != "" {
 		return errors.New(why)
@@ -156,9 +164,9 @@ func (r Replacements) checkShard(sh *shard, s *store, now time.Time) error {
 		return errors.New("has a leader of an earlier release")
 	}
 	voters := votersOf(leader.Peers)
-	// If another store was replaced earlier, wait until its replica has been rebuilt. Skip that wait if the
-	// requesting store has only a learner. The learner may be the target of that rebuild, so the store would wait for
-	// itself.
+	// Do not replace store s while the shard is still rebuilding a voter that it lost in an earlier replacement. Make
+	// an exception if s has only a learner. That learner may be the replica being rebuilt. Since s is unusable, the
+	// rebuild could never finish.
 	learns := peerOn(leader.Peers, s.id()).GetRole() == metapb.PeerRole_PEER_ROLE_LEARNER
 	for _, p := range voters {
 		if other := r.view.stores[ident.StoreID(p.Store)]; !learns && other != nil && other.record.Replaced {
@@ -184,7 +192,8 @@ func (r Replacements) leaderOf(sh *shard, now time.Time) *pdpb.ReplicaReport {
 	return s.replicas[sh.id()]
 }
 
-// goodVoters returns the stores whose voters are undamaged and follow the leader. The leader's own store counts too.
+// goodVoters returns the stores whose voters are running, are not suspended, and follow the given leader. The
+// leader's own store counts too.
 func (r Replacements) goodVoters(leader *pdpb.ReplicaReport, now time.Time) (good []*store) {
 	for _, p := range votersOf(leader.Peers) {
 		s := r.view.stores[ident.StoreID(p.Store)]
@@ -200,10 +209,11 @@ func (r Replacements) goodVoters(leader *pdpb.ReplicaReport, now time.Time) (goo
 	return good
 }
 
-// countComplete counts the given stores that hold every entry which the leader had when the replacement was
-// requested.
+// Before a store is replaced, other stores must hold all its writes. countComplete counts how many of the given
+// stores do so for this shard. They need every entry that the leader had when the replacement was requested.
 func (r Replacements) countComplete(sh *shard, req *replaceRequest, leader *pdpb.ReplicaReport, stores []*store) (complete int) {
-	// Ignore reports that arrived just after the request, because they may describe a state from before the request.
+	// Use only reports that arrived well after the store asked to be replaced. An earlier report may have been built
+	// while that store still ran, and so miss its last writes.
 	fresh := func(s *store) bool { return s.lastReport.Sub(req.since) >= unresponsiveAfter }
 	if !fresh(r.view.stores[sh.leaderView.leader.Store()]) {
 		return 0
@@ -223,7 +233,7 @@ func (r Replacements) countComplete(sh *shard, req *replaceRequest, leader *pdpb
 	return complete
 }
 
-// wasReplaced and wasRemoved are false for a store that the view does not know.
+// wasReplaced reports whether a new store has replaced this store. Like wasRemoved, it returns false if s is nil.
 func (s *store) wasReplaced() bool { return s != nil && s.record.Replaced }
 
 func (s *store) wasRemoved() bool { return s != nil && isRemoved(s.record) }

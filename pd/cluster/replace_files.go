@@ -14,15 +14,20 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The checks before a replacement prove that the other stores hold what the replaced store has acknowledged in the
-// cluster's present history. The store's files may belong to another history, though. For example, a cluster that was
-// started from volume snapshots takes the original volumes for outdated copies. So the files are judged separately,
-// by the summary that the store sends. They are judged again at each request, because a later recovery can lose
-// writes that the files have (R66).
+// This file decides when the old files of a replaced store may be deleted.
+//
+// Before a replacement, the driver checks that other stores hold all writes of the running cluster. But the files may
+// contain writes that the running cluster does not know. For example, all stores but one are restored from volume
+// snapshots. The remaining store looks outdated, although only it has the writes made after the snapshots.
+//
+// So the store asks before it deletes the files, and sends a summary of them. The driver checks the summary again
+// each time the store asks. A recovery may meanwhile have lost writes that the files still have (R66).
 
-// JudgeFiles returns either a reason to delete the files of a replaced store now, or a reason to keep them for an
-// administrator. If both are empty, the files stay until the rebuild has advanced. The argument diskStop is the
-// fraction up to which placement fills a disk.
+// JudgeFiles decides what to do with the data files that a replaced store has left behind. It returns either a reason
+// to delete them, or a reason to keep them for an administrator. If both are empty, it is too early to decide.
+//
+// The files normally stay until all replicas are rebuilt. They go earlier if the rebuild would fill the disk beyond
+// the fraction diskStop.
 func (r Replacements) JudgeFiles(req *pdpb.CheckRebuiltRequest, diskStop float64, now time.Time) (deleteReason, keepReason string) {
 	if r.view.unsettled(now) != "" {
 		return "", ""
@@ -43,9 +48,11 @@ func (r Replacements) JudgeFiles(req *pdpb.CheckRebuiltRequest, diskStop float64
 	return "", ""
 }
 
-// whyOtherHistory says why a replaced store's files may not belong to the history that the cluster serves, or returns
-// "". The files record the last state that they have seen of each store. Every store's registered directory must
-// descend from that state.
+// whyOtherHistory checks that a replaced store's files are just an earlier state of the running cluster. It returns
+// "" if they are, and otherwise the reason for doubt.
+//
+// For example, the files include the last known state of every other store. If one of those stores has since been
+// restored to an older state, the files may have writes that the cluster lacks.
 func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 	s, summary := r.view.stores[ident.StoreID(req.Store)], req.Summary
 	switch {
@@ -65,7 +72,10 @@ func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 	for _, id := range slices.Sorted(maps.Keys(summary.Witnessed)) {
 		other, seen := r.view.stores[ident.StoreID(id)], summary.Witnessed[id]
 		if other.wasRemoved() && seen.GetBoot() > other.record.Boot {
-			continue // The removed store has restarted, and reached its peers before its registration was refused.
+			// The summary shows a higher boot number for this removed store than etcd does. That is harmless, so skip
+			// the store. It has merely restarted after its removal: its peers saw the new boot, but the driver
+			// refused to record it.
+			continue
 		}
 		if other == nil || !lineage.Holds(other.record, seen) {
 			return fmt.Sprintf("it has seen a state of store %d that this store is not known to have any more", id)
@@ -74,8 +84,8 @@ func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 	return ""
 }
 
-// whyUncovered says why the directory may have writes that the cluster has lost, or returns "". The directory
-// must belong to the cluster's own history.
+// whyUncovered says why a replaced store's directory may have writes that the cluster has lost, or returns "". The
+// caller must first have checked with whyOtherHistory that the directory has not diverged from the cluster.
 func (r Replacements) whyUncovered(summary *metapb.DirectorySummary) string {
 	for _, id := range slices.Sorted(maps.Keys(summary.Generations)) {
 		if r.view.anyShard(ident.ShardID(id)) == nil {
@@ -87,7 +97,9 @@ func (r Replacements) whyUncovered(summary *metapb.DirectorySummary) string {
 		if generation == 0 {
 			continue
 		}
-		// The summary has no log positions, so treat the copy like one whose position is unreadable.
+		// The old directory has a replica of this shard. Check that no recovery has lost writes since that replica's
+		// generation. The summary lacks the replica's applied index, so set Unreadable to make Judge decide by the
+		// generation alone.
 		state := &metapb.CopyState{Shard: sh.record.Id, Generation: generation, Unreadable: true}
 		if !coverage.Judge(state, coverage.Others{Shard: sh.record, Continuous: true}).Covered {
 			return fmt.Sprintf("it has writes of generation %d that shard %v may have lost on its way to generation %d", generation, sh.id(), sh.record.Generation)
@@ -96,8 +108,8 @@ func (r Replacements) whyUncovered(summary *metapb.DirectorySummary) string {
 	return ""
 }
 
-// generationIn returns the generation of the replica in which a data directory holds a shard's keys. That replica may
-// belong to an ancestor of the shard, from before a split. The result is zero if the directory has no such replica.
+// generationIn returns the generation of a data directory's replica of the shard. If the directory predates a split,
+// it uses the replica of the shard's nearest ancestor. The result is zero if the directory has neither.
 func (r Replacements) generationIn(summary *metapb.DirectorySummary, sh *shard) uint32 {
 	for ; sh != nil; sh = r.view.anyShard(ident.ShardID(sh.record.Parent)) {
 		if generation := summary.Generations[sh.record.Id]; generation != 0 {
@@ -107,15 +119,18 @@ func (r Replacements) generationIn(summary *metapb.DirectorySummary, sh *shard) 
 	return 0
 }
 
-// rebuildWork counts the shards that lack a voter, and how many bytes of these shards the new store may yet receive.
+// rebuildWork is what remains to be done after a store's replacement: the number of shards that lack a voter, and the
+// bytes that the replacing store may yet receive for them.
 type rebuildWork struct {
 	shards int
 	bytes  uint64
 }
 
-// rebuildLeft returns what remains to be rebuilt, and whether every shard has a majority that runs undamaged. A shard
-// without such a majority may need a forced recovery. All shards are checked, because the summary of the replaced
-// store's files may lack its newest replica.
+// rebuildLeft returns what remains to be rebuilt after a store's replacement. "safe" is false if some shard lacks a
+// leader or a healthy majority, and so may need a forced recovery.
+//
+// It checks every shard of the cluster. The replaced store's list of its replicas is not enough, because the newest
+// replica may be missing from it.
 func (r Replacements) rebuildLeft(req *pdpb.CheckRebuiltRequest, now time.Time) (left rebuildWork, safe bool) {
 	wanted := min(r.view.targetVoters(), len(r.view.StoreIDs()))
 	for _, sh := range r.view.sortedShards() {
@@ -138,8 +153,8 @@ func (r Replacements) rebuildLeft(req *pdpb.CheckRebuiltRequest, now time.Time) 
 	return left, true
 }
 
-// lacksRoom reports whether the new store's disk is too full for the given number of further bytes, by the limit of
-// placement or by the store's own reserve.
+// lacksRoom reports whether the calling store's disk cannot take the given number of additional bytes. The disk's
+// usage must stay within the fraction diskStop, and req.ReserveBytes must stay free.
 func (r Replacements) lacksRoom(req *pdpb.CheckRebuiltRequest, bytes uint64, diskStop float64) bool {
 	holder := r.view.stores[ident.StoreID(req.Holder)]
 	if holder == nil || holder.stats.GetCapacityBytes() == 0 {

@@ -20,8 +20,8 @@ type Session struct {
 	number uint64
 }
 
-// Connect checks a store's identity against its record and opens a session, which supersedes
-// the store's previous one.
+// Connect is called when a store opens a heartbeat stream. It checks the store's identity against the record in etcd.
+// It returns a Session, which identifies the stream in later calls. Any earlier Session of the store becomes invalid.
 func (v *View) Connect(identity *pdpb.RegisterRequest) (Session, error) {
 	s := v.stores[ident.StoreID(identity.GetStore())]
 	switch {
@@ -66,7 +66,7 @@ func (v *View) Hangup(from Session) {
 	}
 }
 
-// ApplyReport applies one report of a session.
+// ApplyReport updates the view with one report from a store's heartbeat stream.
 func (v *View) ApplyReport(from Session, report *pdpb.StoreReport, now time.Time) error {
 	s := v.stores[from.store]
 	switch {
@@ -128,8 +128,9 @@ func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Tim
 	v.refreshRoute(sh)
 }
 
-// noteLeaders updates the view's state of every shard that the store leads. That includes shards which the last
-// report did not list, because reports leave out the replicas that have not changed.
+// noteLeaders updates what the driver knows about each shard that the store leads, such as its traffic and when it
+// last had a leader. It covers shards that the last report did not list, because reports leave out unchanged
+// replicas.
 func (v *View) noteLeaders(s *store, now time.Time) {
 	for id, r := range s.replicas {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
@@ -143,8 +144,8 @@ func (v *View) noteLeaders(s *store, now time.Time) {
 	}
 }
 
-// ledBy reports whether the given report comes from the shard's known leader, and says that this replica still leads
-// in the same term.
+// ledBy reports whether r confirms the shard's known leader: r comes from that replica, which still leads in the same
+// term.
 func (sh *shard) ledBy(r *pdpb.ReplicaReport) bool {
 	return leads(r) && ident.PeerID(r.Peer) == sh.leaderView.leader &&
 		sh.leaderView.leaderTerm == leaderTerm{r.GetEpoch().GetGeneration(), r.Term}
@@ -156,8 +157,8 @@ func (v *View) led(sh *shard, now time.Time) bool {
 	return v.connected(leader, now) && leader.replicas[sh.id()] != nil && sh.ledBy(leader.replicas[sh.id()])
 }
 
-// noteRebuild records the time of each step in the rebuild of a damaged replica (R46):
-// a suspension, a part of a snapshot, or a finished rebuild.
+// noteRebuild records when the store last made progress in rebuilding a replica with corrupt data (R46). Progress
+// means that a rebuild has begun or ended, or that its snapshot is arriving.
 func (s *store) noteRebuild(was, r *pdpb.ReplicaReport, now time.Time) {
 	if was.GetRebuilding() != r.Rebuilding || r.Rebuilding && r.Receiving != nil {
 		s.rebuildAdvancedAt = now

@@ -12,21 +12,25 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// roomMaker lets a replica drop its data before it receives a snapshot, if its disk cannot hold both (R74).
+// roomMaker handles a replica whose disk cannot hold both its old data and a new snapshot (R74). It lets the replica
+// delete the old data first.
 //
-// A damaged or outdated copy may still be all that is left of some keys, because damage in the other copies shows
-// only when they are read. So a majority of the voters must be ready without the replica, and must have passed a
-// verification since the replica ran out of space. The replica is then sealed, so that its state no longer changes.
-// It drops its data once the majority has synced all that the replica has applied.
+// That is risky, because the other replicas may have unnoticed corruption. This replica could then have the last good
+// copy of some keys. So these steps come before the deletion:
 //
-// All steps follow from reports, so a new driver just starts over.
+//  1. The other voters form a healthy majority, and their data passes a new verification.
+//  2. The replica is sealed, so that its data no longer changes.
+//  3. The majority syncs every entry that the sealed replica has applied.
+//
+// All steps follow from the stores' reports, so a new leading driver just starts over.
 type roomMaker struct {
 	view  *View
 	shard *shard
 	now   time.Time
 }
 
-// roomVerification is the verification that a shard must pass before a replica may drop its copy.
+// roomVerification tracks a verification of a shard's replicas. The verification must pass before one replica may
+// delete its data to make room for a snapshot.
 type roomVerification struct {
 	since time.Time
 	pass  *pdpb.VerifyPass // nil until the verification has ended
@@ -48,8 +52,8 @@ func (m roomMaker) instruction(s *store) (instr *pdpb.Order, decided bool) {
 		seal := &pdpb.Seal{Generation: record.Generation, Attempt: record.GetSeal().GetAttempt()}
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_Seal{Seal: seal}}, true
 	case r.GetEpoch().GetGeneration() == record.Generation && r.Applied > held:
-		// Wait for the other voters to sync. Otherwise the store would find that its copy is ahead of theirs, and
-		// would not delete the copy.
+		// This replica has applied entries that the other voters have not synced yet. Wait for them before telling
+		// the store to free the replica's disk space. The store would refuse to do so now.
 		return nil, true
 	default:
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_MakeRoom{MakeRoom: &pdpb.MakeRoom{Peer: r.Peer, HeldIndex: held}}}, true
@@ -71,7 +75,9 @@ func (m roomMaker) leader() *pdpb.ReplicaReport {
 
 func (m roomMaker) majority() int { return len(votersOf(m.shard.leaderView.peers))/2 + 1 }
 
-// heldWithout returns how far a majority of verified voters on other stores has synced the shard.
+// heldWithout returns the highest log index that stays safe if store s deletes its replica. An index is safe once a
+// majority of the voters has synced it, not counting s. Only voters whose data has passed a verification count. If
+// wal.sync is "never", the applied index is used instead of the synced one.
 func (m roomMaker) heldWithout(s *store) (uint64, error) {
 	others, err := m.readyWithout(s)
 	if err != nil {
@@ -97,8 +103,9 @@ func (m roomMaker) heldWithout(s *store) (uint64, error) {
 	return held[len(held)-m.majority()], nil
 }
 
-// readyWithout returns the stores, other than the given store, whose voters are ready. It fails unless those voters
-// can run the shard and admit a new replica ID.
+// readyWithout checks that the shard can do without store s while that store deletes its replica and rejoins. The
+// other voters must be able to serve requests and to commit the membership change. It returns the stores of those
+// voters that are ready for this, or an error.
 func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
 	v, sh := m.view, m.shard
 	switch {
@@ -123,7 +130,9 @@ func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
 	return others, nil
 }
 
-// verify requests a verification of the shard at full speed while a replica lacks room, and records the result.
+// A replica that lacks disk space for a snapshot may delete its old data only if the other replicas are intact. If
+// the shard has such a replica, verify starts a check of the replicas' data at full speed. It saves the result once
+// the check has ended.
 func (m roomMaker) verify(state *verification) {
 	room, short := &m.shard.room, m.firstShort()
 	if short == nil {
@@ -131,7 +140,8 @@ func (m roomMaker) verify(state *verification) {
 		return
 	}
 	if _, err := m.readyWithout(short); err != nil {
-		// Forget any finished verification. Its result would be outdated by the time that the other voters are ready.
+		// The shard cannot yet do without the replica that lacks disk space. Discard the result of any finished
+		// verification, so that the data is checked again when the time comes.
 		if state.record.Running == nil {
 			*room = roomVerification{}
 		}

@@ -11,14 +11,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A router can serve without the placement driver, with the routes and users that it had last. The end of its stream
-// therefore does not show that the router has stopped. The roster is the list of routers that may be serving. It
-// holds each router from the router's first state report until the router announces its stop. The roster is stored in
-// etcd for the next leader. Routers of releases that announce nothing are not listed.
+// The roster is the list of routers that may be serving. A router can serve without the placement driver, with the
+// routes and users that it had last, so losing its stream does not take it off the list. It is listed from its first
+// state report until it announces that it is stopping. Routers of releases too old to announce that are never listed.
+// The roster is stored in etcd for the next leading driver.
 //
-// A recreated container keeps its address and gets another host name. So if exactly one listed router has the address
-// of a new router, the listed router counts as replaced, unless it reports again. If several routers share an
-// address, as behind a load balancer, none counts as replaced, because a silent router may still be serving.
+// A router whose container is recreated looks like a new router: it has the same address, but another host name. So
+// when a new router has the address of exactly one listed router, the listed one counts as replaced, unless it
+// reports again. If several listed routers share the address, as behind a load balancer, none counts as replaced,
+// because any of them may still be serving.
 
 // RouterID identifies a router across its restarts.
 type RouterID struct{ Addr, Instance string }
@@ -26,20 +27,23 @@ type RouterID struct{ Addr, Instance string }
 // String names the router.
 func (id RouterID) String() string { return fmt.Sprintf("router %s (on %s)", id.Addr, id.Instance) }
 
-// rosterEntry is the latest report of a router. It is zero if the router has not reported to this leader.
+// rosterEntry holds the latest report of a router. It is the zero value for a router that is known only from etcd,
+// and has not reported to this driver yet.
 type rosterEntry struct {
 	attachment Attachment
 	state      *pdpb.RouterState
 	lastReport time.Time
-	// succeeded is set if a new router has taken this router's address since its last report.
+	// succeeded is set if this router seems to have a successor: a new router has appeared at the same address, and
+	// this one has not reported since.
 	succeeded bool
 }
 
-// RestoreRouter adds a router that an earlier leading driver has recorded.
+// RestoreRouter adds a router to the list of routers that may be serving. It is used to load the list that an earlier
+// leading driver has saved in etcd.
 func (v *View) RestoreRouter(id RouterID) { v.roster[id] = rosterEntry{} }
 
-// ApplyRouterState records the state of an attached router. It reports whether the router is new in the list that
-// Roster returns.
+// ApplyRouterState saves the latest state report of a connected router. It returns true if the router is new to the
+// roster, the list of routers that may be serving.
 func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now time.Time) bool {
 	attached := v.routers[from]
 	id := RouterID{phrase.Printable(attached.GetGrpcAddr()), phrase.Printable(state.GetInstance())}
@@ -58,8 +62,9 @@ func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now ti
 	return !known
 }
 
-// succeedRouter marks the former router at an address as replaced, if there is exactly one such router. That router
-// is not removed yet, because its stream may stay open for some seconds after its container has ended.
+// succeedRouter is called when a new router appears at an address. If exactly one older router has that address, the
+// older router is marked as replaced. It stays listed for now, because its stream may stay open for some seconds
+// after its container has ended.
 func (v *View) succeedRouter(addr string) {
 	holders := slices.DeleteFunc(v.Roster(), func(id RouterID) bool { return id.Addr != addr || v.roster[id].succeeded })
 	if len(holders) == 1 {
@@ -73,21 +78,23 @@ func (v *View) routerReplaced(r rosterEntry, now time.Time) bool {
 	return r.succeeded && !v.routerPresent(r, now)
 }
 
-// Roster lists the routers that may be serving, in order.
+// Roster lists the routers that may be serving, ordered by address.
 func (v *View) Roster() []RouterID {
 	return slices.SortedFunc(maps.Keys(v.roster), func(a, b RouterID) int {
 		return cmp.Or(cmp.Compare(a.Addr, b.Addr), cmp.Compare(a.Instance, b.Instance))
 	})
 }
 
-// ExpireRouters removes the routers that were replaced, or have been silent for lostRouterShown.
+// ExpireRouters forgets the routers that were replaced, or have been silent for longer than the duration
+// lostRouterShown.
 func (v *View) ExpireRouters(now time.Time) {
 	maps.DeleteFunc(v.roster, func(_ RouterID, r rosterEntry) bool {
 		return v.routerReplaced(r, now) || v.routerSilence(r, now) > lostRouterShown
 	})
 }
 
-// ForgetRouter removes the silent routers at the given address, and returns how many it removed.
+// ForgetRouter makes the driver forget the routers at the given address that have stopped reporting. It returns their
+// number.
 func (v *View) ForgetRouter(addr string, now time.Time) int {
 	before := len(v.roster)
 	maps.DeleteFunc(v.roster, func(id RouterID, r rosterEntry) bool { return id.Addr == addr && !v.routerPresent(r, now) })
@@ -122,7 +129,8 @@ func (v *View) Unconfirmed(revision uint64, now time.Time) (all []*pdpb.Unconfir
 	return all, expected
 }
 
-// routersWithoutState lists the addresses of the attached routers for which no state report is recorded.
+// routersWithoutState lists the addresses of the routers that are connected, but have not reported their state.
+// Routers of old releases never report it.
 func (v *View) routersWithoutState() []string {
 	others := maps.Clone(v.routers)
 	for _, r := range v.roster {

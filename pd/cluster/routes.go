@@ -41,12 +41,13 @@ func (v *View) Routes(from *pdpb.RouteVersion, now time.Time) *pdpb.RouteUpdate 
 	return update
 }
 
-// RouteVersion is the version of the latest change.
+// RouteVersion returns the current version of the route table.
 func (v *View) RouteVersion() *pdpb.RouteVersion {
 	return &pdpb.RouteVersion{Revision: v.revision, Counter: v.changes}
 }
 
-// shown returns a store's record with its current state.
+// shown returns a copy of a store's etcd record, for sending to clients. If the store has stopped reporting, the
+// copy's State is changed to DISCONNECTED or DOWN.
 func (v *View) shown(s *store, now time.Time) *metapb.Store {
 	shown := proto.CloneOf(s.record)
 	shown.State = v.state(s, now)
@@ -64,7 +65,8 @@ func (v *View) SetPDs(addrs []string) {
 // PDs lists the addresses of the live placement drivers.
 func (v *View) PDs() []string { return v.pds }
 
-// AttachRouter lists a router until DetachRouter.
+// AttachRouter adds a router to the list of connected routers. It returns the handle for UpdateRouter and
+// DetachRouter.
 func (v *View) AttachRouter(r *pdpb.RouterReport) Attachment {
 	v.attachments++
 	v.routers[v.attachments] = r
@@ -72,7 +74,8 @@ func (v *View) AttachRouter(r *pdpb.RouterReport) Attachment {
 	return v.attachments
 }
 
-// UpdateRouter records an attached router's description. A report may arrive after DetachRouter.
+// UpdateRouter saves a connected router's latest report about itself. It ignores the report if the router has already
+// disconnected.
 func (v *View) UpdateRouter(a Attachment, r *pdpb.RouterReport) {
 	if former, attached := v.routers[a]; attached && !proto.Equal(former, r) {
 		v.routers[a] = r
@@ -80,13 +83,13 @@ func (v *View) UpdateRouter(a Attachment, r *pdpb.RouterReport) {
 	}
 }
 
-// DetachRouter ends an attachment.
+// DetachRouter removes a router from the list of connected routers.
 func (v *View) DetachRouter(a Attachment) {
 	delete(v.routers, a)
 	v.touchDirectory()
 }
 
-// Routers lists the attached routers, the longest attached first.
+// Routers lists the routers that are connected to this driver, in the order in which they connected.
 func (v *View) Routers() []*pdpb.RouterReport {
 	var all []*pdpb.RouterReport
 	for _, a := range slices.Sorted(maps.Keys(v.routers)) {
@@ -114,8 +117,8 @@ func (v *View) refreshRoute(sh *shard) {
 	sh.route, sh.changed = route, v.changes
 }
 
-// currentRoute builds the shard's route from what the replicas have reported (leaderView). If the record in etcd has
-// a later generation than the reports, the record is used instead.
+// currentRoute builds the shard's route from the leader and members that the replicas have reported. If those reports
+// are of an older generation than the record in etcd, the route has the record's members and no leader.
 func (sh *shard) currentRoute() *pdpb.Route {
 	p, lv := sh.record, &sh.leaderView
 	route := &pdpb.Route{
@@ -133,9 +136,9 @@ func (sh *shard) currentRoute() *pdpb.Route {
 	return route
 }
 
-// presumed guesses the shard's members from the shard's record. The result has those first members of the generation
-// whose stores are still in the record. It also has the stores that were added later, whose replica IDs are unknown.
-// Only a leader's report gives the actual members.
+// presumed guesses the shard's members from its record in etcd, for use until a leader reports the actual members. It
+// returns one peer for each store that the record lists. The replica ID is known only for the stores with which the
+// generation started, and is zero for those added later.
 func (sh *shard) presumed() []*metapb.Peer {
 	if sh.record.Formation == nil {
 		return nil

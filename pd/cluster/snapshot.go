@@ -14,35 +14,37 @@ import (
 // may be read without the view's lock.
 type Snapshot struct {
 	At time.Time
-	// Revision identifies the leadership term.
+	// Revision is the number of this placement driver's current term as leader. Each new leader has a higher number.
 	Revision uint64
-	// Settled is set if the schedulers may plan. Otherwise Obstacle says why not: for example, not all stores have
-	// reported in this term yet.
+	// Settled is true if the driver knows enough about the cluster to schedule changes. Otherwise Obstacle gives the
+	// reason. For example, a new leading driver may not have heard from all stores yet.
 	Settled  bool
 	Obstacle string
 	// Stores and Shards are sorted by id.
 	Stores []StoreInfo
 	Shards []ShardInfo
-	// BrokenLinks are the links between stores that carry no messages. Usually there are none.
+	// BrokenLinks says which stores cannot reach which other stores. It is usually empty.
 	BrokenLinks BrokenLinks
 	// SplitHazard says why a split could break client programs that write several keys atomically. It is empty if
 	// there is no such risk (S28).
 	SplitHazard string
 	Origins     Origins
 
-	// place is indexed by store ID, and holds the store's index in Stores plus one. IDs count up from one, so the
-	// slice has few gaps.
+	// place maps a store ID to that store's index in Stores, plus one. Zero means that there is no such store. A
+	// slice works as the map because store IDs count up from one.
 	place []int32
 }
 
-// StoreInfo is one store.
+// StoreInfo describes one store in a Snapshot of the cluster.
 type StoreInfo struct {
 	ID    ident.StoreID
 	State metapb.StoreState
-	// Draining is recorded in etcd, so it holds even while the store is down.
+	// Draining says that all replicas are to be moved off the store. Unlike State, it shows this even while the store
+	// is down.
 	Draining bool
 	Labels   map[string]string
-	// Kernel identifies the store's machine. It is empty if unknown.
+	// Kernel is an ID of the running OS kernel, so stores on the same machine have the same value. It is empty if
+	// unknown.
 	Kernel string
 	// Weight is the store's relative share of the load. A store of weight 2 carries twice as much as a store of
 	// weight 1.
@@ -53,7 +55,8 @@ type StoreInfo struct {
 	// takes a column family. MaxReplicas is the store's own limit, or zero if the store reports no limit.
 	Replicas, MaxReplicas int
 
-	// Conditions decide whether the store may lead shards and host replicas.
+	// Conditions are the store's current problems, such as slowness. They decide whether it may lead shards and host
+	// replicas.
 	Conditions fitness.Conditions
 	// Absent says that the store's heartbeat stream has ended, so the store may be stopping.
 	Absent bool
@@ -64,12 +67,13 @@ type StoreInfo struct {
 
 	// SteadyFor is how long the store has reported without a break.
 	SteadyFor time.Duration
-	// FirstPages counts the first pages that the store has served for scans over all shards, and Overloads the
-	// requests that it has refused for overload. Both count from the start of its process.
+	// FirstPages measures how often clients start a scan of the whole cluster. It counts the first result pages that
+	// this store has served for such scans. Overloads counts the requests refused due to overload. Both counters
+	// restart at zero when the store restarts.
 	FirstPages, Overloads uint64
 }
 
-// ShardInfo is one shard.
+// ShardInfo describes one shard in a Snapshot of the cluster.
 type ShardInfo struct {
 	ID         ident.ShardID
 	Generation uint32
@@ -80,7 +84,7 @@ type ShardInfo struct {
 	Conf  uint64
 	Joint bool
 	Peers []PeerInfo
-	// Hosts are the allowed stores, which the shard's record permits to host a voter (R23).
+	// Hosts are the stores that may have a voter of the shard, according to the shard's record in etcd (R23).
 	Hosts []ident.StoreID
 	// Waiting are the IDs of empty replicas that wait to join the group.
 	Waiting []ident.PeerID
@@ -98,17 +102,17 @@ type ShardInfo struct {
 type PeerInfo struct {
 	ID   ident.PeerID
 	Role metapb.PeerRole
-	// Live is set if the store is connected and runs a replica with this ID, unless the replica needs a snapshot or
-	// is cut off from the leader. Away is how long the store has been connected without having the replica.
+	// Live is set if the replica runs on a connected store, can reach the leader, and needs no snapshot. Away is how
+	// long the replica has been missing from its store. It is zero while the store is disconnected.
 	Live bool
 	Away time.Duration
 	// CaughtUp is set if the replica is live, is not suspended, and has nearly all entries that the leader has committed.
 	CaughtUp bool
-	// Progress of an incoming snapshot.
+	// ReceivedBytes and TotalBytes give the progress of a snapshot that the replica is receiving.
 	ReceivedBytes, TotalBytes uint64
 }
 
-// NewSnapshot indexes the stores, which must be sorted by id.
+// NewSnapshot completes a Snapshot with the table for looking up stores by ID. The stores must be sorted by ID.
 func NewSnapshot(snap Snapshot) *Snapshot {
 	if n := len(snap.Stores); n > 0 {
 		snap.place = make([]int32, snap.Stores[n-1].ID+1)
@@ -127,7 +131,7 @@ func (snap *Snapshot) Place(id ident.StoreID) int {
 	return int(snap.place[id]) - 1
 }
 
-// Store is the named store, nil if there is none.
+// Store returns the store with the given ID, or nil if there is none.
 func (snap *Snapshot) Store(id ident.StoreID) *StoreInfo {
 	if i := snap.Place(id); i >= 0 {
 		return &snap.Stores[i]
@@ -144,7 +148,7 @@ func (snap *Snapshot) Index(id ident.ShardID) int {
 	return i
 }
 
-// Shard is the named shard, nil if there is none.
+// Shard returns the shard with the given ID, or nil if there is none.
 func (snap *Snapshot) Shard(id ident.ShardID) *ShardInfo {
 	if i := snap.Index(id); i >= 0 {
 		return &snap.Shards[i]
@@ -152,8 +156,7 @@ func (snap *Snapshot) Shard(id ident.ShardID) *ShardInfo {
 	return nil
 }
 
-// Hosts counts the stores that can be given replicas, now or when they are
-// back.
+// Hosts counts the stores that can be given replicas, including stores that are only temporarily unavailable.
 func (snap *Snapshot) Hosts() (n int) {
 	for i := range snap.Stores {
 		if snap.Stores[i].MayHost() {
@@ -163,7 +166,7 @@ func (snap *Snapshot) Hosts() (n int) {
 	return n
 }
 
-// MayHost reports whether the store counts towards the possible number of replicas.
+// MayHost reports whether the store can be given replicas, now or after it reconnects.
 func (s *StoreInfo) MayHost() bool { return !s.Gone() && !s.Draining && s.Weight > 0 }
 
 // Connected reports whether the store is sending reports.
@@ -176,7 +179,7 @@ func (s *StoreInfo) Gone() bool {
 	return s.State == metapb.StoreState_STORE_STATE_DOWN || s.State == metapb.StoreState_STORE_STATE_REMOVED
 }
 
-// Votes reports whether the peer is a voter. In a joint configuration, only the incoming half counts.
+// Votes reports whether the peer is a voter. A voter that is leaving in a joint configuration does not count.
 func (p *PeerInfo) Votes() bool { return p.Role == metapb.PeerRole_PEER_ROLE_VOTER }
 
 // Learns reports whether the peer is a learner.
@@ -185,7 +188,7 @@ func (p *PeerInfo) Learns() bool { return p.Role == metapb.PeerRole_PEER_ROLE_LE
 // Store returns the store that hosts the peer.
 func (p *PeerInfo) Store() ident.StoreID { return p.ID.Store() }
 
-// Peer is the member on a store, nil if there is none.
+// Peer returns the shard's replica on the given store, or nil if there is none.
 func (sh *ShardInfo) Peer(on ident.StoreID) *PeerInfo {
 	for i := range sh.Peers {
 		if sh.Peers[i].Store() == on {
@@ -195,7 +198,8 @@ func (sh *ShardInfo) Peer(on ident.StoreID) *PeerInfo {
 	return nil
 }
 
-// Voters counts all voters, and the voters that have PeerInfo.Live set.
+// Voters returns the number of the shard's voters, and how many of them are live. A live voter is running, can reach
+// the leader, and needs no snapshot.
 func (sh *ShardInfo) Voters() (all, live int) {
 	for i := range sh.Peers {
 		if p := &sh.Peers[i]; p.Votes() {
@@ -208,7 +212,8 @@ func (sh *ShardInfo) Voters() (all, live int) {
 	return all, live
 }
 
-// LiveVoters lists the stores of the voters that have PeerInfo.Live set.
+// LiveVoters lists the stores of the shard's live voters. A live voter is running, can reach the leader, and needs no
+// snapshot.
 func (sh *ShardInfo) LiveVoters() []ident.StoreID {
 	var stores []ident.StoreID
 	for i := range sh.Peers {

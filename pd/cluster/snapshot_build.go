@@ -31,13 +31,15 @@ func (v *View) Snapshot(now time.Time) *Snapshot {
 	return NewSnapshot(snap)
 }
 
-// unsettled says why the schedulers may plan nothing for the whole cluster. It returns "" if they may plan.
+// unsettled returns the reason why scheduling must wait in the whole cluster, or "" if the schedulers may plan.
 func (v *View) unsettled(now time.Time) string {
 	if !v.bootstrapped {
 		return "the initial shards have not been created yet"
 	}
 	for _, sh := range v.shards {
-		if sh.ahead() { // If etcd lacks a recovery or split of this shard, it may have lost other records too (R40).
+		// If etcd has lost the record of a recovery or split of this shard, other records may be outdated too. Stop
+		// all scheduling in that case (R40).
+		if sh.ahead() {
 			return "etcd was restored from an old copy: shards run in generations that etcd does not record, or have split"
 		}
 	}
@@ -77,7 +79,8 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 	return info
 }
 
-// labels returns the store's own labels, overridden by those of an administrator.
+// labels merges the labels from the store's --label flags with those that an administrator has set, which take
+// precedence. An empty value removes a label.
 func labels(s *metapb.Store) map[string]string {
 	all := make(map[string]string, len(s.Labels)+len(s.GivenLabels))
 	for _, from := range []map[string]string{s.Labels, s.GivenLabels} {
@@ -184,8 +187,8 @@ func caughtUp(leader *pdpb.ReplicaReport, peer uint64) bool {
 	return false
 }
 
-// awayFor returns how long a member's replica has been missing from a connected store. Time in which the store is
-// disconnected does not count, because the replica may return or rejoin together with the store.
+// awayFor returns how long a member's replica has been missing from a connected store. The replica of a disconnected
+// store does not count as missing, because it may come back when the store does.
 func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Duration {
 	since, before := sh.away[peer]
 	switch {
@@ -193,7 +196,8 @@ func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Dur
 		delete(sh.away, peer)
 		return 0
 	case !before:
-		// Reset a map that has grown large. That is cheaper than deleting the IDs of removed replicas one by one.
+		// Start a new map if there is none, or if it has grown large. That is a cheap way to drop the entries of
+		// removed replicas.
 		if sh.away == nil || len(sh.away) > 64 {
 			sh.away = make(map[ident.PeerID]time.Time)
 		}
@@ -206,7 +210,7 @@ func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Dur
 // waiting lists the empty replicas that wait to join the group.
 func (v *View) waiting(sh *shard, now time.Time) []ident.PeerID {
 	if len(sh.record.Stores) == len(sh.leaderView.peers) {
-		return nil // the usual case: all allowed stores are members
+		return nil // the usual case: every store in the shard's record is a member already
 	}
 	var names []ident.PeerID
 	for _, id := range sh.record.Stores {

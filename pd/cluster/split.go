@@ -14,21 +14,22 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A split replaces a shard, the parent, by two children (docs/internals/split.md). Its state is in
-// the parent's record, and each step is written there before stores are instructed:
+// A split replaces a shard, the parent, by two children (docs/internals/split.md). The parent "ends" when it applies
+// the log entry that hands its range over to the children. The split's state is in the parent's record, and each step
+// is written there before stores are instructed:
 //
-//	BUILDING  the stores copy the parent                   then READY or VOID
-//	READY     the leader is told to end the parent         then ENDED or VOID
-//	ENDED     a store has proof of the end; children serve then DONE
+//	BUILDING  the stores copy the parent                      then READY or VOID
+//	READY     the leader is told to end the parent            then ENDED or VOID
+//	ENDED     a store has proof of the end; children serve    then DONE
 //	DONE      the parent's replicas are discarded
-//	VOID      the children's replicas are discarded
+//	VOID      abandoned; the children's replicas are discarded
 //
-// Only READY is uncertain: the parent may have ended, and its children may serve, before the driver
-// hears of it. So READY becomes VOID only when the end can no longer count: the parent has applied a
-// higher fence, or a recovery has found a majority without it (S18).
+// Only READY is uncertain: the parent may have ended, and its children may serve, before the driver hears of it. So
+// READY becomes VOID only when the handover is ruled out. Either the parent has applied a higher fence, or a recovery
+// has sealed a majority on which the parent had not ended (S18).
 //
-// View.shards holds the shards that serve. A parent that has ended, and a child that has not begun,
-// are in View.dormant, where routes, health and the schedulers do not see them.
+// View.shards holds the shards that serve. A parent that has ended, and a child that has not begun, are in
+// View.dormant, where routes, health and the schedulers do not see them.
 
 // SplitStep holds the next record of a split's parent, and the children's records if they change too. One etcd
 // transaction writes them all.
@@ -50,7 +51,7 @@ func (v *View) SplitSteps(now time.Time) (steps []SplitStep) {
 // Splitting reports whether any split is under way.
 func (v *View) Splitting() bool { return len(v.splits) > 0 }
 
-// splitting lists the parents of the splits that are under way, by ID.
+// splitting lists the shards that are being split, ordered by ID.
 func (v *View) splitting() []*shard { return sortShards(v.splits) }
 
 func (sh *shard) splitState() metapb.SplitState { return sh.record.GetSplit().GetState() }
@@ -102,10 +103,13 @@ func (v *View) afterBuilding(sh *shard, now time.Time) *metapb.Shard {
 	return next
 }
 
-// afterReady returns the next record of a READY split that is being abandoned, or nil. Abandoning takes two steps,
-// because the instruction to end the parent may be in flight. First the reason is recorded, and the leader is told to
-// raise the fence instead of ending the parent. The split becomes VOID once that fence is applied. If the parent's
-// end is applied first, the split completes.
+// afterReady decides whether a split that has finished copying (state READY) must be abandoned, and if so takes the
+// next step. It returns the updated shard record, or nil if no step is due.
+//
+// Abandoning takes two steps, because the shard's leader may already have been told to switch to the new shards.
+// First the reason is recorded, and the leader is told to apply a higher fence, which invalidates the instruction to
+// switch. Once the fence is applied, the split becomes VOID. If the switch comes first, the split completes after
+// all.
 func (v *View) afterReady(sh *shard, now time.Time) *metapb.Shard {
 	reason := sh.record.Split.CancelReason
 	if v.fencedOff(sh) {
@@ -123,10 +127,12 @@ func (v *View) afterReady(sh *shard, now time.Time) *metapb.Shard {
 	return nil
 }
 
-// fencedOff reports whether a replica has applied a fence higher than the split's, which proves that the split cannot
-// end the shard. The shard did not end before that fence, because no entry takes effect after the end. The shard
-// cannot end later either: the fence invalidates the EndShard instruction in this generation, and that instruction is
-// valid in no other generation.
+// fencedOff reports whether a replica has applied a fence higher than the split's fence. If so, the split can never
+// complete.
+//
+// A split completes with the log entry EndShard, after which the shard applies nothing more. The higher fence was
+// applied, so EndShard cannot have come before it. EndShard cannot come later either: the fence invalidates it in
+// this generation, and no other generation accepts it.
 func (v *View) fencedOff(sh *shard) bool {
 	reports := v.reportsOf(sh.id())
 	return slices.ContainsFunc(sh.record.Stores, func(store uint64) bool {
@@ -166,8 +172,8 @@ func (sh *shard) votersAreStores() bool {
 	})
 }
 
-// splitReport returns a store's report about the split attempt in the shard's record, or nil if there is no such
-// report.
+// splitReport returns a store's report about the current attempt to split the shard, or nil. Reports about other
+// attempts are ignored.
 func (v *View) splitReport(sh *shard, store ident.StoreID) *pdpb.SplitReport {
 	if r := v.reportsOf(sh.id())(store).GetSplit(); sh.record.Split.HasChild(r.GetChild()) {
 		return r
@@ -175,8 +181,8 @@ func (v *View) splitReport(sh *shard, store ident.StoreID) *pdpb.SplitReport {
 	return nil
 }
 
-// whyCopiesDiffer compares the copies that the stores have completed for a split (S9). It describes a difference, or
-// returns "" if the copies are equal.
+// whyCopiesDiffer checks that all stores have copied the same data into the new shards of a split (S9). It describes
+// a difference, or returns "" if there is none. Stores that are still copying are skipped.
 func (v *View) whyCopiesDiffer(sh *shard) string {
 	var first *pdpb.SplitReport
 	var firstStore ident.StoreID
@@ -200,8 +206,8 @@ type splitPace struct {
 	copied       uint64
 	leastBacklog uint64
 	progressed   time.Time
-	// firstCopied is the number of bytes that had been copied at the time firstSeen. The rate of the copy is measured
-	// from that time.
+	// These two fields are the starting point for measuring the split's copy rate. firstSeen is when this driver
+	// first saw the split's progress. firstCopied is the number of bytes copied by then.
 	firstCopied uint64
 	firstSeen   time.Time
 }
@@ -223,8 +229,8 @@ func (v *View) stalled(sh *shard, now time.Time) bool {
 	return now.Sub(p.progressed) > splitStallTime
 }
 
-// noteEnd records a store's proof that a split has ended a shard (S16). A proof never expires. Only a proof from the
-// same or a later generation replaces it.
+// noteEnd saves a store's report that a shard has ended in a split, so that the new shards take over (S16). The end
+// is durable, so this proof never expires. Only a proof from the same or a later generation replaces it.
 func (v *View) noteEnd(proof *pdpb.EndProof) {
 	if proof == nil {
 		return
@@ -234,13 +240,14 @@ func (v *View) noteEnd(proof *pdpb.EndProof) {
 	}
 }
 
-// endProven reports whether a store has sent proof that the split attempt in the shard's record has ended the shard.
+// endProven reports whether a store has sent proof that the split in the shard's record has taken effect: the shard
+// has handed its range over to its children.
 func (sh *shard) endProven() bool {
 	return sh.end.GetGeneration() == sh.record.Generation && sh.record.Split.HasChild(sh.end.GetChild())
 }
 
-// endedUnrecorded reports whether a split has ended the shard, although the shard's record has no such split in the
-// state READY or later (S5).
+// endedUnrecorded reports whether a split of the shard has taken effect without etcd knowing of it. A split is always
+// recorded as READY before it takes effect (S5), so true means that etcd has lost that record.
 func (sh *shard) endedUnrecorded() bool {
 	if sh.end == nil || sh.end.Generation < sh.record.Generation {
 		return false
@@ -248,8 +255,8 @@ func (sh *shard) endedUnrecorded() bool {
 	return !sh.endProven() || sh.splitState() != metapb.SplitState_SPLIT_STATE_READY && !sh.record.Split.Ended()
 }
 
-// ended returns the step that gives the parent's range to its children. The step also cancels any recovery of the
-// parent.
+// ended returns the updated etcd records for a shard that has split, and for the children that take over its range.
+// Any running recovery of the old shard is cancelled.
 func (sh *shard) ended() SplitStep {
 	next := proto.CloneOf(sh.record)
 	if sh.sealing() {
@@ -299,8 +306,9 @@ func voided(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
 	return next
 }
 
-// cancelled returns the record that cancels a pending split. A BUILDING split becomes VOID at once. A READY split may
-// already have ended the parent, so only the reason is recorded (see afterReady).
+// cancelled returns a copy of the shard's record in which the pending split is cancelled. A split that is still
+// copying (BUILDING) is abandoned at once. A split that has finished copying (READY) may already have taken effect.
+// So only the reason is recorded, and afterReady abandons the split once that is safe.
 func cancelled(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
 	if record.Split.State == metapb.SplitState_SPLIT_STATE_BUILDING {
 		return voided(record, why, now)
@@ -310,7 +318,8 @@ func cancelled(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
 	return next
 }
 
-// CancelSplit returns the record that gives up a shard's split, or an error if the split cannot be cancelled.
+// CancelSplit returns the shard's updated record, in which its split is cancelled. It returns an error if the split
+// cannot be cancelled.
 func (v *View) CancelSplit(id ident.ShardID, why string, now time.Time) (*metapb.Shard, error) {
 	switch sh := v.splits[id]; {
 	case sh == nil:
@@ -332,7 +341,8 @@ func (v *View) anyShard(id ident.ShardID) *shard {
 	return v.dormant[id]
 }
 
-// file updates the view's maps of serving, dormant and splitting shards after a shard's record has changed.
+// file puts a shard into the right maps after its record has changed. It goes into v.shards if it serves requests,
+// and otherwise into v.dormant. During a split it is also in v.splits.
 func (v *View) file(sh *shard, was *metapb.Shard, now time.Time) {
 	id, split := sh.id(), sh.record.Split
 	if split.GetAttempt() != was.GetSplit().GetAttempt() {
@@ -358,8 +368,9 @@ func (v *View) file(sh *shard, was *metapb.Shard, now time.Time) {
 	}
 }
 
-// observeEarlierReports applies the reports that stores sent about a split's child before the child served. Stores
-// report only changes, so they would not repeat these reports.
+// observeEarlierReports is called when a new shard begins to serve after a split. Stores may have reported on the
+// shard before that, and this method now processes those reports. Stores report only changes, so they would not send
+// them again.
 func (v *View) observeEarlierReports(sh *shard, now time.Time) {
 	if sh.record.Parent == 0 {
 		return

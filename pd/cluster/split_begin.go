@@ -29,10 +29,11 @@ type SplitLimits struct {
 
 func (l SplitLimits) diskStop() float64 { return cmp.Or(l.DiskStop, 1) }
 
-// SetSplitLimits replaces the limits.
+// SetSplitLimits sets the maximum disk usage and replica count of a store. A split is refused if it would take a
+// store beyond either limit.
 func (v *View) SetSplitLimits(l SplitLimits) { v.splitLimits = l }
 
-// MaySplit returns why a shard cannot be split now, or nil (S4, S5).
+// MaySplit returns nil if the shard can be split now, and otherwise the reason why not (S4, S5).
 func (v *View) MaySplit(id ident.ShardID, now time.Time) error {
 	sh := v.anyShard(id)
 	switch {
@@ -53,8 +54,9 @@ func (v *View) MaySplit(id ident.ShardID, now time.Time) error {
 	return nil
 }
 
-// checkSplitCluster returns why no shard may split now. An etcd that was restored from an old copy could give
-// out a shard ID twice, so every store must have reported, and must have only shards that etcd knows.
+// checkSplitCluster returns an error if no shard of the cluster may split now. A split needs new shard IDs, and an
+// etcd that was restored from an old copy could hand out IDs that are in use. To rule that out, every store must have
+// reported, and must have only shards that etcd knows.
 func (v *View) checkSplitCluster(now time.Time) error {
 	if v.Level() < level.Split {
 		return fmt.Errorf("splits need feature level %d, and the cluster is at level %d; `miructl cluster level` shows what blocks the raise",
@@ -112,7 +114,7 @@ func (v *View) checkSplitShard(sh *shard, now time.Time) error {
 	return nil
 }
 
-// leaderReport is nil if the shard has no known leader.
+// leaderReport returns the latest report of the shard's leader, or nil if no leader is known.
 func (v *View) leaderReport(sh *shard) *pdpb.ReplicaReport {
 	return v.reportsOf(sh.id())(sh.leaderView.leader.Store())
 }
@@ -153,7 +155,7 @@ func diskUse(stats *pdpb.StoreStats, more uint64) float64 {
 	return float64(capacity-min(capacity, stats.AvailableBytes)+more) / float64(capacity)
 }
 
-// HighestShard is the highest shard ID in a record or a report.
+// HighestShard returns the highest shard ID that etcd records or any store reports.
 func (v *View) HighestShard() (highest ident.ShardID) {
 	ids := slices.Concat(slices.Collect(maps.Keys(v.shards)), slices.Collect(maps.Keys(v.dormant)))
 	for _, s := range v.stores {
@@ -162,16 +164,17 @@ func (v *View) HighestShard() (highest ident.ShardID) {
 	return slices.Max(append(ids, 0))
 }
 
-// SplitOrigin says who begins a split, why, and where.
+// SplitOrigin says who has asked for a split, why, and at which hash the shard is to be split.
 type SplitOrigin struct {
 	By, Why          string
 	Operation, Nonce uint64
-	// Cut is the last hash of the first child. Zero means the middle.
+	// Cut is the hash at which the shard is split. The first new shard gets the hashes up to and including Cut. If
+	// Cut is zero, the shard's range is halved.
 	Cut partition.Hash
 }
 
-// BeginSplit returns the first step of a split. The shard must have passed MaySplit. The parameter first is the ID of
-// the first child, and the second child gets the next ID.
+// BeginSplit returns the etcd records that start a split. MaySplit must have returned nil for the shard. The two new
+// shards get the IDs "first" and "first"+1.
 func (v *View) BeginSplit(id, first ident.ShardID, origin SplitOrigin, now time.Time) SplitStep {
 	sh := v.shards[id]
 	next, whole := proto.CloneOf(sh.record), sh.record.Range

@@ -7,9 +7,9 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// splitHazard says why a split can break programs; empty if it cannot. Atomic batches and MSETNX
-// accept keys that merely share a shard. Once a split has separated such keys, only a transaction
-// over several shards keeps them working, and both the stores and the router must support it (S28).
+// splitHazard says why a split could break client applications, or returns "". Atomic batches and MSETNX work on any
+// keys that happen to be in one shard. If a split separates those keys, the same commands need a transaction over
+// several shards. Both the stores and the routers must support such transactions (S28).
 func (v *View) splitHazard() string {
 	if !v.hasTransactions() {
 		return fmt.Sprintf("the cluster is below feature level %d", level.Transactions)
@@ -20,7 +20,8 @@ func (v *View) splitHazard() string {
 	return ""
 }
 
-// SplitBreaksPrograms reports whether the split of a shard needs an administrator's confirmation.
+// SplitBreaksPrograms reports whether splitting the shard could break applications that write several keys
+// atomically. Such a split needs an administrator's confirmation.
 func (v *View) SplitBreaksPrograms(id ident.ShardID) bool {
 	sh := v.anyShard(id)
 	return sh == nil || v.splitHazard() != "" || v.shardLevel(sh) < level.Transactions

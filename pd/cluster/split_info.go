@@ -14,11 +14,11 @@ import (
 // SplitInfo is what the split scheduler needs to know of a shard. All of it follows from records
 // and current reports, so a new leading driver decides as the previous one did.
 type SplitInfo struct {
-	// Range has the shard's hashes.
+	// Range is the range of key hashes that the shard serves.
 	Range partition.Range
-	// Running is set while the stores copy the shard for a split, or the split is about to end it.
+	// Running is set from the start of a split until the children take over or the split is abandoned.
 	Running bool
-	// LacksTransactions is set if the shard has not reached the feature level of transactions over several shards.
+	// LacksTransactions is set if the shard's feature level is too low for transactions over several shards.
 	LacksTransactions bool
 	// Failures counts the attempts to split the shard that were given up. The next three fields describe the latest
 	// of these attempts.
@@ -26,9 +26,9 @@ type SplitInfo struct {
 	FailedAt time.Time
 	Failure  string
 	Diverged bool
-	// ParentBytes is the size of the shard's parent at the time of the split, or zero for an initial shard. The other
-	// two fields describe the rest of the parent's range: SiblingBytes is its current size, and SiblingHashes its
-	// number of hashes.
+	// ParentBytes is the size, at the time of the split, of the shard that this shard was split from. The sibling is
+	// the other shard from that split, together with its descendants. SiblingBytes is the sibling's current size, and
+	// SiblingHashes is the width of its hash range. All three fields are zero for an initial shard.
 	ParentBytes, SiblingBytes, SiblingHashes uint64
 	// Namespaces lists the namespaces that lie wholly in this shard, by ascending hash.
 	Namespaces []NamespaceInfo
@@ -52,7 +52,8 @@ func (v *View) splitInfo(sh *shard) SplitInfo {
 	return info
 }
 
-// childBytes sums the sizes of the shards that serve the range of a parent, apart from one child.
+// childBytes returns the total size of all shards that descend from the given parent through splits. It leaves out
+// the child that is passed as the second argument.
 func (v *View) childBytes(parent, except *shard) (bytes uint64) {
 	for _, c := range parent.record.GetSplit().GetChildren() {
 		switch child := v.anyShard(ident.ShardID(c.Shard)); {
@@ -77,7 +78,7 @@ func (v *View) SplitBacklog(now time.Time) (running int, bytes uint64) {
 	return len(v.splits), bytes
 }
 
-// WhyNoShard explains an ID that names no serving shard.
+// WhyNoShard returns a message that says why no shard with the given ID serves requests.
 func (v *View) WhyNoShard(id ident.ShardID) string {
 	switch sh := v.dormant[id]; {
 	case sh == nil:

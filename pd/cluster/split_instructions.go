@@ -36,15 +36,16 @@ func (v *View) splitInstruction(sh *shard, s *store) *pdpb.Order {
 	return instr
 }
 
-// awaitsMark reports whether all stores are prepared, and wait for the log entry that marks where their copies
-// begin (S7).
+// awaitsMark reports whether all stores of the shard are prepared for its split. They then wait for the Mark log
+// entry, which makes them all copy the shard at the same log index (S7).
 func (v *View) awaitsMark(sh *shard) bool {
 	return !slices.ContainsFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool {
 		return v.splitReport(sh, id).GetStage() != pdpb.SplitStage_SPLIT_STAGE_PREPARED
 	})
 }
 
-// discards returns instructions to discard the store's replicas that splits have left over, ordered by shard.
+// discards returns instructions for the store to discard replicas that are obsolete after a completed or abandoned
+// split. They are ordered by shard.
 func (v *View) discards(s *store) (all []*pdpb.Order) {
 	leftOver := map[ident.ShardID]*shard{}
 	for id, r := range s.replicas {
@@ -73,9 +74,11 @@ func (v *View) isLeftOver(sh *shard, s *store, r *pdpb.ReplicaReport) bool {
 	case r.GetEpoch().GetGeneration() == 0:
 		return true
 	}
-	// The child has started although etcd does not record that. If etcd was restored from an old copy, the child may
-	// hold the only data. So the child stays until two things hold: a recovery of the parent has overruled the split
-	// (S18), and this store no longer has the parent replica that applied the split.
+	// The store reports that this child of a split has started, but etcd says that it never did. etcd may have been
+	// restored from an old copy, and discarding the child could lose data. So keep the replica until both of these
+	// hold (S18):
+	//   - A recovery of the parent has cancelled the split.
+	//   - This store's replica of the parent is gone, or has joined the recovered generation.
 	own := s.replicas[parent.id()]
 	return parent.record.Version > sh.record.Version && (own == nil || own.GetEpoch().GetGeneration() > r.Epoch.Generation)
 }

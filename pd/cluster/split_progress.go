@@ -27,7 +27,8 @@ func SplitStepNames() []string {
 	return []string{"prepare the stores", "copy the keys", "catch up with new writes", "switch to the new shards", "discard the old shard"}
 }
 
-// pendingStep returns the step of a split that is building or ready, and what it waits for.
+// pendingStep returns which step a split has reached, and a text that says what the split waits for. The split must
+// be in the state BUILDING or READY.
 func (v *View) pendingStep(sh *shard, now time.Time) (step int, waits string) {
 	switch split := sh.record.Split; {
 	case split.State == metapb.SplitState_SPLIT_STATE_BUILDING:
@@ -42,8 +43,8 @@ func (v *View) pendingStep(sh *shard, now time.Time) (step int, waits string) {
 	return stepSwitch, "the shard is about to end"
 }
 
-// buildingStep returns the step that the slowest store has reached, and a text that says what this store waits for.
-// The text is empty if the split is ready (S11).
+// buildingStep returns which step of a split the slowest store has reached, and a text that says what this store
+// waits for. The text is empty once the children are ready to take over (S11).
 func (v *View) buildingStep(sh *shard, now time.Time) (step int, waits string) {
 	step = stepSwitch
 	for _, id := range storeIDs(sh.record.Stores) {
@@ -85,8 +86,8 @@ func (v *View) storeStep(sh *shard, id ident.StoreID, now time.Time) (step int, 
 	return stepSwitch, ""
 }
 
-// copyProgress returns how many of the parent's bytes the slowest store has copied. It also returns the largest
-// backlog of writes that any store has yet to replay into the children.
+// copyProgress returns how many bytes of a splitting shard the slowest store has copied. It also returns the largest
+// backlog of writes that any store has yet to replay into the new shards.
 func (v *View) copyProgress(sh *shard) (copied, backlog uint64) {
 	part := 1.0
 	for _, id := range storeIDs(sh.record.Stores) {

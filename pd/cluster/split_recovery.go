@@ -10,13 +10,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A recovery and a split both change the parent's record by compare-and-swap, so one of them comes first (S18). The
-// child of a split is recovered like any shard. But a child never starts empty, because its data comes from its
-// parent.
+// This file handles a recovery that coincides with a split. Both update the record of the splitting shard by
+// compare-and-swap, so if they race, only one update succeeds (S18). The child of a split is recovered like any
+// shard, except that it never starts empty: it must have the data that it inherits from its parent.
 
-// nextGeneration returns the generation that a recovery of the shard would begin. If a split is READY, one number is
-// skipped, because the children may already run with that number on a minority of stores. The recovered parent needs
-// a higher generation than the children, so that routers prefer the parent.
+// nextGeneration returns the generation that a recovery of the shard would begin, usually the current one plus one.
+// If a split has finished copying (READY), its children may already use that number on a minority of stores. The
+// result is then one higher, so that routers see the recovered shard as newer than the children.
 func (sh *shard) nextGeneration() uint32 {
 	if sh.splitState() == metapb.SplitState_SPLIT_STATE_READY {
 		return sh.record.Generation + 2
@@ -26,8 +26,8 @@ func (sh *shard) nextGeneration() uint32 {
 
 const recoveryComesFirst = "the shard lost its majority and had to be recovered"
 
-// voidBuilding takes the record that begins a recovery. If that record has a split in the state BUILDING, the result
-// has the split abandoned.
+// voidBuilding abandons a split that is still copying data (BUILDING) when a recovery begins. It takes the shard
+// record that is about to be written, and returns it with that change.
 func voidBuilding(next *metapb.Shard, now time.Time) *metapb.Shard {
 	if next.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_BUILDING {
 		return next
@@ -35,8 +35,11 @@ func voidBuilding(next *metapb.Shard, now time.Time) *metapb.Shard {
 	return voided(next, recoveryComesFirst, now)
 }
 
-// voidReady abandons a READY split in the record that completes a recovery. That is safe: no store in the recovery
-// had proof that the parent ended, so no child can have had a majority.
+// voidReady abandons a split when a recovery of the shard completes first. It applies to a split that has finished
+// copying, and changes its state from READY to VOID.
+//
+// This loses no writes. None of the sealed stores had switched to the new shards. The other stores are too few for a
+// majority, so the new shards cannot have committed anything.
 func voidReady(next *metapb.Shard, now time.Time) *metapb.Shard {
 	if next.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_READY {
 		return next
@@ -45,7 +48,8 @@ func voidReady(next *metapb.Shard, now time.Time) *metapb.Shard {
 	return voided(next, recoveryComesFirst, now)
 }
 
-// stateless reports whether the shard is the child of a split, and no connected store has any state of it.
+// stateless reports whether the shard is the child of a split, and no connected store has any of its data. It is
+// always false once the split is done and the parent's replicas are discarded.
 func (v *View) stateless(sh *shard, now time.Time) bool {
 	if v.splits[ident.ShardID(sh.record.Parent)] == nil {
 		return false
@@ -56,8 +60,8 @@ func (v *View) stateless(sh *shard, now time.Time) bool {
 	})
 }
 
-// newestParent looks among the connected stores of a split's child for the store whose replica of the parent has the
-// highest applied index. It returns that store and its report of the parent, or zero and nil.
+// newestParent finds the most advanced replica of the parent from which sh was split. It searches only the connected
+// stores of sh. It returns that replica's store and report, or zero and nil.
 func (v *View) newestParent(sh *shard, now time.Time) (newest ident.StoreID, report *pdpb.ReplicaReport) {
 	parent := v.splits[ident.ShardID(sh.record.Parent)]
 	if parent == nil {
@@ -72,9 +76,10 @@ func (v *View) newestParent(sh *shard, now time.Time) (newest ident.StoreID, rep
 	return newest, report
 }
 
-// rescue returns the instruction that makes a store copy a split's child from the store's replica of the parent. That
-// is done only if the child cannot get its state in any other way (S17). The parent's replica must have applied the
-// split, unless an administrator has forced a recovery.
+// rescue handles a shard that was created by a split, if no connected store has its data (S17). It returns an
+// instruction for store s to copy the data from the parent shard again. The store's replica of the parent must be
+// complete up to the split, unless an administrator has forced the recovery. The result is nil if s has nothing to
+// do.
 func (v *View) rescue(sh *shard, s *store) *pdpb.Order {
 	r, now := s.replicas[sh.id()], s.lastReport
 	if r.GetState() != pdpb.ReplicaState_REPLICA_STATE_SEALED || sh.ahead() || !v.stateless(sh, now) {
@@ -93,9 +98,9 @@ func (v *View) rescue(sh *shard, s *store) *pdpb.Order {
 	return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_CopyParent{CopyParent: &pdpb.CopyParent{}}}
 }
 
-// rescuedVoters returns the next voters of a split's child whose forced recovery starts from a copy of the parent.
-// All sealed stores become voters, because such a copy does not reflect the child's later membership changes. The
-// result is nil for any other recovery.
+// A forced recovery can restore a shard from its parent, the shard that it was split from. rescuedVoters returns the
+// voters for such a recovery, and nil for any other. All sealed stores become voters, because the parent's data does
+// not show membership changes after the split.
 func (v *View) rescuedVoters(sh *shard, base sealReport, sealed []sealReport) (voters []*metapb.Peer) {
 	parent := v.splits[ident.ShardID(sh.record.Parent)]
 	if parent == nil || sh.record.Seal.Recovery == nil || base.generation() != parent.record.Generation+1 || base.Applied > parent.record.Split.EndIndex {
@@ -107,8 +112,9 @@ func (v *View) rescuedVoters(sh *shard, base sealReport, sealed []sealReport) (v
 	return voters
 }
 
-// describeRescue extends the dry run of a recovery, for the child of a split that has no state. It describes how the
-// child would be copied from its parent, and reports whether such a copy is possible.
+// describeRescue is part of the dry run of a forced recovery, for a shard whose data no connected store has. It
+// reports whether the data can be copied from the shard that this one was split from. If so, it adds this plan and
+// the writes that would be lost to the response r.
 func (v *View) describeRescue(sh *shard, r *pdpb.RecoverShardResponse, now time.Time) bool {
 	store, parent := v.newestParent(sh, now)
 	if parent == nil {

@@ -17,8 +17,8 @@ const (
 )
 
 var voidKinds = []struct{ kind, phrase string }{
-	// This phrase is tested first. A reason of this kind quotes a store's message, which might contain another of the
-	// phrases.
+	// voidCopyLost must be matched first. A reason with this phrase also quotes a store's error, which might contain
+	// one of the other phrases.
 	{"copy_lost", voidCopyLost},
 	{"stalled", voidStalled},
 	{"store_gone", voidStoreGone},
@@ -41,7 +41,7 @@ func VoidKind(split *metapb.Split) string {
 	return "other"
 }
 
-// VoidKinds lists the results of VoidKind.
+// VoidKinds lists all values that VoidKind can return: the one-word reasons for abandoning a split.
 func VoidKinds() []string {
 	all := []string{"diverged", "other"}
 	for _, k := range voidKinds {

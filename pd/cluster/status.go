@@ -15,7 +15,7 @@ import (
 const (
 	PhaseWaiting = "waiting for stores"
 	PhaseForming = "forming"
-	// PhaseTakingOver lasts until the stores have reported in this term.
+	// PhaseTakingOver lasts while a new leading driver waits for the stores' first reports.
 	PhaseTakingOver = "taking over"
 	PhaseRunning    = "running"
 )
@@ -71,19 +71,20 @@ func (v *View) phase(now time.Time) string {
 	return PhaseRunning
 }
 
-// takingOver reports whether running stores may not have reported yet.
+// takingOver reports whether this driver has only just become leader, and still waits for the first report of some
+// store.
 func (v *View) takingOver(now time.Time) bool {
 	reported, all := v.reported()
 	return v.bootstrapped && reported < all && now.Sub(v.began) <= settleTime
 }
 
-// unheard reports whether a store that has not reported in this term may be running all the same. Its stream may
-// still be connected to the previous leading driver.
+// unheard reports whether this driver has only just become leader, and has had no report from the store yet. Such a
+// store may well be running, and still be connected to the previous leader.
 func (v *View) unheard(s *store, now time.Time) bool {
 	return s.lastReport.IsZero() && v.bootstrapped && now.Sub(v.began) <= settleTime
 }
 
-// awaitsReports reports whether a new placement driver may have yet to hear from a store of the shard.
+// awaitsReports reports whether a new leading driver still waits to hear from one of the shard's stores.
 func (v *View) awaitsReports(sh *shard, now time.Time) bool {
 	return slices.ContainsFunc(sh.record.Stores, func(id uint64) bool {
 		s := v.stores[ident.StoreID(id)]
@@ -91,7 +92,8 @@ func (v *View) awaitsReports(sh *shard, now time.Time) bool {
 	})
 }
 
-// reported counts the stores that have reported in this term, and all stores that were not removed.
+// reported returns how many stores have reported since this driver became leader. The second result is the total
+// number of stores. Neither count includes removed stores.
 func (v *View) reported() (reported, all int) {
 	for _, s := range v.stores {
 		if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
@@ -105,8 +107,8 @@ func (v *View) reported() (reported, all int) {
 	return reported, all
 }
 
-// targetVoters returns the configured number of voters per shard. If none is configured, it returns three once there
-// are three stores, and the initial replication factor until then.
+// targetVoters returns how many voters each shard should have. A configured value takes precedence. The default is
+// three, but a cluster with fewer than three stores keeps its initial replication factor.
 func (v *View) targetVoters() int {
 	if v.replicas > 0 {
 		return v.replicas

@@ -36,8 +36,9 @@ func (v *View) SafeToStop(id ident.StoreID, now time.Time) error {
 	return nil
 }
 
-// checkStop returns why a shard does not allow a store to stop. It checks every Raft configuration of the shard that
-// a connected store reports. If the configuration is about to change, the stop must wait.
+// checkStop returns an error if stopping the store could leave this shard without a majority. It checks every Raft
+// configuration of the shard that a connected store reports. If the configuration is about to change, the stop must
+// wait.
 func (c readiness) checkStop(sh *shard, stops *store, reports map[ident.StoreID]*pdpb.ReplicaReport) error {
 	led := false
 	for id, r := range reports {
@@ -58,8 +59,9 @@ func (c readiness) checkStop(sh *shard, stops *store, reports map[ident.StoreID]
 	return nil
 }
 
-// checkMajority checks that the ready voters on the other stores are a majority, and that one of them has working
-// links to a majority. A replica that rejoined with a new ID does not count in a configuration that has its old ID.
+// checkMajority checks that a majority of the given voters would still be ready after a store has stopped. At least
+// one ready voter must also have working network links to a majority, so that it can lead. Voters are matched by
+// replica ID, so a replica that has rejoined with a new ID does not count as its former self.
 func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer) error {
 	var sound []ident.StoreID
 	var causes strings.Builder
@@ -67,8 +69,8 @@ func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer)
 		id := ident.StoreID(p.Store)
 		switch why := c.obstacleOf(sh, p, stops.id()); {
 		case id == stops.id():
-		// A voter that is low on disk counts if the stopping store is low too. Otherwise no store of a full cluster
-		// could stop to get a larger disk.
+		// Count this voter if it is ready. Low disk space normally makes a voter unready. Ignore that if the stopping
+		// store is low on space too. Otherwise, once all disks were full, no store could stop to get a larger disk.
 		case why == noObstacle, why == fitness.DiskLow && stops.stats.GetDiskLow():
 			sound = append(sound, id)
 		case why == fitness.CutOff:
@@ -87,7 +89,8 @@ func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer)
 	return nil
 }
 
-// splitBy returns one of the broken links if none of the given stores can reach a majority of the voters.
+// splitBy reports whether the network is so broken that none of the given stores can reach a majority of the shard's
+// voters. If so, it also returns one of the broken links.
 func splitBy(links BrokenLinks, stores []ident.StoreID, voters int) (Link, bool) {
 	mayLead := func(s ident.StoreID) bool { return 2*links.Reached(s, stores) > voters }
 	if len(stores) == 0 || slices.ContainsFunc(stores, mayLead) {

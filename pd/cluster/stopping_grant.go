@@ -9,8 +9,9 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// StopGrant allows one boot of one store to stop. Only one grant exists at a time. Otherwise two callers could each
-// be told that their store may stop, and together leave a shard without a majority.
+// StopGrant is the permission for one store to stop. It is no longer valid once that store has restarted. Only one
+// grant exists at a time. Otherwise two stores could both be allowed to stop, and together leave a shard without a
+// majority.
 type StopGrant struct {
 	Store ident.StoreID
 	Boot  uint64
@@ -40,8 +41,9 @@ func (v *View) SetStopGrant(g StopGrant, now time.Time) {
 	v.stopGrant = g
 }
 
-// StopHolder returns the store that has permission to stop, or zero. The permission ends when the store registers its
-// next boot. That is safe, because SafeToStop then counts only what the new process reports.
+// StopHolder returns the store that has permission to stop, or zero. The permission ends as soon as the store has
+// restarted and registered, although its replicas may not be ready yet. That is safe, because SafeToStop checks that
+// enough replicas are ready before the next store may stop.
 func (v *View) StopHolder(now time.Time) ident.StoreID {
 	g := v.stopGrant
 	s := v.stores[g.Store]
@@ -49,7 +51,7 @@ func (v *View) StopHolder(now time.Time) ident.StoreID {
 		return 0
 	}
 	if v.successorOf(s, now) != nil {
-		return 0 // the stopped process is back, with a new store ID
+		return 0 // The permission has ended, because a store with a new ID now runs at the stopped store's address.
 	}
 	return g.Store
 }

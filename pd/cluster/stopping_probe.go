@@ -8,13 +8,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// StoreReadiness is the placement driver's part of a store's /readyz (R76).
+// StoreReadiness tells a store whether the placement driver considers it ready. The store uses the answer for its
+// /readyz (R76).
 //
-// As soon as all stores are ready, an orchestrator stops the next store, and may destroy that store's disk. A stop
-// hook can only delay that. So a store is ready only if its shards can count on it.
+// In a rolling update, an orchestrator such as Kubernetes stops the next store as soon as all stores are ready, and
+// may destroy that store's disk. A pre-stop hook can delay the stop, but cannot prevent it. So a store is ready only
+// if its shards can rely on its replicas for their majority.
 //
-// A problem of another store does not make this store unready. Each store has its own probe, and a rolling update
-// must be able to advance to a broken store.
+// A problem of another store does not make this store unready. The broken store fails its own /readyz, and a rolling
+// update must be able to get past the healthy stores to update the broken one.
 func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 	s := v.stores[of.store]
 	if s.session != of.number || !s.hasFullReport || v.silence(s, now) > unresponsiveAfter {
@@ -41,8 +43,10 @@ type storeProbe struct {
 	store *store
 }
 
-// whyFilling says which earlier store at the same address still has replicas to rebuild, or returns "". Removed stores
-// count too: an orchestrator knows only the address, and would not notice that their replicas are missing.
+// whyFilling checks the readiness of a store that has taken over an earlier store's address. Kubernetes knows stores
+// only by address, so it cannot see that the earlier store's replicas are missing. The new store must therefore stay
+// unready until those replicas are rebuilt, even if the earlier store was removed. The result is the reason for being
+// unready, or "".
 func (p storeProbe) whyFilling() string {
 	for _, former := range p.view.sortedStores() {
 		if former == p.store || former.record.Addr != p.store.record.Addr || former.lastReport.After(p.store.fullReportAt) {
@@ -55,8 +59,9 @@ func (p storeProbe) whyFilling() string {
 	return ""
 }
 
-// checkShard says why a shard cannot count on the store. Only the shard's leader can tell how far behind a replica
-// is. So the second result is false while a new placement driver may still be waiting for that leader's report.
+// checkShard returns the reason why a shard cannot rely on this store's replica, or "". The second result is false if
+// a newly elected placement driver cannot tell yet. The driver first needs a report from the shard's leader, which
+// says how far behind the replica is.
 func (p storeProbe) checkShard(sh *shard) (why string, sure bool) {
 	switch {
 	case sh.record.Generation == 0 || !involves(sh, p.store.id()):
@@ -75,8 +80,11 @@ func (p storeProbe) checkShard(sh *shard) (why string, sure bool) {
 	return "", true
 }
 
-// checkLeaderless keeps a store unready during an election or a recovery, which may need every disk. That is not
-// needed if another store of the shard is missing, because the missing store's own probe fails.
+// checkLeaderless decides whether a shard without a leader makes this store unready. It returns the reason, or "".
+//
+// The shard may need all its stores to elect a leader. So this store normally counts as unready, which pauses a
+// rolling update. That is unnecessary if another store of the shard is missing, because the missing store already
+// pauses the update.
 func (p storeProbe) checkLeaderless(sh *shard) (why string, sure bool) {
 	if p.view.awaitsReports(sh, p.now) {
 		return "", false

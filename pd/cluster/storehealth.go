@@ -9,17 +9,19 @@ import (
 
 // storeHealth tracks whether a store is flapping or slow.
 type storeHealth struct {
-	// arrivals has the most recent times, up to flapArrivals, at which the store's heartbeat stream began or resumed.
-	// The newest is last.
+	// arrivals holds the times at which the store's heartbeats began or resumed, the oldest first. It keeps only the
+	// last flapArrivals entries.
 	arrivals []time.Time
-	// lagging is set if the store's writes took too long at its last report. The field since is the time at which
-	// that flag last changed. The field judged is set while the store counts as slow.
+	// lagging and the next two fields track whether the store is slow:
+	//   - "lagging" is set if the store's last report showed slow writes.
+	//   - "since" is when "lagging" last changed.
+	//   - "judged" is set if the store counts as slow. It follows "lagging" once that has not changed for slowAfter.
 	lagging bool
 	since   time.Time
 	judged  bool
 }
 
-// recordConnect records a new or resumed stream.
+// recordConnect notes that the store has begun to send heartbeats, or has resumed them after a gap.
 func (h *storeHealth) recordConnect(now time.Time) {
 	h.arrivals = append(h.arrivals, now)
 	if len(h.arrivals) > flapArrivals {
@@ -27,8 +29,7 @@ func (h *storeHealth) recordConnect(now time.Time) {
 	}
 }
 
-// lastArrival returns the time since which the store has reported without a break. The store must have reported at
-// least once.
+// lastArrival returns when the store's heartbeats last began or resumed. The store must have reported at least once.
 func (h *storeHealth) lastArrival() time.Time { return h.arrivals[len(h.arrivals)-1] }
 
 func (h *storeHealth) unsteady(now time.Time) bool {
@@ -37,7 +38,9 @@ func (h *storeHealth) unsteady(now time.Time) bool {
 		now.Sub(h.arrivals[flapArrivals-1]) < flapTime
 }
 
-// recordLatency compares the store's write latency with the median of all stores.
+// recordLatency decides whether the store counts as slow. It compares the store's write latency with the median of
+// all stores. The decision changes only once the latency has stayed high, or stayed normal, for the duration
+// slowAfter.
 func (h *storeHealth) recordLatency(took, median time.Duration, now time.Time) {
 	if lagging := took > slowest && took > slowTimes*median; lagging != h.lagging {
 		h.lagging, h.since = lagging, now
@@ -49,7 +52,7 @@ func (h *storeHealth) recordLatency(took, median time.Duration, now time.Time) {
 
 func (h *storeHealth) slow(time.Time) bool { return h.judged }
 
-// updateHealth updates a store's health from its report.
+// updateHealth uses the write latency in a store's report to decide whether the store is slow.
 func (v *View) updateHealth(s *store, report *pdpb.StoreReport, now time.Time) {
 	if report.Stats == nil {
 		return
@@ -82,7 +85,8 @@ type traffic struct {
 	reads, writes float64
 }
 
-// observe updates the rates from a leader's counters. A new leader resets the baseline.
+// observe updates the read and write rates from the counters in a leader's report. The first report of a new leader
+// leaves the rates unchanged, because there are no earlier counters to compare it with.
 func (t *traffic) observe(r *pdpb.ReplicaReport, now time.Time) {
 	elapsed := now.Sub(t.at).Seconds()
 	if same := t.leader == r.Peer && r.ReadsServed >= t.readsServed && r.WritesServed >= t.writesServed; same && elapsed > 0 {

@@ -8,16 +8,17 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// This file decides what becomes of a store whose address another data directory has taken (R75).
+// This file decides what becomes of a store when a store with a different data directory starts at its address (R75).
 //
-// A store that starts empty at the address of another store joins that store's line of succession. Only one store of
-// a line can run at that address, so the others count as down at once, and repair begins. The old store can also
-// displace the new one again, because its disk may only have been unmounted.
+// A store that starts empty at another store's address becomes that store's successor. Only one of them can run at
+// the address, so the old store counts as down at once, and the repair of its shards begins. The old store can also
+// come back and displace its successor, because its disk may only have been unmounted.
 //
-// Silence proves nothing about a store's data. So the silent store stays a member, and recoveries wait for it. It is
-// removed only after it has left every shard in the usual way (R23).
+// A store that has stopped reporting may still have its data. So the displaced store stays a member of the cluster,
+// and recoveries wait for it. It is removed only after it has left every shard in the usual way (R23).
 
-// CompletedSuccessions lists the stores whose address another store has taken, and which no shard needs any more.
+// CompletedSuccessions lists the stores that can be removed after a succession. In a succession, a new store takes
+// over an old store's address. The succession is complete once no shard needs the old store.
 func (v *View) CompletedSuccessions(now time.Time) []ident.StoreID {
 	var ids []ident.StoreID
 	for _, s := range v.sortedStores() {
@@ -28,9 +29,11 @@ func (v *View) CompletedSuccessions(now time.Time) []ident.StoreID {
 	return ids
 }
 
-// successorOf returns the store that most recently ran at the address of the given silent store, or nil. A store that
-// was reporting at the same time as the given store does not count. The two are then separate processes, and one of
-// them advertises a wrong address.
+// successorOf returns the store that has taken over the address of the silent store s, or nil. If there are several,
+// it returns the latest.
+//
+// A successor must have connected after s was last heard from. Two stores cannot run at one address at once. If their
+// reports overlap in time, one of them merely advertises a wrong address.
 func (v *View) successorOf(s *store, now time.Time) (successor *store) {
 	if isRemoved(s.record) || v.connected(s, now) {
 		return nil
@@ -50,9 +53,10 @@ func isSameLine(a, b *metapb.Store) bool {
 	return a.Addr == b.Addr && cmp.Or(a.Line, a.Id) == cmp.Or(b.Line, b.Id)
 }
 
-// leftToRebuild counts the shards that have yet to replace their replica on the given store. The repair scheduler
-// sometimes removes a lost voter before it adds the replacement, and no record then says which store had the lost
-// voter. So any shard that has two voters and needs a third counts as well.
+// leftToRebuild counts the shards that have yet to replace their replica on the given store.
+//
+// A repair sometimes removes a lost voter before it adds the replacement, and nothing records which store had that
+// voter. So the count also includes every shard that has two voters and needs a third.
 func (v *View) leftToRebuild(s *store) (n int) {
 	if isRemoved(s.record) {
 		return len(s.hosts)

@@ -15,22 +15,26 @@ import (
 // router dies, other routers end its transactions after a few seconds, which requires the home shard to be available.
 // The placement driver takes no part in this. It only explains why a transaction stays open.
 
-// halfTransactions is appended to the description of lost writes, if a transaction may have lost only some of its
-// writes.
+// halfTransactions is part of the message that tells an administrator what a shard's recovery may have lost. It is
+// added if a transaction may have lost only some of its writes.
 const halfTransactions = "; transactions over several shards may be applied only in part"
 
-// SetTxnSync records the setting txn.sync.
+// SetTxnSync records the setting txn.sync: whether stores must sync each step of a transaction to disk before they
+// answer.
 func (v *View) SetTxnSync(on bool) { v.txnSyncOff = !on }
 
-// TxnSyncOff reports whether stores may answer the steps of transactions without a sync.
+// TxnSyncOff reports whether the setting txn.sync is off. Stores may then acknowledge the steps of a transaction
+// without syncing them to disk.
 func (v *View) TxnSyncOff() bool { return v.txnSyncOff }
 
 func (v *View) hasTransactions() bool { return v.Level() >= level.Transactions }
 
-// unsyncedSteps returns a warning to append to the description of a power failure, if that failure can have left a
-// transaction half applied. Otherwise it returns "". The risk exists with txn.sync off. It also exists with the Raft
-// log on disk: stores then rely on that log instead of syncing their state (X22), and a recovery means that most logs
-// are gone.
+// unsyncedSteps returns a warning for the message about what a shard's recovery may have lost. The warning says that
+// a power failure may have left transactions half applied. The result is "" unless one of these holds:
+//
+//   - The setting txn.sync is off, so stores do not sync the steps of a transaction to disk.
+//   - The Raft log is on disk, so stores rely on the log to preserve these steps (X22). That protection has failed
+//     here, because a shard is recovered only after most replicas have lost their logs.
 func (v *View) unsyncedSteps() string {
 	switch {
 	case !v.hasTransactions():
@@ -43,8 +47,8 @@ func (v *View) unsyncedSteps() string {
 	return ""
 }
 
-// Transactions lists the shards that have open transactions or recent conflicts. The caller adds why a
-// transaction is stuck (pd/health).
+// Transactions lists the shards that have open transactions or recent conflicts. It does not explain why a
+// transaction is stuck; the caller gets that from pd/health.
 func (v *View) Transactions(now time.Time) *pdpb.ListTransactionsResponse {
 	list := &pdpb.ListTransactionsResponse{}
 	for _, sh := range v.sortedShards() {
@@ -84,7 +88,8 @@ func oldestAge(r *pdpb.TxnReport) time.Duration {
 	return time.Duration(r.GetOldestAgeMs()) * time.Millisecond
 }
 
-// homeOfOldest returns the shard that decides the oldest open transaction, nil if none is open.
+// homeOfOldest returns the home of the oldest open transaction, which is the shard that decides whether the
+// transaction commits. It returns nil if no transaction is open.
 func (v *View) homeOfOldest(r *pdpb.TxnReport) *shard {
 	if r.GetOpen() == 0 {
 		return nil
@@ -92,7 +97,7 @@ func (v *View) homeOfOldest(r *pdpb.TxnReport) *shard {
 	return v.shardOfHash(r.OldestHome)
 }
 
-// routersBelow lists the addresses of the attached routers that do not support a level.
+// routersBelow lists the addresses of the connected routers that do not support the given feature level.
 func (v *View) routersBelow(l level.Level) []string {
 	var addrs []string
 	for _, r := range v.routers {
@@ -104,7 +109,8 @@ func (v *View) routersBelow(l level.Level) []string {
 	return addrs
 }
 
-// contention holds how often per second requests run into locks at a shard's leader, smoothed over about ten seconds.
+// contention measures how much the requests to one shard compete for locks. It holds the conflicts and lock waits per
+// second at the shard's leader, smoothed over about ten seconds.
 type contention struct {
 	leader               uint64 // the replica whose counters were last seen
 	at                   time.Time
@@ -112,7 +118,8 @@ type contention struct {
 	conflicts, lockWaits float64
 }
 
-// observe updates the rates from a leader's counters. A new leader resets the baseline.
+// observe updates the rates of conflicts and lock waits from the counters in a leader's report. The first report of a
+// new leader leaves the rates unchanged, because there are no earlier counters to compare it with.
 func (c *contention) observe(r *pdpb.ReplicaReport, now time.Time) {
 	was, is, elapsed := c.last, r.Txns, now.Sub(c.at).Seconds()
 	same := c.leader == r.Peer && is.GetConflicts() >= was.GetConflicts() && is.GetLockWaits() >= was.GetLockWaits()
@@ -126,6 +133,6 @@ func (c *contention) observe(r *pdpb.ReplicaReport, now time.Time) {
 	c.last = is
 }
 
-// recent reports whether the shard has had conflicts or lock waits lately. A single event keeps the result true for
-// seven seconds.
+// recent reports whether the shard has had conflicts or lock waits lately. With this threshold, a single such event
+// counts as recent for about seven seconds.
 func (c *contention) recent() bool { return max(c.conflicts, c.lockWaits) >= 0.05 }

@@ -13,24 +13,29 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Verifier has the replicas of each shard read and compared (R49, docs/internals/verification.md).
+// Verifier checks that the replicas of each shard hold the same data. It instructs the stores to hash their replicas,
+// and compares the hashes (R49, docs/internals/verification.md).
 //
-// A shard may hold many gigabytes, and an iterator over it pins memtables and files. So a pass over a shard
-// consists of rounds. Each compares one range of keys at its own log index, and takes a fraction of a second.
-// Between two rounds the stores hold nothing, and the whole state of a pass is its record in etcd.
+// A shard may hold many gigabytes, and an open iterator keeps RocksDB from freeing memtables and files. So the
+// verification of a whole shard, called a pass, is divided into short steps, called rounds. Each round compares one
+// range of keys at one log index, and takes a fraction of a second. Between rounds the stores keep no state for the
+// pass: all of it is in a record in etcd.
 //
 // Invariants:
 //
-//   - A store is in one round at a time. It then pauses, unless an administrator waits for the result.
-//   - A replica is good only if the same copy has agreed with a majority in every range of a pass.
-//   - A replica differs only after rounds at several indexes have narrowed the difference down to single records.
+//   - A store takes part in one round at a time. It pauses after each, unless an administrator waits for the result.
+//   - A replica counts as good only if it has agreed with a majority in every range, and its data was not replaced
+//     during the pass.
+//   - A replica counts as different only after rounds at several log indexes have narrowed the difference down to
+//     single records.
 //
-// The lock that guards the view also guards its Verifier.
+// The lock that guards a View also guards its Verifier.
 type Verifier struct {
 	// Interval is the time from the beginning of one verification of a shard to the beginning of the next.
 	Interval time.Duration
-	// Parts is the number of parts into which one round of a verification divides its range of keys. It must be at
-	// least 4. PartBytes is the size of each part.
+	// Parts and PartBytes set how much data one step of a verification compares between replicas. Each replica reads
+	// several consecutive parts of its data, and returns one hash per part. Parts is the number of parts, and must be
+	// at least 4. PartBytes is the size of each part.
 	Parts, PartBytes uint32
 
 	view      *View
@@ -42,22 +47,24 @@ type Verifier struct {
 	unsaved map[ident.ShardID]bool
 }
 
-// verification is the state of one shard's verification.
+// verification tracks the check that all replicas of one shard hold the same data.
 type verification struct {
 	record *pdpb.VerifyRecord
-	round  *verifyRound // nil between rounds
-	// lastID is the ID of the shard's last round. The shard whose last round is oldest goes next, so that a large
-	// shard does not delay the others.
+	round  *verifyRound // the comparison of one key range that is in progress, or nil
+	// lastID is the ID of the latest comparison of a key range in this shard. IDs grow, and the shard with the lowest
+	// lastID goes next. Shards thus take turns, and a large shard does not delay the others.
 	lastID uint64
-	// narrowedBytes is the size of the next round's parts while a difference is narrowed down, and otherwise zero.
+	// narrowedBytes is zero unless the replicas were found to differ. To locate the differing key, the driver then
+	// has them hash ever smaller pieces of their data. This field is the size of the next pieces.
 	narrowedBytes uint32
-	// attempts counts the consecutive verification rounds in which some replica did not answer.
+	// attempts counts how many comparisons of the current key range have failed in a row because a replica did not
+	// answer.
 	attempts int
-	// These fields hold a request for a verification that begins at the time requestedMs or later. The request
-	// expires at the time requestedUntil.
+	// These fields hold a pending request to verify the shard. Only a verification that began at requestedMs or later
+	// fulfils the request. The request expires at requestedUntil.
 	requestedMs    int64
 	requestedUntil time.Time
-	// rebuilds are the copies that an administrator wants replaced.
+	// rebuilds holds, by store, the requests of administrators to replace a replica's data by a snapshot.
 	rebuilds map[ident.StoreID]rebuildRequest
 }
 
@@ -68,8 +75,8 @@ func NewVerifier(v *View, records map[ident.ShardID]*pdpb.VerifyRecord) *Verifie
 		Interval: DefaultVerifyInterval, Parts: verifyParts, PartBytes: verifyPartBytes, view: v,
 		shards: map[ident.ShardID]*verification{}, rounds: map[ident.StoreID]*verifyRound{},
 		restUntil: map[ident.StoreID]time.Time{}, unsaved: map[ident.ShardID]bool{},
-		// The IDs of rounds start from the current time. The number of the driver's term would not be unique, because
-		// it could repeat after etcd was restored.
+		// Start the IDs of verification requests at the current time, so that they differ from those of earlier
+		// leaders. The driver's term number would not do, because it can repeat after etcd was restored.
 		lastID: uint64(v.began.UnixNano()),
 	}
 	for id, record := range records {
@@ -78,7 +85,9 @@ func NewVerifier(v *View, records map[ident.ShardID]*pdpb.VerifyRecord) *Verifie
 	return x
 }
 
-// Step concludes the rounds that are over and begins those that are due. It reports whether there are new instructions.
+// Step advances the verification of all shards. Verification works in rounds, each of which compares one key range
+// across a shard's replicas. Step evaluates the finished rounds and starts new ones. It reports whether there are new
+// instructions to send to stores.
 func (x *Verifier) Step(now time.Time) (instructs bool) {
 	if !x.view.bootstrapped || x.view.takingOver(now) || x.view.Level() < level.Verify {
 		return false
@@ -105,7 +114,7 @@ func (x *Verifier) Step(now time.Time) (instructs bool) {
 	return x.lastID != before
 }
 
-// forgetEnded drops the shards that have split.
+// forgetEnded drops the verification state of the shards that a split has replaced.
 func (x *Verifier) forgetEnded() {
 	for id, s := range x.shards {
 		if x.view.shards[id] == nil {
@@ -135,15 +144,15 @@ func (s *verification) isDue(interval time.Duration, now time.Time) bool {
 	if s.record.Running != nil {
 		return true
 	}
-	// Use the absolute value. Otherwise a time that was recorded by a clock far ahead would stop all verification
-	// until that time.
+	// Take the absolute value of the elapsed time, because a wrong clock may have recorded a time far in the future.
+	// Otherwise the shard would not be verified again until then.
 	since := func(ms int64) time.Duration { return now.Sub(time.UnixMilli(ms)).Abs() }
 	return since(s.record.GoodMs) >= interval && since(s.record.Last.GetBeganMs()) >= min(interval, verifyRetryAfter)
 }
 
-// mayBeginRound reports whether all stores of the shard are free to verify the next range. During an election or a
-// store's restart it returns false, but only for a bounded time. After that, the verification goes on without the
-// missing replicas.
+// mayBeginRound reports whether the shard's stores are free for the next round of verification. In a round, the
+// replicas hash one range of keys for comparison. An election or a store's restart delays the round, but only for a
+// limited time. After that, the verification goes on without the missing replicas.
 func (x *Verifier) mayBeginRound(sh *shard, s *verification, now time.Time) bool {
 	v := x.view
 	if !v.led(sh, now) && now.Sub(sh.lastLed) < v.timing.Disconnected {
@@ -197,8 +206,8 @@ func (x *Verifier) releaseRound(s *verification) {
 	s.round = nil
 }
 
-// ApplyReport records a store's result for a verification round. The report may be nil. ApplyReport returns true if
-// the round is now over, so that Step should run.
+// ApplyReport records a store's answer to a request to hash a range of keys. The report may be nil. ApplyReport
+// returns true if no further answers to that request are expected. The caller should then run Step.
 func (x *Verifier) ApplyReport(from Session, report *pdpb.VerifyReport, now time.Time) bool {
 	round := x.rounds[from.store]
 	if round == nil || report == nil {
@@ -207,15 +216,17 @@ func (x *Verifier) ApplyReport(from Session, report *pdpb.VerifyReport, now time
 	switch store := uint64(from.store); {
 	case report.Id == round.request.Id:
 		round.reports[store] = report
-	// A late Verify entry of an earlier round has displaced this round's request at the store.
+	// If the ID differs, an older verification request has reached the store late. The store has dropped the current
+	// request to work on the older one. So forget its earlier report, unless that report already had the final
+	// result.
 	case !round.reports[store].GetDone():
 		delete(round.reports, store)
 	}
 	return round.isOver(x.view, now)
 }
 
-// Instructions returns a store's instructions for verifying and suspending replicas. They are sent in addition to
-// those of View.Instructions.
+// Instructions returns the instructions that tell a store to verify or suspend its replicas. The caller sends them
+// together with the result of View.Instructions.
 func (x *Verifier) Instructions(to Session, now time.Time) (instructions []*pdpb.Order) {
 	host := x.view.stores[to.store]
 	if host.session != to.number || !host.hasFullReport {

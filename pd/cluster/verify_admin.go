@@ -14,15 +14,16 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// rebuildRequest is an administrator's request to replace the data of one replica. The request expires, because the
-// other replicas may fail after the request was accepted.
+// rebuildRequest is an administrator's request to replace the data of one replica. The request expires, because it
+// was checked only when it was accepted. If other replicas have failed since, carrying it out may no longer be safe.
 type rebuildRequest struct {
 	copy  uint32
 	until time.Time
 }
 
-// Request verifies shards at full speed for the next verifyRequestLife, and returns their progress. The caller
-// repeats the request until the shards are done, so the request need not be stored in etcd. Any error is a refusal.
+// Request handles an administrator's request to verify shards now, at full speed, and returns the progress so far.
+// The request is kept only in memory and expires after verifyRequestLife, so the client repeats it until the shards
+// are done. An error means that the request was refused and had no effect.
 func (x *Verifier) Request(req *pdpb.VerifyShardsRequest, now time.Time) (*pdpb.VerifyShardsResponse, error) {
 	shards, err := x.requestedShards(req.Shards...)
 	if err != nil {
@@ -47,8 +48,9 @@ func (x *Verifier) Request(req *pdpb.VerifyShardsRequest, now time.Time) (*pdpb.
 	return resp, nil
 }
 
-// request asks for a verification that begins at the given time or later. If an earlier request is pending, only the
-// lifetime of that request is extended, so that the running verification is not restarted.
+// request records that the shard must be verified. Only a verification started at sinceMs or later fulfils the
+// request. If a request is already pending, only its expiry time changes, so the running verification need not start
+// over.
 func (s *verification) request(sinceMs int64, now time.Time) {
 	for _, pass := range []*pdpb.VerifyPass{s.record.Last, s.record.Running} {
 		// A start time in the future comes from a clock that was ahead. Clear it, so that the old verification does
@@ -84,7 +86,8 @@ func (x *Verifier) requestedShards(ids ...uint64) ([]*shard, error) {
 	return sortShards(named), nil
 }
 
-// CopyOf returns the number that identifies a store's present copy of a shard, or zero if it has reported none.
+// CopyOf returns the number that identifies a store's copy of a shard's data. The number changes when that data is
+// replaced. It is zero if the store has reported none.
 func (x *Verifier) CopyOf(id ident.ShardID, store ident.StoreID) uint32 {
 	if sh := x.view.shards[id]; sh != nil {
 		return x.view.stores[store].reportOf(sh).GetCopy()
@@ -92,8 +95,8 @@ func (x *Verifier) CopyOf(id ident.ShardID, store ident.StoreID) uint32 {
 	return 0
 }
 
-// Rebuild asks for a replica's data to be replaced by a snapshot, and reports whether that is done. Any error is
-// a refusal.
+// Rebuild asks for a replica's data to be replaced by a snapshot. The response says whether the replacement has
+// finished. An error means that the request was refused and had no effect.
 func (x *Verifier) Rebuild(req *pdpb.RebuildReplicaRequest, now time.Time) (*pdpb.RebuildReplicaResponse, error) {
 	shards, err := x.requestedShards(req.Shard)
 	if err != nil {
@@ -141,7 +144,8 @@ func (x *Verifier) checkRebuild(sh *shard, id ident.StoreID, force bool, now tim
 	return nil
 }
 
-// suspension returns the Suspend instruction that a replica has yet to carry out, or nil.
+// suspension returns an instruction to suspend a replica if its data differs from the majority's, or if an
+// administrator wants it rebuilt. It returns nil otherwise, or if the replica has already followed the instruction.
 func (s *verification) suspension(id ident.StoreID, report *pdpb.ReplicaReport, now time.Time) *pdpb.Suspend {
 	if r := s.rebuilds[id]; now.Before(r.until) && r.copy == report.Copy && !report.Rebuilding {
 		return &pdpb.Suspend{Copy: r.copy, Reason: cmp.Or(report.Suspended, "an administrator has asked to rebuild it"), Rebuild: true}
@@ -152,7 +156,8 @@ func (s *verification) suspension(id ident.StoreID, report *pdpb.ReplicaReport, 
 	return nil
 }
 
-// currentVerdict returns the verification's verdict on the store's last known copy of the shard, or nil.
+// currentVerdict returns the latest verification result for a store's replica of the shard. It returns nil if there
+// is no result, or if the replica's data has been replaced since.
 func (x *Verifier) currentVerdict(sh *shard, id ident.StoreID) *pdpb.ReplicaVerdict {
 	s := x.shards[sh.id()]
 	if s == nil {
@@ -165,8 +170,8 @@ func (x *Verifier) currentVerdict(sh *shard, id ident.StoreID) *pdpb.ReplicaVerd
 	return found
 }
 
-// disputeOf lists the stores whose replicas disagree while no majority agrees. It also returns the differing keys
-// that were found for the first of these stores.
+// disputeOf lists the stores in a dispute: their replicas hold different data, and no version of the data has a
+// majority. It also returns the differing keys that were found for the first of these stores.
 func (x *Verifier) disputeOf(sh *shard) (stores []ident.StoreID, keys []string) {
 	for _, id := range sh.voterStores() {
 		found := x.currentVerdict(sh, id)
@@ -184,15 +189,16 @@ func (x *Verifier) disputeOf(sh *shard) (stores []ident.StoreID, keys []string) 
 // Difference describes replicas of a shard that hold different data.
 type Difference struct {
 	Shard ident.ShardID
-	// Store has the replica that differs from the majority. If no majority agrees, Store is zero, and Disputed
-	// lists the stores that disagree.
+	// Store is the store whose replica differs from the majority. If no version of the data has a majority, Store is
+	// zero, and Disputed lists the stores that disagree.
 	Store    ident.StoreID
 	Disputed []ident.StoreID
 	// Keys are the first keys that differ, if they are known.
 	Keys []string
 }
 
-// Differences lists the differences that were found and are not being repaired, by shard.
+// Differences lists the replicas whose data differs from the other replicas of their shard, sorted by shard. It
+// leaves out a replica that is already being rebuilt.
 func (x *Verifier) Differences() (all []Difference) {
 	for _, sh := range x.view.sortedShards() {
 		for _, id := range sh.voterStores() {
@@ -209,7 +215,8 @@ func (x *Verifier) Differences() (all []Difference) {
 	return all
 }
 
-// Overview counts the replicas by their last verdict, and returns the longest time since a shard was found good.
+// Overview counts the replicas by their latest verification result. It also returns the longest time that any shard
+// has gone since its last successful verification.
 func (x *Verifier) Overview(now time.Time) (verdicts map[pdpb.VerifyVerdict]int, oldest time.Duration) {
 	verdicts = map[pdpb.VerifyVerdict]int{verdictGood: 0, verdictUnchecked: 0, verdictDamaged: 0, verdictDiffers: 0, verdictDisputed: 0}
 	for _, sh := range x.view.sortedShards() {

@@ -20,8 +20,8 @@ const (
 	reasonReplaced = "its data was replaced during the pass"
 )
 
-// beginPass starts a new pass over the shard. An unfinished pass is ended first, and the differences that it has
-// found are kept.
+// beginPass starts a pass, which is one verification of the whole shard. If an earlier pass is still running,
+// beginPass ends it first. Any differences between replicas that the earlier pass has found stay on record.
 func (s *verification) beginPass(v *View, sh *shard, now time.Time) {
 	if s.record.Running != nil {
 		setVerdicts(pendingOf(s.record.Running), verdictUnchecked, "the pass was restarted")
@@ -35,7 +35,8 @@ func (s *verification) beginPass(v *View, sh *shard, now time.Time) {
 	}
 }
 
-// verifyObstacle returns the verdict on a replica that cannot take part in a round, and otherwise verdictPending.
+// verifyObstacle checks whether a replica can be verified now. If so, it returns verdictPending. If not, it returns
+// the result to record for the replica, and the reason.
 func (v *View) verifyObstacle(sh *shard, replica *pdpb.ReplicaVerdict, now time.Time) (verdict pdpb.VerifyVerdict, reason string) {
 	id := ident.StoreID(replica.Store)
 	switch report := v.stores[id].reportOf(sh); {
@@ -55,8 +56,9 @@ func (v *View) verifyObstacle(sh *shard, replica *pdpb.ReplicaVerdict, now time.
 	return verdictPending, ""
 }
 
-// endPass ends a verification, and gives each current voter a verdict. A replica whose verdict is still pending has
-// agreed with the majority in every range, and so is good.
+// endPass ends a pass (one verification of the whole shard), and records a verdict for each current voter. During the
+// pass, a replica gets a verdict only if something goes wrong with it. So endPass marks the replicas that are still
+// pending as good.
 func (s *verification) endPass(sh *shard) {
 	pass := s.record.Running
 	setVerdicts(pendingOf(pass), verdictGood, "")
@@ -76,8 +78,8 @@ func (s *verification) endPass(sh *shard) {
 	s.record.Last, s.record.Running = ended, nil
 }
 
-// verdictOn returns the newest verdict on a store's replica, or nil. A verdict that the replica differs stays in
-// force until its data has been compared again or replaced.
+// verdictOn returns the newest verification result for a store's replica, or nil. If the replica was found to differ
+// from the others, that result stands until its data has been compared again or replaced.
 func (s *verification) verdictOn(id ident.StoreID) *pdpb.ReplicaVerdict {
 	last, current := verdictIn(s.record.Last, id), verdictIn(s.record.Running, id)
 	if current == nil {

@@ -12,24 +12,29 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// verifyRound compares one range of a shard at one log index.
+// verifyRound is one step of a shard's verification. The replicas hash the same range of keys at the same log index,
+// and the driver compares the hashes.
 type verifyRound struct {
 	request *pdpb.Verify
 	began   time.Time
 	reports map[uint64]*pdpb.VerifyReport // by store
 }
 
-// digest is a replica's complete answer in a verification round: the hashes of one range of its data.
+// digest holds the hashes that one replica has computed over a range of its keys, for comparison with the other
+// replicas.
 type digest struct {
 	*pdpb.VerifyReport
 	replica *pdpb.ReplicaVerdict
 }
 
-// isOver reports whether no further answer can be expected.
+// isOver reports whether every store that was asked to hash the key range has answered, disconnected or timed out.
 func (r *verifyRound) isOver(v *View, now time.Time) bool {
 	return !slices.ContainsFunc(r.request.Stores, func(id uint64) bool {
 		s, report := v.stores[ident.StoreID(id)], r.reports[id]
-		timeout := v.timing.Leaderless // the time allowed for applying the Verify entry
+		// Choose how long to wait for this store's hashes of the key range. Reading the keys can be slow, so allow
+		// verifyReadTimeout once the store has confirmed the request. Use a shorter timeout if the store has not
+		// confirmed the request, or has reconnected since it was sent.
+		timeout := v.timing.Leaderless
 		if report != nil && !s.fullReportAt.After(r.began) {
 			timeout = verifyReadTimeout
 		}
@@ -37,8 +42,8 @@ func (r *verifyRound) isOver(v *View, now time.Time) bool {
 	})
 }
 
-// evaluateRound compares the replicas' answers for one range, and advances the shard's verification. It reports
-// whether the verification is complete.
+// evaluateRound compares the hashes that the replicas have reported for one range of keys, and chooses the range to
+// compare next. It reports whether the shard's verification is complete.
 func (s *verification) evaluateRound() (complete bool) {
 	pass := s.record.Running
 	digests := largestGroup(s.round.digests(pass), atOneIndex)
@@ -54,7 +59,9 @@ func (s *verification) evaluateRound() (complete bool) {
 
 	agreeing := largestGroup(digests, agree)
 	if request := s.round.request; len(agreeing) < len(digests) && request.PartBytes > 1 {
-		// The next round covers twice the size of the differing part, because writes may shift the records meanwhile.
+		// The replicas disagree on the hash of one part of the key range. To find the differing key, divide that part
+		// into smaller parts, and compare again. Together the smaller parts cover twice as many bytes, in case
+		// clients insert keys before the differing one.
 		pass.Next = firstDifference(digests)
 		s.narrowedBytes = max(1, 2*request.PartBytes/request.Parts)
 		return false
@@ -75,7 +82,10 @@ func (s *verification) evaluateRound() (complete bool) {
 	return len(pass.Next) == 0
 }
 
-// digests returns the usable answers, and gives a verdict on each replica that has failed.
+// digests collects the hashes that the replicas have computed over the key range being verified. It leaves out some
+// replicas, and gives them a verdict instead:
+//   - A replica that has found corrupt data is marked as damaged.
+//   - A replica is marked as unchecked after any other error, or if its data has been replaced.
 func (r *verifyRound) digests(pass *pdpb.VerifyPass) (digests []digest) {
 	for _, replica := range pendingOf(pass) {
 		switch report := r.reports[replica.Store]; {
@@ -103,8 +113,8 @@ func largestGroup(digests []digest, same func(a, b digest) bool) (largest []dige
 	return largest
 }
 
-// atOneIndex reports whether two digests were taken at the same log position. They may not be, because two
-// leaders can each have proposed the same request.
+// atOneIndex reports whether two replicas have hashed their data at the same log position. The positions can differ,
+// because two successive leaders may each have put the same verification request into the log.
 func atOneIndex(a, b digest) bool { return a.Generation == b.Generation && a.Index == b.Index }
 
 func agree(a, b digest) bool {
@@ -115,7 +125,8 @@ func samePart(a, b *pdpb.DigestPart) bool {
 	return a.Sum == b.Sum && bytes.Equal(a.FirstKey, b.FirstKey)
 }
 
-// part returns part i of the digest. Beyond the last part, it returns an empty part at the end of the range.
+// part returns the first key and the hash of the i-th piece of the verified key range. If there are not that many
+// pieces, it returns an empty piece that starts where the range ends.
 func (d digest) part(i int) *pdpb.DigestPart {
 	if i < len(d.Parts) {
 		return d.Parts[i]
@@ -123,7 +134,8 @@ func (d digest) part(i int) *pdpb.DigestPart {
 	return &pdpb.DigestPart{FirstKey: d.Next}
 }
 
-// firstDifference returns the first key of the first part in which the digests differ.
+// firstDifference finds the first piece of the key range for which the replicas' hashes differ, and returns the key
+// at which that piece starts.
 func firstDifference(digests []digest) (key []byte) {
 	i, first := 0, digests[0]
 	for i < len(first.Parts) && !slices.ContainsFunc(digests, func(d digest) bool { return !samePart(d.part(i), first.part(i)) }) {
@@ -157,8 +169,9 @@ func (d digest) noteDifference(verdict pdpb.VerifyVerdict, otherName string, oth
 	d.replica.Keys = differingKeys(d, other)
 }
 
-// differingKeys describes the first keys in which two unequal digests disagree. It returns at least one key. Each
-// part of the digests must be a single record.
+// differingKeys returns the first few keys in which two replicas differ, in printable form. Each digest holds one
+// replica's hashes, and must have a separate hash for every key. The two digests must differ. The result has at least
+// one key.
 func differingKeys(a, b digest) (described []string) {
 	end := lowerEnd(a.Next, b.Next)
 	sums := map[string]uint64{}
@@ -170,7 +183,9 @@ func differingKeys(a, b digest) (described []string) {
 			described = append(described, keys.Describe([]byte(key)))
 		}
 	}
-	if len(described) == 0 { // only one of the two replicas has the first record after the range
+	// If the loop found nothing, the replicas agree on all keys that both have hashed. They can then differ only in
+	// which key comes next. The lower of the two next keys is missing from the other replica, so return that key.
+	if len(described) == 0 {
 		return []string{keys.Describe(end)}
 	}
 	return described

@@ -14,43 +14,43 @@ import (
 
 // View is what the leading placement driver knows about the cluster.
 //
-// Two sources describe a shard, and neither is enough. Its record in etcd is durable, but only
-// says what is allowed: the generation, and the stores that may host a voter. Who leads and who
-// is a member is decided by Raft, and reaches the driver in the stores' reports, which are late,
-// and ordered only within one store. The view holds both. It keeps no queue of work: routes,
-// instructions and recovery steps are computed from the current state whenever they are
-// asked for. A lost instruction is therefore sent again, and a new leader needs no handover.
+// The view combines two sources, because neither describes a shard fully. The shard's record in etcd is durable, but
+// has only the generation and the stores that may host a voter. Raft decides the actual leader and members, and the
+// driver learns them from the stores' reports. These reports arrive late, and those of different stores arrive in any
+// order.
 //
-// The owner drives a view in these steps:
+// The view keeps no queue of work. It computes routes, instructions and recovery steps from the current state
+// whenever it is asked. A lost instruction is therefore sent again, and a new leader needs no handover.
 //
-//  1. New starts a term, and ApplyStore and ApplyShard load the records.
-//  2. Connect opens a store's session, and ApplyReport takes its reports. The first is full, the
-//     others list what changed.
-//  3. Instructions and Routes say what to send. Due, Resolutions, SplitSteps and DueLevel propose
-//     the next records. Snapshot gives the schedulers their input, and Inspect gives pd/health its facts.
-//  4. The owner writes a proposed record to etcd, and then applies it as in step 1.
+// The caller uses a view in these steps:
+//
+//  1. New creates the view when the driver begins to lead. ApplyStore and ApplyShard load the records.
+//  2. Connect opens a session for a store's heartbeat stream, and ApplyReport takes the store's reports. The first
+//     report is full, and later ones list only what has changed.
+//  3. Instructions and Routes say what to send. Due, Resolutions, SplitSteps and DueLevel propose changes of the
+//     records. Snapshot gives the schedulers their input, and Inspect gives pd/health its facts.
+//  4. The caller writes a proposed record to etcd, and only then applies it as in step 1. Store records must be
+//     applied in the order of their etcd revisions (see ApplyStore).
 //
 // Invariants:
 //
-//   - The view holds no record that etcd lacks. Instructions derive from records, so a store
-//     never acts on a decision that the next leader would not find (R23).
-//   - Reports do not outlive the term. Until a store's session has sent its full report, the
-//     store gets no instruction, and a missing replica means "unknown", not "absent".
-//   - A store has one valid session. A newer stream, boot or removal ends the older one, so its
-//     late reports are refused.
-//   - A shard's known leader never goes back to an earlier generation or Raft term (leaderView),
-//     so a late report cannot replace a newer one from another store.
-//   - Records, reports and routes are replaced, never modified. The owner may therefore send
-//     what a method returned after it has released its lock.
-//
-// Two orders matter: a record is applied only after etcd has stored it, and store records are
-// applied in the order of their revisions (see ApplyStore).
+//   - The view holds no record that etcd lacks. Instructions derive from records, so a store never acts on a decision
+//     that the next leader would not find (R23).
+//   - Reports are forgotten when the driver stops leading. Until a store has sent its full report, the store gets no
+//     instruction, and a missing replica means "unknown", not "absent".
+//   - A store has one valid session. That session ends when the store opens a new stream, restarts or is removed.
+//     Late reports of an ended session are refused.
+//   - A shard's known leader never goes back to an earlier generation or Raft term (leaderView), so a late report
+//     cannot replace a newer one from another store.
+//   - Records, reports and routes are replaced, never modified. The caller may therefore release its lock before it
+//     sends what a method has returned.
 //
 // A View is not safe for concurrent use, not even by queries: some of them update caches and timers.
 type View struct {
 	cluster  ident.ClusterID
 	settings *pdpb.ClusterSettings
-	// revision is the number that identifies this term. It is the first part of every route version.
+	// revision identifies this driver's term as leader. Routers receive it as the first part of the route table's
+	// version.
 	revision uint64
 	began    time.Time
 	timing   Timing
@@ -58,14 +58,19 @@ type View struct {
 	downAfter time.Duration
 	// replicas is the configured number of voters per shard, zero for the default.
 	replicas int
-	// txnSyncOff is set while the setting txn.sync is off.
+	// txnSyncOff is set if stores may answer the steps of a transaction without syncing them to disk (setting
+	// txn.sync).
 	txnSyncOff bool
-	// durabilityPlan is nil until the durability has been changed.
+	// durabilityPlan tracks the latest change of the durability settings, such as wal.sync. It is nil if they have
+	// never changed.
 	durabilityPlan *metapb.DurabilityPlan
 
 	stores map[ident.StoreID]*store
-	// shards holds the shards that serve, and the map dormant holds all others. The map splits holds the parents of
-	// the splits that are under way. Each such parent is also in one of the first two maps (split.go).
+	// shards and the next two maps are keyed by shard ID (split.go):
+	//
+	//   - "shards" has the shards that serve requests.
+	//   - "dormant" has those that do not, such as a shard that a split has replaced.
+	//   - "splits" has those that are being split. Each of them is also in one of the other two maps.
 	shards, dormant, splits map[ident.ShardID]*shard
 	splitLimits             SplitLimits
 	// sorted caches the shards in the order of their IDs. The field byRange caches them in the order of their hash
@@ -73,9 +78,10 @@ type View struct {
 	sorted, byRange []*shard
 	// medianWrite is the median write latency of the stores at the last cluster snapshot.
 	medianWrite time.Duration
-	// fences counts the fences given in this term.
+	// fences counts the fences that NextFence has issued since this driver became the leader.
 	fences uint64
-	// storesVersion grows with every change of a store's record. Its values can be compared across terms.
+	// storesVersion grows with every change of a store's record. It keeps growing when another driver becomes the
+	// leader.
 	storesVersion uint64
 	// bootstrapped is set once all initial shards are recorded.
 	bootstrapped bool
@@ -85,24 +91,27 @@ type View struct {
 
 	pds     []string
 	routers map[Attachment]*pdpb.RouterReport
-	// attachments counts routers attached so far.
+	// attachments counts the connections that routers have made to this driver. Each new connection takes the count
+	// as its ID.
 	attachments Attachment
 	roster      map[RouterID]rosterEntry
 	// hasStorageQuotas is set if the access policy has a quota of storage.
 	hasStorageQuotas bool
 	namespaces       namespaces
-	// contacts holds the time of the latest contact of each kind with other clusters.
+	// contacts tracks the stores and routers that have called a placement driver of the wrong cluster. The value is
+	// the time of the latest such call.
 	contacts map[Contact]time.Time
-	// conflicts holds, by address, the latest refusal of each process that may be running on a copy of a store's
-	// data.
+	// conflicts lists, by address, the processes that the driver has refused because they may be running on a copy of
+	// a store's data directory.
 	conflicts map[string]Conflict
 
-	// changes counts the changes that watchers of routes must receive. The field directoryChanged is the value of
-	// this counter at the last change of the lists of stores, drivers and routers. Each shard likewise remembers the
-	// value at its own last change.
+	// changes is a counter that lets the driver send routers only what is new. It grows with every change of the
+	// routing information. directoryChanged is the counter's value at the last change of the lists of stores, drivers
+	// and routers. Each shard keeps such a value for its own route.
 	changes          uint64
 	directoryChanged uint64
-	// rangesChanged is the value that the field changes had when a shard last took over the range of another shard.
+	// rangesChanged is the value that the counter View.changes had when the shards' hash ranges last changed, as in a
+	// split. A router with older routes gets the whole route table instead of an update.
 	rangesChanged uint64
 }
 
@@ -118,30 +127,33 @@ type store struct {
 
 	// session identifies the store's newest heartbeat stream. It is zero if the store has had no stream in this term.
 	session uint64
-	// hasFullReport is set once the current session has sent its full report. Until then, the map of replicas may be
-	// incomplete.
+	// hasFullReport is set once the store has listed all its replicas on its current heartbeat stream. Until then,
+	// the "replicas" map may be incomplete.
 	hasFullReport bool
 	fullReportAt  time.Time
 	lastReport    time.Time
 	stats         *pdpb.StoreStats
 	replicas      map[ident.ShardID]*pdpb.ReplicaReport
-	// hosts are the shards whose records list this store.
+	// hosts holds the shards that this store may host, according to their records in etcd.
 	hosts       map[ident.ShardID]*shard
 	storeHealth storeHealth
-	// joined is when the store first registered. It is zero if that was before this term.
+	// joined is when the store first registered. It is zero if that was before this driver became the leader.
 	joined time.Time
-	// absent is set from the end of the store's session until a new session sends its full report.
+	// absent becomes true when the store's heartbeat stream ends. It becomes false when the store has reconnected and
+	// listed all its replicas.
 	absent bool
-	// scheduled holds the instructions that placement currently has for this store.
+	// scheduled holds this store's current instructions for moving replicas and leaders.
 	scheduled []*pdpb.Order
-	// newest is the highest feature level that the store has reported in its session.
+	// newest is the highest feature level that the store supports, as reported on its current heartbeat stream.
 	newest level.Level
-	// synced is the highest sequence number that the store has reported as synced to disk since it last started.
+	// synced is the highest RocksDB sequence number that the store has reported as synced to disk since it last
+	// started. If the store restarts with less, its data directory is an old copy.
 	synced uint64
-	// oldCopy is the error with which the store's last registration was refused. It is nil if the store has reported
-	// since.
+	// oldCopy is set if the store's last registration was refused because its data directory is an old copy. The
+	// store's next report clears it.
 	oldCopy error
-	// replace is the store's request to be replaced. It is nil if there was none, or if the store has reported since.
+	// replace is the store's request to rejoin as a new store, because its data directory is unusable. It is nil if
+	// there was no such request, or if the store has sent a report since.
 	replace *replaceRequest
 	// laggedAt is when a replica on this store was last seen far behind its leader.
 	laggedAt time.Time
@@ -153,23 +165,25 @@ type shard struct {
 	catchUps   []*catchUp
 	commits    commitMarks
 	room       roomVerification
-	// updatedAt is when this driver last saw the record change.
+	// updatedAt is when this driver last saw the shard's record in etcd change.
 	updatedAt time.Time
-	// orphaned is set if no leader has reported since this term began, since a recovery, or since the stream of the
-	// last leader ended.
+	// orphaned is set while the driver has lost track of the shard's leader. That happens when this driver begins to
+	// lead, when the shard is recovered, and when the leader's store disconnects. The next report from a leader
+	// clears it.
 	orphaned bool
-	// lastLed is when a replica last reported that it leads. If none has, it is when this driver learned of the
-	// generation.
+	// lastLed is when a replica last reported that it leads the shard. Before the first such report, it is when this
+	// driver first saw the shard's current generation.
 	lastLed time.Time
 	// sealingSince is when this driver learned that a recovery is sealing the generation. lastSeal is when a store
 	// last reported a new seal in the current attempt.
 	sealingSince, lastSeal time.Time
 	traffic                traffic
 	contention             contention
-	// away holds the members that are missing although their stores are connected. The value is when the member went
-	// missing.
+	// away tracks the shard's missing replicas, and when each went missing. A replica is missing if it belongs to the
+	// Raft group, but its store does not run it. Only connected stores are considered.
 	away map[ident.PeerID]time.Time
-	// end is the newest proof that the shard has ended in a split.
+	// end proves that a split has replaced this shard with its children. It names the log entry that ended the shard.
+	// Stores report such proofs, and this is the newest one.
 	end  *pdpb.EndProof
 	pace splitPace
 
@@ -177,7 +191,7 @@ type shard struct {
 	changed uint64
 }
 
-// New makes the view of a term that begins now.
+// New returns an empty View for a driver that has just become the leader.
 func New(cluster ident.ClusterID, settings *pdpb.ClusterSettings, revision uint64, now time.Time) *View {
 	return &View{
 		cluster:   cluster,
@@ -201,17 +215,21 @@ func (v *View) SetDownAfter(d time.Duration) { v.downAfter = d }
 // SetReplicas sets how many voters each shard should have, zero for the default.
 func (v *View) SetReplicas(n int) { v.replicas = n }
 
-// ApplyStore applies a store's record, unless a later version is known. The version is the record's etcd revision.
-// Records of different stores must arrive in version order. Otherwise a store might receive an incomplete list of
-// stores and believe it complete. If the record shows that the store has restarted, the store's previous session
-// ends.
+// ApplyStore puts a store's record into the view, unless the view already has this version or a later one. The
+// version is the record's etcd revision. If the store has restarted, reports on its previous heartbeat stream no
+// longer count.
+//
+// Call it in version order, even across different stores. The driver sends out the list of stores only when the
+// highest version grows, so a record that is applied out of order might never be sent.
 func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	id := ident.StoreID(record.Id)
 	s := v.stores[id]
 	if s == nil {
 		s = &store{replicas: make(map[ident.ShardID]*pdpb.ReplicaReport), hosts: make(map[ident.ShardID]*shard)}
 		v.stores[id] = s
-		for shard, sh := range v.shards { // empty if the stores are loaded before the shards
+		// The view may have loaded some shards before this store. Find the ones that the store may host, and add them
+		// to s.hosts.
+		for shard, sh := range v.shards {
 			if sh.mayHost(id) {
 				s.hosts[shard] = sh
 			}
@@ -227,15 +245,16 @@ func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	}
 	s.record, s.version = record, version
 	if s.wasRemoved() {
-		clear(s.replicas) // a removed store sends no report that would clear them
+		clear(s.replicas) // Forget the store's replicas here, because a removed store sends no more reports.
 	}
 	v.storesVersion = max(v.storesVersion, version)
 	v.touchDirectory()
 }
 
-// Register applies the record of a store that has just registered. A new store counts as silent from now on.
-// Registering does not reset the silence of a known store, so that a store which fails at each start still becomes
-// down.
+// Register applies the record of a store that has just registered.
+//
+// A store counts as down after a long time without heartbeats. For a new store, that time starts now. Registering
+// again does not reset it. Otherwise a store that keeps crashing right after it registers would never count as down.
 func (v *View) Register(record *metapb.Store, version uint64, now time.Time) {
 	id := ident.StoreID(record.Id)
 	_, known := v.stores[id]
@@ -245,7 +264,7 @@ func (v *View) Register(record *metapb.Store, version uint64, now time.Time) {
 	}
 }
 
-// ApplyShard applies a shard's record.
+// ApplyShard stores a shard's record from etcd in the view, and updates the shard's route.
 func (v *View) ApplyShard(record *metapb.Shard, now time.Time) {
 	id := ident.ShardID(record.Id)
 	sh := v.anyShard(id)
@@ -302,9 +321,11 @@ func (v *View) RunningStores(now time.Time) []ident.StoreID {
 	})
 }
 
-// OverLimit returns the largest number of replicas that the initial shards would put on one store, and the stores
-// whose limit is below that number. A shard that such a store refuses would never get a leader, and so could not be
-// moved.
+// OverLimit checks whether the given stores can hold a new cluster's initial shards. The first result is the largest
+// number of replicas that one store would get. The second lists the stores with a lower --max-replicas.
+//
+// Such a store would refuse some replicas. The affected shards would never get a leader, and so could not be moved to
+// another store.
 func (v *View) OverLimit(stores []ident.StoreID) (need int, overLimit []ident.StoreID) {
 	if len(stores) == 0 {
 		return 0, nil
@@ -319,7 +340,7 @@ func (v *View) OverLimit(stores []ident.StoreID) (need int, overLimit []ident.St
 	return need, overLimit
 }
 
-// StoresVersion is the version that Stores would return.
+// StoresVersion returns the version of the list of stores. It grows whenever a store's record changes.
 func (v *View) StoresVersion() uint64 { return v.storesVersion }
 
 // Stores returns the records of all stores, and the version of that list.
@@ -368,8 +389,9 @@ func sortShards(shards map[ident.ShardID]*shard) []*shard {
 func (s *store) id() ident.StoreID  { return ident.StoreID(s.record.Id) }
 func (sh *shard) id() ident.ShardID { return ident.ShardID(sh.record.Id) }
 
-// state returns the store's recorded state, or disconnected or down if the store is silent. A store that has not
-// reported in this term counts as silent since the term began, or since it first registered.
+// state returns the store's state. A silent store is disconnected or down, and any other store has the state that
+// etcd records. If the store has not reported to this driver yet, its silence counts from when the driver became the
+// leader, or from when the store first registered.
 func (v *View) state(s *store, now time.Time) metapb.StoreState {
 	if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return s.record.State

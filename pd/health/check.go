@@ -8,8 +8,7 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// check is one health check of the cluster. It holds the facts that several methods need, so that they are collected
-// only once.
+// check holds the state of one run of the cluster's health checks. It caches the facts that several checks need.
 type check struct {
 	in       cluster.Inspector
 	term     cluster.TermFacts
@@ -26,13 +25,15 @@ func newCheck(in cluster.Inspector) *check {
 	return c
 }
 
-// Issues returns the issues and notices that follow from the records in etcd and the reports of stores and routers.
+// Issues runs all health checks of this package on the cluster's current state. It returns the issues, including the
+// notices.
 func Issues(in cluster.Inspector) []Issue {
 	c := newCheck(in)
 	return slices.Concat(c.findAll(), c.noticeAvoided(), c.noticeGrant(), c.noticeNamespaces())
 }
 
-// findAll returns the first maxIssues issues, so the order of the calls decides which are left out.
+// findAll collects the cluster's issues. It keeps only the first maxIssues, so the checks that come first below have
+// priority.
 func (c *check) findAll() []Issue {
 	all := slices.Concat(
 		c.findForeign(),

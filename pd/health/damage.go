@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findRebuilds reports the suspended replicas that wait for a snapshot. Stores rebuild them by themselves (R46),
-// so action is required only if that cannot finish.
+// findRebuilds reports the suspended replicas that wait for a snapshot. Stores rebuild such replicas automatically
+// (R46), so action is required only if a rebuild cannot finish.
 func (c *check) findRebuilds() (all []Issue) {
 	for _, s := range c.stores {
 		if s.Connected {
@@ -74,7 +74,7 @@ func syncLagIssue(store ident.StoreID, led []ident.ShardID) Issue {
 	return issue
 }
 
-// findShortages reports the replicas that lack room for their snapshots.
+// findShortages reports the replicas whose stores lack the disk space to receive a snapshot.
 func (c *check) findShortages() (all []Issue) {
 	for _, s := range c.in.Shortages() {
 		all = append(all, shortageIssue(s))

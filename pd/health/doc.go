@@ -1,12 +1,12 @@
-// Package health decides which states of a cluster are issues for `miructl cluster health`, and words their
-// causes and remedies. The lists of shards and of transactions get their explanations from here too.
+// Package health finds the issues that `miructl cluster health` shows, and describes their causes and remedies. It
+// also supplies the explanations in the lists of shards and of transactions.
 //
-// It only reports. It has no state, goroutine, clock or I/O, and sees the cluster through the read-only
-// cluster.Inspector. pd/cluster cannot import it, so no change here can affect a recovery, a route or an
-// instruction. Whether a store is down, or a replica is ready, is decided in pd/cluster. It must not import pd/meta.
+// The package only reports. It has no state, goroutine, clock or I/O, and sees the cluster through the read-only
+// cluster.Inspector. pd/cluster decides whether a store is down or a replica is ready. pd/cluster cannot import this
+// package, so no change here can affect a recovery, a route or an instruction. This package must not import pd/meta.
 //
-// To add an issue, write a method of check, and list it in check.go. If it needs a new fact, add that to the
-// inspector (pd/cluster/inspect.go). Issues about other state are built by the owner of that state: those of
+// To add an issue, write a method of the type check, and list it in check.go. If it needs a new fact, add that to the
+// inspector (pd/cluster/inspect.go). Some issues are built elsewhere, next to the state that they describe: those of
 // placement in pd/schedule/issues.go, and those of backups, certificates and the drivers themselves in package pd.
 // pd/health.go collects them all.
 //

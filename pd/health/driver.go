@@ -31,7 +31,9 @@ func (c *check) findBootstrap() []Issue {
 		issue = issuef("waiting for stores: %d of %d run, and %d have registered", running, wanted, registered)
 	}
 	if b.MayHaveLostData {
-		return []Issue{issue} // findForeign says what to do
+		// If the driver may have lost its data, the cluster only looks new, so do not advise starting more stores.
+		// findForeign reports the right remedy.
+		return []Issue{issue}
 	}
 	return []Issue{issue.do("start %d more (miruvor-kvnode)", max(0, wanted-running))}
 }
@@ -52,7 +54,11 @@ func (c *check) findUnrecorded() []Issue {
 	return all
 }
 
-// findConflicts reports the stores that the driver refuses, and the routers that refuse the driver (R70).
+// findConflicts reports processes that seem to run on an old or duplicate copy of a data directory (R70). There are
+// two cases:
+//   - The driver has refused a store for this reason.
+//   - A router suspects that the driver's data is old. The router then refuses the driver's user accounts and routes,
+//     and keeps its own.
 func (c *check) findConflicts() (all []Issue) {
 	for _, refused := range c.in.Conflicts() {
 		all = append(all, Issue{Kind: pdpb.FindingConflict, Store: refused.Store, What: refused.Cause, Todo: refused.Remedy})

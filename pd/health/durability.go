@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findDurability says what a change of wal.sync, raft.log or reads.lease waits for. It also names the flags that
-// stores ignore as a result of such a change.
+// findDurability reports an unfinished change of wal.sync, raft.log or reads.lease, and says what the change is
+// waiting for. It also reports stores that ignore --raft-log-dir because that directory is in memory and the log must
+// be on disk.
 func (c *check) findDurability() []Issue {
 	d := c.in.Durability()
 	all := c.findLeases(d)
@@ -44,7 +45,8 @@ func (c *check) findDurability() []Issue {
 	return all
 }
 
-// changeIssue says what a change of wal.sync or raft.log waits for.
+// changeIssue returns the health issue for an unfinished change of the setting wal.sync or raft.log. The issue names
+// the stores that have yet to confirm the change or to restart.
 func (c *check) changeIssue(d cluster.DurabilityFacts) Issue {
 	issue := issuef("the durability is changing to %s, and only %s is certain", d.Plan.Target.Describe(), d.Certain.Describe())
 	issue.Kind = pdpb.FindingDurabilityChanging
@@ -54,7 +56,9 @@ func (c *check) changeIssue(d cluster.DurabilityFacts) Issue {
 	return c.withUnconfirmed(issue, d.Unconfirmed)
 }
 
-// withUnconfirmed adds the stores that a change waits for. The issue needs no action while all of them are connected.
+// withUnconfirmed completes an issue about a setting that is being changed. It appends the list of stores that have
+// not yet confirmed the change. If one of them is disconnected, the issue also asks the administrator to start or
+// remove that store.
 func (c *check) withUnconfirmed(issue Issue, unconfirmed []ident.StoreID) Issue {
 	if len(unconfirmed) > 0 {
 		issue.What += fmt.Sprintf(": %s not confirmed the change", phrase.StoresHave(unconfirmed))
@@ -67,7 +71,9 @@ func (c *check) withUnconfirmed(issue Issue, unconfirmed []ident.StoreID) Issue 
 	return issue
 }
 
-// findLeases says which stores a change of reads.lease waits for.
+// findLeases reports two problems with the setting reads.lease:
+//   - A change is unfinished. The issue names the stores that have yet to confirm it.
+//   - Stores use a value that etcd does not know, because etcd was restored from an old copy.
 func (c *check) findLeases(d cluster.DurabilityFacts) []Issue {
 	var issue Issue
 	switch {

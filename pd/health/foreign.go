@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// findForeign reports calls between this cluster and others. It returns one issue for each foreign placement driver
-// that this cluster's stores or routers have called. It also returns one for each foreign cluster whose stores or
-// routers call this driver.
+// findForeign reports stores and routers that call a placement driver of the wrong cluster. It returns one issue for
+// each foreign driver that our processes have called, and one for each foreign cluster whose processes have called
+// us.
 func (c *check) findForeign() (all []Issue) {
 	members := map[cluster.Contact][]string{}
 	for _, contact := range c.in.Contacts() {

@@ -18,7 +18,7 @@ type Issue struct {
 	// Notice is set if the issue is only worth knowing, and leaves the cluster healthy.
 	Notice bool
 
-	// These fields identify the issue for programs; see pdpb.Finding.
+	// These fields give the issue's type and subject in machine-readable form, as in pdpb.Finding.
 	Kind             string
 	Store, FromStore ident.StoreID
 	Router           string

@@ -8,8 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findKeptCopies reports the replica data that stores have set aside for an administrator (R65). It returns only one
-// issue per store, because one incident can leave a copy of each of the store's shards.
+// findKeptCopies reports kept copies: data that a store no longer serves, but that may hold writes which the cluster
+// lacks (R65). It returns only one issue per store, because one incident can leave a copy of each of the store's
+// shards.
 func (c *check) findKeptCopies() (all []Issue) {
 	for _, s := range c.stores {
 		copies := s.Stats.GetKept()

@@ -51,8 +51,8 @@ func (c *check) findLeaderless() []Issue {
 	return all
 }
 
-// ExplainOutages sets the field Outage of each shard that has no leader. The statuses must come from the
-// inspected view, at the same instant.
+// ExplainOutages sets ShardStatus.Outage for each shard that has no leader. The text gives the cause and the remedy.
+// Both arguments must have been taken from one cluster.View, with no change in between.
 func ExplainOutages(in cluster.Inspector, statuses []*pdpb.ShardStatus) {
 	for _, status := range statuses {
 		if !status.Shard.Serves() {
@@ -65,8 +65,8 @@ func ExplainOutages(in cluster.Inspector, statuses []*pdpb.ShardStatus) {
 	}
 }
 
-// isLeaderless reports whether a shard has had no leader for a while. While a newly leading driver still awaits the
-// first reports of the shard's stores, the result is false.
+// isLeaderless reports whether a shard has had no leader for longer than reportAfter. It returns false if the driver
+// was just elected and has not heard from the shard's stores yet.
 func isLeaderless(sh cluster.ShardFacts) bool {
 	return sh.Record.Generation > 0 && sh.Leader == 0 && sh.SinceLed > reportAfter && !sh.AwaitsReports
 }
@@ -83,7 +83,7 @@ func whyLeaderless(in cluster.Inspector, sh cluster.ShardFacts) (why, todo strin
 	}
 }
 
-// whyStateless explains the outage of a split's child that has no state.
+// whyStateless explains the outage of a shard that a split has created, but whose data is on no reachable store.
 func whyStateless(sh cluster.ShardFacts, outage cluster.OutageFacts) (why, todo string) {
 	why = fmt.Sprintf("it comes from a split of shard %d, and no store that answers has its state", sh.Record.Parent)
 	if outage.CopiesParent {
@@ -112,7 +112,8 @@ func whyRecovering(in cluster.Inspector, shard ident.ShardID, r *cluster.Recover
 	return why, todo
 }
 
-// whyNoElection names the members that cannot vote, or else a broken link between the members.
+// whyNoElection explains why a shard cannot elect a leader, and what to do. It names the stores that are unavailable
+// or have lost their Raft log. If there are none, it names a broken network link, if any.
 func whyNoElection(in cluster.Inspector, shard ident.ShardID, outage cluster.OutageFacts) (why, todo string) {
 	away := map[metapb.StoreState][]ident.StoreID{}
 	var start []ident.StoreID
@@ -140,7 +141,9 @@ func whyNoElection(in cluster.Inspector, shard ident.ShardID, outage cluster.Out
 		todo = startOrForce(phrase.Stores(start), shard)
 	case len(start) > 0:
 		todo = "start " + phrase.Stores(start) + " again"
-	case len(away) > 0: // the recovery of another shard has banned these stores
+	// The next case is reached only if all missing stores have been removed from the cluster, so none can be
+	// restarted. A forced recovery of another shard can cause this.
+	case len(away) > 0:
 		todo = fmt.Sprintf("miructl shard recover %v shows the options", shard)
 	}
 	return strings.Join(causes, ", "), todo
@@ -151,9 +154,10 @@ func startOrForce(stores string, shard ident.ShardID) string {
 	return fmt.Sprintf("start %s again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose", stores, shard)
 }
 
-// findOrphans reports shards whose leader has disconnected or is not known yet (R77). The issue lasts until a leader
-// reports, or until the outage is long enough for findLeaderless. Other changes of leader are not reported this
-// early, or each planned transfer would raise an issue.
+// findOrphans reports orphaned shards, which are shards without a known leader (R77). Either the leader has just
+// disconnected, or it has not reported to this driver yet. A planned leader transfer does not count.
+//
+// This check covers only the first seconds of an outage. findLeaderless reports the outages that last longer.
 func (c *check) findOrphans() []Issue {
 	n := 0
 	for _, sh := range c.shards {
@@ -168,8 +172,9 @@ func (c *check) findOrphans() []Issue {
 	return []Issue{{What: plural.Choose(n, "shard has", "shards have") + " no known leader", Outage: true}}
 }
 
-// hasConfirmedLeader reports whether a leader and most voters have reported. The leader's report alone is not
-// enough, because a quiesced leader does not notice that its followers are gone.
+// hasConfirmedLeader reports whether the shard has a leader and a majority of its voters are running. The leader's
+// word alone is not enough: the leader of an idle shard stops sending heartbeats, and does not notice that its
+// followers are gone.
 func (c *check) hasConfirmedLeader(sh cluster.ShardFacts) bool {
 	voters, running := c.in.Voters(sh.ID), 0
 	for _, voter := range voters {

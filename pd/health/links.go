@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// CountBrokenLinks counts the links from stores and from routers that require action. Unlike the
-// list of issues, the counts are not cut off.
+// CountBrokenLinks returns the numbers of broken store-to-store and router-to-store connections that need an
+// administrator's attention. Unlike the list of health issues, the counts are not capped at maxIssues.
 func CountBrokenLinks(in cluster.Inspector) (fromStores, fromRouters int) {
 	for _, issue := range findStoreLinks(in) {
 		if issue.Kind == pdpb.FindingStoreLink {

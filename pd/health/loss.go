@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/pd/phrase"
 )
 
-// findLosses reports, for a day, each recovery that may have lost writes (R77).
+// findLosses reports each recovery of the last 24 hours that may have lost writes (R77).
 func (c *check) findLosses() (all []Issue) {
 	for _, sh := range c.in.Losses() {
 		var texts []string

@@ -63,8 +63,8 @@ func andMore(namespaces []*pdpb.Namespace) string {
 	return " (and " + plural.Of(len(namespaces)-1, "more namespace") + ")"
 }
 
-// findIgnoredQuotas reports the processes whose release is too old for storage quotas, and that have started after
-// such a quota was set.
+// findIgnoredQuotas reports routers and drivers whose release is too old to enforce the cluster's storage quotas.
+// This happens if an old release is started after such a quota was set.
 func (c *check) findIgnoredQuotas() (all []Issue) {
 	for _, name := range c.in.IgnoringQuotas() {
 		issue := issuef("%s is too old for the cluster's quotas of storage: such a router ignores them, and such a placement driver cannot lead", name).

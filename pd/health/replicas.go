@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findReplicas reports the replicas of each store that wait to rejoin their groups, or for a snapshot.
+// findReplicas reports, for each store, the replicas that must rejoin their Raft groups and the replicas that need a
+// snapshot.
 func (c *check) findReplicas() []Issue {
 	var all []Issue
 	for _, s := range c.stores {
@@ -23,7 +24,7 @@ func (c *check) findReplicas() []Issue {
 				joining = append(joining, r)
 			case pdpb.ReplicaState_REPLICA_STATE_NEEDS_SNAPSHOT:
 				behind = append(behind, r)
-			default: // reported elsewhere, or healthy
+			default: // the other states are healthy, or other checks report them
 			}
 		}
 		if len(joining) > 0 {
@@ -37,8 +38,9 @@ func (c *check) findReplicas() []Issue {
 	return all
 }
 
-// findUnreadyVoters reports what no other issue shows: shards that have a leader but depend on a hung disk, and
-// replicas that apply late.
+// findUnreadyVoters checks the voters of each shard that has a leader. It reports two problems:
+//   - A voter's disk hangs, and the remaining voters are too few to commit writes.
+//   - A voter has not applied entries that were committed seconds ago.
 func (c *check) findUnreadyVoters() []Issue {
 	var all []Issue
 	blocked, late := 0, map[ident.StoreID][]ident.ShardID{}

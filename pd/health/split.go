@@ -7,8 +7,11 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// findSplits reports three problems of splits: a split was abandoned because the shard's replicas differ, the
-// replicas of a parent cannot be discarded, or etcd was restored from an old copy that lacks the new shards.
+// findSplits reports three problems of splits:
+//
+//   - A split was abandoned because the shard's replicas hold different data.
+//   - A shard has split, but its old replicas cannot be discarded yet.
+//   - etcd was restored from an old copy that lacks the shards which a split has created.
 func (c *check) findSplits() (all []Issue) {
 	for _, sh := range c.shards {
 		if split := sh.Record.Split; split.GetDiverged() && c.in.Now().Sub(time.UnixMilli(split.EndedMs)) <= cluster.LossShown {

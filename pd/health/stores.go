@@ -38,7 +38,8 @@ func (c *check) findStores() (all []Issue) {
 	return all
 }
 
-// findReplaced reports a replaced store for as long as any shard's record still lists that store.
+// A store with an unusable data directory is replaced by a new, empty store at the same address. findReplaced returns
+// an issue about the old store s, until no shard lists s any more.
 func findReplaced(s cluster.StoreFacts) []Issue {
 	if s.Shards == 0 {
 		return nil
@@ -47,8 +48,8 @@ func findReplaced(s cluster.StoreFacts) []Issue {
 		s.ID, s.Record.Addr, s.Shards)}
 }
 
-// successionIssue reports a store whose address another store has taken. The issue requires no action. If the old
-// store's replicas cannot be rebuilt, separate issues report that.
+// successionIssue reports that a new store, the successor, now runs at the address of store s. The issue asks for no
+// action, because the replicas of s are rebuilt automatically. If that fails, other issues report it.
 func successionIssue(s cluster.StoreFacts, successor ident.StoreID, leftToRebuild int) Issue {
 	issue := issuef("store %v runs at %s in place of store %v, on another data directory (replicas left to rebuild: %d); "+
 		"if the disk of store %[3]v is only not mounted, mount it and restart the process",
@@ -57,14 +58,14 @@ func successionIssue(s cluster.StoreFacts, successor ident.StoreID, leftToRebuil
 	return issue
 }
 
-// findStarting reports a new store that has registered and not reported yet.
+// findStarting returns a health issue for a new store that has registered, but has sent no heartbeat yet.
 func (c *check) findStarting(s cluster.StoreFacts) []Issue {
 	issue := issuef("store %v at %s registered %s ago and has not reported yet", s.ID, s.Record.Addr, phrase.Duration(s.Silence))
 	switch {
 	case s.Silence > reportAfter:
 		issue = issue.do("its log says whether its start failed; start it again, or `miructl store remove %v`", s.ID)
 	case !c.term.Bootstrapped:
-		return nil // findBootstrap already counts this store
+		return nil // Report nothing, because findBootstrap already says that the new cluster is waiting for stores.
 	}
 	return []Issue{issue}
 }
@@ -148,7 +149,8 @@ func (c *check) findSharedAddresses() []Issue {
 	return all
 }
 
-// noticeAvoided explains why running stores get no leaders.
+// The schedulers avoid a store that is slow or keeps reconnecting: they give it no leaders or new replicas.
+// noticeAvoided returns a notice for each such store.
 func (c *check) noticeAvoided() []Issue {
 	var all []Issue
 	for _, s := range c.stores {

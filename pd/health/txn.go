@@ -38,8 +38,9 @@ func (c *check) findStuckTransactions() []Issue {
 	return all
 }
 
-// ExplainStuck sets the field Stuck of each shard whose oldest transaction does not end. The rows must come from
-// the inspected view, at the same instant.
+// ExplainStuck sets ShardTransactions.Stuck for each shard whose oldest transaction has been open for too long. The
+// text gives the cause and the remedy. Both arguments must have been taken from one cluster.View, with no change in
+// between.
 func ExplainStuck(in cluster.Inspector, rows []*pdpb.ShardTransactions) {
 	for _, row := range rows {
 		if sh := in.Shard(ident.ShardID(row.Shard)); sh.TxnAge >= stuckAfter {
@@ -48,8 +49,8 @@ func ExplainStuck(in cluster.Inspector, rows []*pdpb.ShardTransactions) {
 	}
 }
 
-// whyStuck returns the reason why transactions are stuck, and the remedy. The argument home is the shard that decides
-// whether these transactions commit.
+// whyStuck explains why a transaction is stuck, and what to do. "home" is the shard that decides whether the
+// transaction commits.
 func whyStuck(in cluster.Inspector, home cluster.ShardFacts) Issue {
 	if home.Leader == 0 {
 		why, todo := whyLeaderless(in, home)

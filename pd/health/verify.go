@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// DifferenceIssues reports the replicas in which a verification has found different data. Only administrators
-// may see the keys, so the caller says whether the issues name them.
+// DifferenceIssues returns health issues for the replicas whose data was found to differ from other replicas. If
+// withKeys is set, the issues name the differing keys, which only administrators may see.
 func DifferenceIssues(differences []cluster.Difference, withKeys bool) (all []Issue) {
 	for _, d := range differences[:min(len(differences), maxIssues)] {
 		where := ""

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// AccessLevel is the feature level from which the access policy is stored. Drivers that would
-// ignore the policy do not campaign at this level (L8).
+// AccessLevel is the lowest feature level at which etcd may hold an access policy. Older drivers, which would not
+// enforce the policy, do not support this level and so cannot become the leader (L8).
 const AccessLevel = level.Txn
 
 // ReadAccess returns the access policy, which is empty until it is first written.
@@ -27,8 +27,8 @@ func (t *Term) ReadAccess(ctx context.Context) (*pdpb.AccessPolicy, error) {
 	return policy, decode(resp.Kvs[0].Key, resp.Kvs[0].Value, policy)
 }
 
-// WriteAccess replaces the access policy. After an error other than a Refusal the write may
-// still take effect, until the term ends.
+// WriteAccess replaces the access policy in etcd. A Refusal means that nothing was written. After any other error,
+// the write may still take effect for as long as this driver leads.
 func (t *Term) WriteAccess(ctx context.Context, policy *pdpb.AccessPolicy) error {
 	put, err := putAccess(policy)
 	if err != nil {
@@ -49,14 +49,15 @@ func putAccess(policy *pdpb.AccessPolicy) (clientv3.Op, error) {
 	return clientv3.OpPut(accessKey, record), nil
 }
 
-// FirstAccess returns the access policy of a new cluster.
+// FirstAccess is a callback that supplies the initial access policy when a cluster is created.
 type FirstAccess func() (*pdpb.AccessPolicy, error)
 
-// writes returns the etcd writes of a new cluster's feature level and access policy. They are committed together with
-// the cluster's ID, so that the cluster never exists without its access policy.
+// writes returns the etcd operations that store a new cluster's feature level and access policy. The caller commits
+// them in the transaction that creates the cluster, so that the cluster never exists without its policy.
 func (first FirstAccess) writes() ([]clientv3.Op, error) {
 	if first == nil {
-		// The cluster stays at the first feature level until the releases of its initial stores are known (L14).
+		// Without an access policy, the cluster starts at the first feature level. It stays there until the driver
+		// knows which releases the initial stores run (L14).
 		return []clientv3.Op{clientv3.OpPut(formatKey, encodeNumber(uint64(level.First)))}, nil
 	}
 	policy, err := first()

@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// backupsKey holds the last reports of continuous backups. It needs no feature level, because a driver that does not
-// know this key never reads it.
+// backupsKey holds the latest status of each continuous backup. It may be written at any feature level, because
+// drivers of older releases never read it.
 const backupsKey = root + "backups"
 
-// Backup is the last report of a continuous backup; see pdpb.BackupStatus.
+// Backup is the latest status that a continuous backup has reported to the driver. pdpb.BackupStatus explains the
+// fields.
 type Backup struct {
 	Location  string        `json:"location"`
 	Interval  time.Duration `json:"interval"`
@@ -19,11 +20,11 @@ type Backup struct {
 	Broken    time.Time     `json:"broken,omitzero"`
 	BrokenBy  string        `json:"broken_by,omitempty"`
 	Standby   bool          `json:"standby,omitempty"`
-	// Since is the time of the first report.
+	// Since is when the placement driver received the first status report about this continuous backup.
 	Since time.Time `json:"since"`
 }
 
-// ReadBackups returns the continuous backups that have reported, and were not forgotten.
+// ReadBackups returns the last report of each continuous backup, except those removed with `miructl backup forget`.
 func (t *Term) ReadBackups(ctx context.Context) (all []Backup, err error) {
 	err = t.readJSON(ctx, backupsKey, &all)
 	return all, err

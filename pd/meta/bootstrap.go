@@ -29,8 +29,9 @@ type BootstrapPlan struct {
 	revision int64
 }
 
-// EnsureCluster returns the cluster, and creates it with the given settings if there is none. It refuses records that
-// a newer release wrote. If the argument first is nil, a new cluster requires no authentication.
+// EnsureCluster reads the cluster's ID and settings from etcd. If there is no cluster yet, it creates one with the
+// given settings, and with the access policy that "first" returns. If "first" is nil, the new cluster requires no
+// authentication. EnsureCluster fails if the cluster's feature level is too new for this release.
 func (t *Term) EnsureCluster(ctx context.Context, wanted *pdpb.ClusterSettings, first FirstAccess) (Cluster, error) {
 	if _, err := t.Level(ctx); err != nil {
 		return Cluster{}, err
@@ -63,7 +64,7 @@ func randomCluster() ident.ClusterID {
 }
 
 // Bootstrap does the next etcd write that is needed to create the initial shards, and reports whether the bootstrap
-// is complete. If etcd already has a BootstrapPlan, the argument stores is ignored.
+// is complete. If etcd already has a BootstrapPlan, the given stores are ignored.
 func (t *Term) Bootstrap(ctx context.Context, settings *pdpb.ClusterSettings, stores []ident.StoreID) (done bool, err error) {
 	p, err := t.Read(ctx)
 	if err != nil {
@@ -136,7 +137,7 @@ func (t *Term) markDone(ctx context.Context, plan BootstrapPlan) error {
 	return err
 }
 
-// missing lists the planned shards that are not yet written.
+// missing returns the initial shards that the bootstrap plan lists, but that have no record in etcd yet.
 func (p Records) missing() []*metapb.Shard {
 	if p.Bootstrap == nil {
 		return nil
@@ -148,8 +149,9 @@ func (p Records) missing() []*metapb.Shard {
 	return slices.DeleteFunc(p.Bootstrap.shards(), func(s *metapb.Shard) bool { return written[s.Id] })
 }
 
-// shards splits the hash space evenly and assigns shard i to stores i, i+1, ... This balances the replicas. It also
-// balances the leaders, because a shard's first member tends to become its first leader.
+// shards returns the records of the initial shards, which divide the hash space evenly. Shard i gets its replicas on
+// stores i, i+1, and so on. This balances the replicas. It also balances the leaders, because a shard's first member
+// tends to become its first leader.
 func (plan BootstrapPlan) shards() []*metapb.Shard {
 	var all []*metapb.Shard
 	for i, r := range partition.Even(plan.Shards) {

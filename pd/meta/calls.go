@@ -5,14 +5,17 @@ import (
 	"slices"
 )
 
-// callTarget records what an administrator's call acts on, so that a retry of the call acts on the same target (R79).
+// For some admin calls, the driver chooses a target, such as the store to which a replica moves. callTarget records
+// that choice under the call's ID. A retry of the call then reuses the target, instead of choosing a second one
+// (R79).
 type callTarget struct {
 	Call   uint64 `json:"call"`
 	Target uint64 `json:"target,omitempty"`
 }
 
-// ReadCallTarget returns what WriteCallTarget has stored for a call, in this term or an earlier term. The argument
-// call is the call's ID. It is zero for a call without an ID, and nothing is stored for such a call.
+// ReadCallTarget checks whether an admin call is a retry. If so, it returns the target that the first attempt chose,
+// such as the destination store of a move. The retry must reuse that target, so that it does not make a second
+// change. The argument is the call's ID. Zero means that the call has no ID, and is never found.
 func (t *Term) ReadCallTarget(ctx context.Context, call uint64) (target uint64, found bool, err error) {
 	if call == 0 {
 		return 0, false, nil
@@ -27,8 +30,9 @@ func (t *Term) ReadCallTarget(ctx context.Context, call uint64) (target uint64, 
 	return 0, false, nil
 }
 
-// WriteCallTarget stores what an administrator's call acts on. Only the newest maxCallTargets calls are kept. Only
-// one goroutine may use this method.
+// WriteCallTarget saves the target that the driver has chosen for an admin call, such as the destination store of a
+// move. A retry of the call then reuses the target, instead of choosing a second one. Only the newest maxCallTargets
+// calls are kept. Only one goroutine may use this method.
 func (t *Term) WriteCallTarget(ctx context.Context, call, target uint64) error {
 	if call == 0 {
 		return nil

@@ -13,7 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// SchedulerConfig is the record of placement settings, pauses and admin requests, with its revision.
+// SchedulerConfig holds the placement settings, the paused schedulers and the pending requests of administrators,
+// with the etcd revision of their last change.
 type SchedulerConfig struct {
 	*pdpb.SchedulerRecord
 	Revision int64
@@ -42,7 +43,8 @@ func (t *Term) ReadSchedulerConfig(ctx context.Context) (SchedulerConfig, error)
 	return s, err
 }
 
-// WriteSchedulerConfig replaces the record if it is unchanged since it was read.
+// WriteSchedulerConfig replaces the scheduler config in etcd. It returns ErrConflict if the config has changed since
+// the caller read it.
 func (t *Term) WriteSchedulerConfig(ctx context.Context, read SchedulerConfig, next *pdpb.SchedulerRecord) (SchedulerConfig, error) {
 	writes, err := configWrites(next)
 	if err != nil {
@@ -55,9 +57,9 @@ func (t *Term) WriteSchedulerConfig(ctx context.Context, read SchedulerConfig, n
 	return SchedulerConfig{next, revision}, nil
 }
 
-// configWrites returns the etcd writes of the scheduler config. Settings that were added after feature level 1 go
-// under a separate key. After a rollback, a driver of level 1 that found such a setting in the main record would
-// reset all settings, and might then remove replicas (L13).
+// configWrites returns the etcd operations that store the scheduler config. Settings that feature level 1 does not
+// know go under a separate key, to keep a downgrade safe (L13). Otherwise an old driver would meet an unknown
+// setting, and reset all settings to their defaults. That could lower the number of replicas.
 func configWrites(s *pdpb.SchedulerRecord) ([]clientv3.Op, error) {
 	first, later := proto.CloneOf(s), map[string]string{}
 	for name, value := range s.GetSettings() {
@@ -122,5 +124,6 @@ func (t *Term) ReserveOperations(ctx context.Context, count uint64) (last uint64
 	return n.value, err
 }
 
-// Refuse formats a Refusal.
+// Refuse returns an error with the formatted message. The error is a Refusal, which tells the caller that a retry
+// will not help.
 func Refuse(format string, args ...any) error { return refuse(format, args...) }

@@ -1,17 +1,15 @@
-// Package meta stores the placement driver's records in etcd: the cluster's identity and
-// settings, stores and their boots, shards and their formations. keys.go has the layout.
+// Package meta stores the placement driver's records in etcd: the cluster's identity and settings, stores and their
+// boots, shards and their generations. keys.go lists the keys.
 //
-// One driver leads at a time, for a Term. Every write of a term is a
-// transaction that holds only while the term's election key exists (Term.commit
-// is the only place that writes), so a leader that was deposed without noticing
-// changes nothing. Each key changes by compare-and-swap on top of that. The
-// package caches only the Snapshot for stores. Callers must drop what they have
-// read with their term.
+// One driver leads at a time, for a Term. Every write of a term goes through Term.commit, and succeeds only while the
+// term's election key exists. So a leader that was deposed without noticing changes nothing. In addition, the records
+// of stores and shards change by compare-and-swap. The package caches only the Snapshot, the copy of the records that
+// is sent to stores. When a term ends, callers must discard what they have read during it.
 //
-// A write whose response was lost may have taken effect. Every method is therefore safe to
-// retry: it reads the current record and continues from there.
+// A write whose response was lost may have taken effect. Every method is therefore made safe to retry: it reads the
+// current record and continues from there.
 //
-// Soft state belongs to pd/cluster. Neither package imports the other; they share the messages
+// State that is kept only in memory belongs to pd/cluster. Neither package imports the other; they share the messages
 // of proto/metapb.
 //
 //	to change                                      edit

@@ -9,18 +9,20 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// durabilityKey holds the plan of the last change of the durability settings. The key exists only at feature level
-// level.Durability or higher.
+// durabilityKey tracks the latest change of the durability settings, such as wal.sync. The key exists only once the
+// cluster's feature level has reached level.Durability.
 const durabilityKey = root + "durability"
 
-// DurabilityPlan holds the plan that etcd stores, and the etcd revision of its last change. The field Plan is nil if
-// no plan is stored.
+// DurabilityPlan is etcd's record of the durability settings, such as wal.sync, and of the progress of a change to
+// them. The field Plan is nil if the settings have never changed. Revision is the etcd revision of the record's last
+// change.
 type DurabilityPlan struct {
 	Plan     *metapb.DurabilityPlan
 	Revision int64
 }
 
-// ReadDurability returns the zero DurabilityPlan if the durability has never changed.
+// ReadDurability reads the record of the durability settings from etcd. The result is zero if the settings have not
+// changed since the cluster was created.
 func (t *Term) ReadDurability(ctx context.Context) (DurabilityPlan, error) {
 	resp, err := t.etcd.Get(ctx, durabilityKey)
 	if err != nil {
@@ -33,7 +35,8 @@ func (t *Term) ReadDurability(ctx context.Context) (DurabilityPlan, error) {
 	return read, decode(resp.Kvs[0].Key, resp.Kvs[0].Value, read.Plan)
 }
 
-// WriteDurability replaces the plan if it is unchanged since it was read.
+// WriteDurability replaces the record of the durability settings in etcd. It returns ErrConflict if the record has
+// changed since the caller read it.
 func (t *Term) WriteDurability(ctx context.Context, read DurabilityPlan, next *metapb.DurabilityPlan) (DurabilityPlan, error) {
 	record, err := encode(next)
 	if err != nil {
@@ -46,8 +49,8 @@ func (t *Term) WriteDurability(ctx context.Context, read DurabilityPlan, next *m
 	return DurabilityPlan{next, revision}, nil
 }
 
-// durability returns the durability that this copy of the records specifies. That is the target of the durability
-// plan or, without a plan, the durability with which the cluster was created.
+// durability returns the durability settings in this copy of etcd's records. They are the ones that an administrator
+// last asked for, or else the ones with which the cluster was created.
 func (m Image) durability(c Cluster) (*metapb.Durability, error) {
 	plan := metapb.FirstPlan(c.Settings.GetDurability())
 	if m[durabilityKey] == nil {

@@ -32,18 +32,19 @@ type Election struct {
 	// All are the live drivers, the oldest candidacy first.
 	All []Candidate
 
-	// revision is the etcd revision at which this state was read. The field begun has the revision at which each
-	// candidacy began.
+	// revision is the etcd revision at which this state was read, and begun[i] is the revision at which the driver
+	// All[i] entered the election.
 	revision int64
 	begun    []int64
 }
 
-// Ended reports whether the term or candidacy that began at the given etcd revision is over.
+// Ended reports whether a driver's term as leader is known to be over. A term ends when the driver's election key
+// disappears from etcd. The argument identifies the term by the etcd revision that created this key.
 func (e Election) Ended(term uint64) bool {
 	return e.revision >= int64(term) && !slices.Contains(e.begun, int64(term))
 }
 
-// Began returns the revision at which the candidacy of All[i] began.
+// Began returns the etcd revision at which the driver e.All[i] entered the leader election.
 func (e Election) Began(i int) uint64 { return uint64(e.begun[i]) }
 
 // Has reports whether a driver of this name is live.
@@ -105,10 +106,11 @@ func campaign(ctx context.Context, session *concurrency.Session, self Candidate)
 	return &Term{etcd: session.Client(), session: session, key: election.Key(), revision: election.Rev()}, nil
 }
 
-// removePredecessors revokes the lease of an earlier process with this name and address
-// instead of waiting for it to expire. If that process still runs, its writes fail. The
-// address must match, or two drivers that were given one name would depose each other for
-// ever.
+// removePredecessors revokes any etcd lease that this driver held before it restarted, so that the election need not
+// wait for the lease to expire. If the earlier process still runs, its writes fail from then on.
+//
+// Both the name and the address must match. Otherwise two drivers that were given the same name would keep revoking
+// each other's leases.
 func removePredecessors(ctx context.Context, etcd *clientv3.Client, self Candidate) error {
 	resp, err := etcd.Get(ctx, electionPrefix+"/", clientv3.WithPrefix())
 	if err != nil {

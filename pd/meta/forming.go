@@ -11,15 +11,16 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Formed pairs a shard's current record with the description of its next generation.
+// Formed is a new shard that is ready to start. It pairs the shard's current record with the description of its first
+// generation.
 type Formed struct {
 	Shard     Shard
 	Formation *metapb.Formation
 }
 
-// Form starts the next generations of shards, and returns their new records. The constant chunk limits how many
-// shards one call handles. The write is atomic: ErrConflict means that a shard changed since it was read, and nothing
-// was written.
+// Form starts the first generation of new shards, by updating their records in etcd. It returns the updated records.
+// One call handles only as many shards as fit into an etcd transaction. If any shard has changed since it was read,
+// Form writes nothing and returns ErrConflict.
 func (t *Term) Form(ctx context.Context, formed []Formed) ([]Shard, error) {
 	var conditions []clientv3.Cmp
 	var writes []clientv3.Op
@@ -51,7 +52,8 @@ func (f Formed) apply() *metapb.Shard {
 	checkMembers(f.Formation)
 	s := proto.CloneOf(f.Shard.Shard)
 	s.Generation, s.Formation = f.Formation.Generation, f.Formation
-	// A store that is not a member of the new generation never had data of the shard, and need not stay listed.
+	// Reset the shard's list of stores to those of its first Raft members. Any other store can safely be dropped: the
+	// shard has never run, so no store has data of it.
 	s.Stores = nil
 	for _, m := range f.Formation.Members {
 		s.Stores = append(s.Stores, m.Store)

@@ -16,7 +16,7 @@ import (
 // and is stored under formatKey. A driver does not campaign if the stored version is newer than Format (L8).
 const Format = uint32(level.Newest)
 
-// The layout in etcd. Values are JSON, so that they are readable with etcdctl.
+// The keys that the placement driver uses in etcd. Values are JSON, so that they are readable with etcdctl.
 const (
 	root         = "/miruvor/"
 	formatKey    = root + "format"
@@ -36,15 +36,17 @@ const (
 	accessKey = root + "access"
 	// stopGrantKey holds the latest permission for a store to stop.
 	stopGrantKey = root + "stop-grant"
-	// routersKey lists the routers that have not announced that they stop.
+	// routersKey lists the routers that should be running. A router leaves the list when it announces its shutdown.
 	routersKey = root + "routers"
 	// driversKey holds the expected number of placement drivers.
 	driversKey = root + "drivers"
-	// directoryPrefix is followed by the ID of a data directory. The value is the ID of that directory's store.
+	// The keys under directoryPrefix map the ID of a data directory to the ID of the store that owns it.
 	directoryPrefix = root + "directories/"
-	// termBaseKey holds the offset that is added to term numbers after the records were rebuilt from the stores.
+	// termBaseKey holds an offset that is added to the drivers' term numbers. It keeps these numbers growing when a
+	// lost etcd is rebuilt from the stores' copies of its records.
 	termBaseKey = root + "ids/term"
-	// These keys hold the state of a rebuild of the records (rebuild.go). They are not copied to the stores.
+	// These keys track the rebuilding of etcd's records from the copies that stores keep (rebuild.go). They are not
+	// part of those copies.
 	rebuildPrefix = root + "rebuild/"
 	outdatedKey   = rebuildPrefix + "outdated"
 	stagedKey     = rebuildPrefix + "staged"
@@ -52,18 +54,23 @@ const (
 	// electionPrefix begins the keys of the leader election. Each candidate has one key, which is attached to its
 	// lease.
 	electionPrefix = root + "election"
-	// These hold the last terms (rebuild_history.go), and how far the stores have synced (witness.go). They begin
-	// with electionPrefix because no release copies such keys to the stores. The election ignores them, because a
-	// candidate's key has a slash after the prefix.
+	// historyKey lists the drivers' recent terms (rebuild_history.go). syncedKey holds how far each store has synced
+	// its data to disk (witness.go).
+	//
+	// These keys have nothing to do with the election. They use its prefix because they must not be copied to the
+	// stores, and even older releases copy no key with that prefix. The election itself reads only the keys under
+	// electionPrefix + "/".
 	historyKey = electionPrefix + "-history"
 	syncedKey  = electionPrefix + "-witness"
-	// callsKey holds what the latest administrative calls have acted on. It is not copied to the stores.
+	// callsKey holds the targets that the driver chose for recent admin calls, such as the destination store of a
+	// move. A retry reuses the target instead of choosing a second one. Unlike most keys, this key is not copied to
+	// the stores.
 	callsKey = electionPrefix + "-calls"
 	// relocationKey records the last change of the drivers' addresses.
 	relocationKey = root + "relocation"
 )
 
-// Ids are written with leading zeros so that etcd's order is that of numbers.
+// IDs are padded with zeros, so that etcd sorts the keys in numerical order.
 func storeKey(id ident.StoreID) string { return fmt.Sprintf("%s%010d", storePrefix, uint64(id)) }
 func shardKey(id ident.ShardID) string { return fmt.Sprintf("%s%020d", shardPrefix, uint64(id)) }
 

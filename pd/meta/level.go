@@ -31,8 +31,9 @@ func (t *Term) RaiseLevel(ctx context.Context, to level.Level) error {
 	return err
 }
 
-// checkLevel refuses a store that is too old for the cluster's feature level (L10). The level is read from etcd each
-// time, because a write that raises the level may take effect despite an error.
+// checkLevel refuses a store whose release is too old for the cluster's feature level (L10). It reads the level from
+// etcd each time. A cached level could be too low, because a write that raises the level may take effect despite an
+// error.
 func (t *Term) checkLevel(ctx context.Context, req *pdpb.RegisterRequest) error {
 	required, err := t.Level(ctx)
 	if err != nil {

@@ -2,56 +2,59 @@ package meta
 
 import "time"
 
-// For access.go.
+// Limits on the stored users, roles and quotas (access.go).
 const (
 	// maxAccessBytes keeps the stored access policy below etcd's limit of 1.5 MiB per request.
 	maxAccessBytes = 1 << 20
 )
 
-// For moving.go.
+// Limits for adding stores to a shard's record (moving.go).
 const (
 	// maxShardStores bounds the stores that a shard's record may list. No real cluster needs so many. The limit stops
 	// a faulty planner that keeps adding stores without dropping any.
 	maxShardStores = 32
 )
 
-// For rebuild_history.go.
+// Limits on the list of the drivers' past terms as leader (rebuild_history.go).
 const (
-	// maxHistory bounds the past terms that etcd remembers. If a store's copy of the records is from a term that is
-	// no longer remembered, only the copy's version can be checked.
+	// maxHistory is how many past leadership terms a History keeps. Each store has a copy of etcd's records, labelled
+	// with the term that wrote it. An unknown term reveals that the copy came from a different etcd. Copies older
+	// than the whole History can be checked only by their version numbers.
 	maxHistory = 256
 )
 
-// For rebuild_image.go.
+// Limits for rebuilding a lost etcd from a store's copy of its records (rebuild_image.go).
 const (
-	// skippedIDs is how many store and shard IDs are skipped when the records are rebuilt from the stores' copies.
-	// The lost drivers may have given out IDs that even the newest copy does not show. Far fewer IDs than this are
-	// given out within one heartbeat.
+	// skippedIDs is how many store and shard IDs are skipped when etcd's records are rebuilt from the stores' copies.
+	// The lost drivers may have given out IDs that even the newest copy does not show. The copies are updated with
+	// each heartbeat, and far fewer IDs than this are given out between two heartbeats.
 	skippedIDs = 100
 )
 
-// For stores.go.
+// Limits for registering stores (stores.go).
 const (
-	// maxAttempts bounds how often Admit reads again after a conflict. Only stores
-	// that register at the same moment conflict.
+	// maxAttempts bounds the attempts to register a store, or to change its record, while the etcd write keeps
+	// conflicting with others. Conflicts arise when stores register at the same moment.
 	maxAttempts = 20
 )
 
-// For term.go.
+// Limits on one etcd transaction (term.go).
 const (
 	// maxOps is etcd's limit on the operations of a transaction (--max-txn-ops). It applies to comparisons and to
 	// writes separately.
 	maxOps = 128
-	// chunk is how many records one transaction writes at most. Even with the check of the term and one further
-	// record, such a transaction stays well below maxOps, and below 1.5 MiB.
+	// chunk is how many records a batch writes in one etcd transaction. The value stays well below etcd's limits of
+	// maxOps operations and 1.5 MiB. That leaves room for an extra record, and for the check that this driver still
+	// leads.
 	chunk = 64
-	// writeTimeout bounds one etcd transaction. A driver whose writes take longer had better stop leading.
+	// writeTimeout bounds one etcd transaction. A driver whose writes take longer is too slow to be a useful leader.
 	writeTimeout = 5 * time.Second
 )
 
-// For calls.go.
+// Limits for recognising the retries of administrators' calls (calls.go).
 const (
-	// maxCallTargets is how many administrative calls etcd remembers, each with what it acted on. The retry of an
-	// older call is not recognized as a retry.
+	// maxCallTargets is how many recent admin calls etcd remembers, in order to recognise their retries. Each entry
+	// has the target that the driver chose, such as the destination store of a move. A retry of an older call is
+	// treated as a new call.
 	maxCallTargets = 64
 )

@@ -2,21 +2,23 @@ package meta
 
 import "context"
 
-// modeKey holds the newest cluster mode, such as read-only or standby, that a router has reported. It needs no
-// feature level, because older drivers never read this key.
+// modeKey holds the cluster's mode (read-write, read-only or standby), as last reported by a router. It may be
+// written at any feature level, because drivers of older releases never read it.
 const modeKey = root + "mode"
 
-// Mode is a stored pdpb.ObservedMode.
+// Mode is the cluster's mode as routers have reported it: read-write, read-only or standby. Of two modes, the one
+// with the higher Epoch is newer.
 type Mode struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch"`
 }
 
-// ReadMode returns the stored cluster mode, or the zero Mode if no router has reported a mode.
+// ReadMode reads the cluster's mode (read-write, read-only or standby) from etcd. The driver learns the mode from
+// routers, so the result is zero until a router has reported it.
 func (t *Term) ReadMode(ctx context.Context) (m Mode, err error) {
 	err = t.readJSON(ctx, modeKey, &m)
 	return m, err
 }
 
-// WriteMode replaces the mode.
+// WriteMode stores the cluster's mode, such as read-only or standby, in etcd.
 func (t *Term) WriteMode(ctx context.Context, m Mode) error { return t.writeJSON(ctx, modeKey, m) }

@@ -24,8 +24,8 @@ func (t *Term) AddStore(ctx context.Context, s Shard, store ident.StoreID) (Shar
 	return t.setStores(ctx, s, append(slices.Clone(s.Stores), uint64(store)))
 }
 
-// DropStore removes a store from a shard's record. The caller must check cluster.MayLeave first, and may discard the
-// store's data only afterwards. It is idempotent.
+// DropStore removes a store from a shard's record. The caller must first check cluster.MayLeave. The store may delete
+// its copy of the shard only after DropStore has succeeded. DropStore is idempotent.
 func (t *Term) DropStore(ctx context.Context, s Shard, store ident.StoreID) (Shard, error) {
 	i := slices.Index(s.Stores, uint64(store))
 	if i < 0 {

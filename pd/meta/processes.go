@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// These records need no feature level: a driver that does not know their keys never reads them.
+// The records in this file may be written at any feature level, because older drivers never read their keys.
 
 // StopGrant is the permission for one store to stop. It is valid only during the recorded boot of that store.
 type StopGrant struct {
@@ -19,7 +19,7 @@ type StopGrant struct {
 	Until time.Time     `json:"until"`
 }
 
-// Router is a router that has not announced its stop.
+// Router identifies a router that should be running: it has connected, and has not announced its shutdown.
 type Router struct {
 	Addr     string `json:"addr"`
 	Instance string `json:"instance"`
@@ -37,7 +37,7 @@ func (t *Term) WriteStopGrant(ctx context.Context, g StopGrant) error {
 	return t.writeJSON(ctx, stopGrantKey, g)
 }
 
-// ReadRouters returns the routers that may be serving.
+// ReadRouters returns the stored list of routers that have connected, and have not announced their shutdown.
 func (t *Term) ReadRouters(ctx context.Context) (all []Router, err error) {
 	err = t.readJSON(ctx, routersKey, &all)
 	return all, err

@@ -8,17 +8,18 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A rebuild replaces all records. They are too many for one transaction, so it takes three steps (R51):
+// A rebuild replaces all of etcd's records with those recovered from the stores. The records are too many for one
+// transaction, so a rebuild takes three steps (R51):
 //
 //  1. Stage writes the new records under stagedPrefix, and then writes stagedKey, which is the commit point.
-//  2. The term ends.
+//  2. The leading driver steps down.
 //  3. The next leader finds stagedKey, installs the new records before it reads any, and deletes the staged keys.
 //
-// After a crash the drivers therefore have either all former records or all new records. They never serve a part,
-// such as routes without users.
+// After a crash the drivers therefore have either all the old records or all the new ones. They never serve an
+// incomplete set, such as one that has the shards but lacks the user accounts.
 
-// Stage writes a full set of records, which the next term installs in place of the current ones. The caller must end
-// this term, even after an error.
+// Stage writes a full set of rebuilt records to a staging area in etcd. The next leader installs them in place of the
+// current records. The caller must step down as leader, even after an error.
 func (t *Term) Stage(ctx context.Context, image Image) error {
 	if err := t.deletePrefix(ctx, stagedPrefix); err != nil {
 		return err
@@ -30,8 +31,9 @@ func (t *Term) Stage(ctx context.Context, image Image) error {
 	return t.commitInChunks(ctx, append(writes, clientv3.OpPut(stagedKey, "1")))
 }
 
-// Prepare installs the records that Stage has left, if any, and reads the offset that is added to term numbers. It
-// must be called before any other use of the term.
+// Prepare must be called before any other use of the Term. It completes a pending restore of etcd's records: if Stage
+// has saved restored records, they now replace the current ones. It then loads Term.base, the offset that keeps term
+// numbers growing across a restore.
 func (t *Term) Prepare(ctx context.Context) error {
 	staged, err := t.readNumber(ctx, stagedKey)
 	if err != nil {
@@ -74,8 +76,9 @@ func (t *Term) deletePrefix(ctx context.Context, prefix string) error {
 	return err
 }
 
-// commitInChunks commits the writes in order, in several transactions. It need not count bytes: only the access
-// policy is large, and even that fits into one transaction together with other records.
+// commitInChunks commits the writes in order, in as many etcd transactions as needed. It limits the number of writes
+// per transaction, but not their size. Only the access policy is large, and it leaves enough room for the other
+// writes of its chunk.
 func (t *Term) commitInChunks(ctx context.Context, writes []clientv3.Op) error {
 	for part := range slices.Chunk(writes, chunk) {
 		if _, err := t.commit(ctx, nil, part); err != nil {
@@ -85,13 +88,16 @@ func (t *Term) commitInChunks(ctx context.Context, writes []clientv3.Op) error {
 	return nil
 }
 
-// Rebuilt reports whether the records have ever been rebuilt from the stores.
+// Rebuilt reports whether etcd's records have ever been rebuilt from the stores' copies, or imported from an old etcd
+// after the drivers changed their addresses.
 func (t *Term) Rebuilt() bool { return t.base != 0 }
 
-// MarkOutdated records that a store has newer records than etcd. Only a rebuild removes the mark.
+// MarkOutdated marks etcd's records as outdated, because a store has a newer copy of them. The mark stays until the
+// records are rebuilt from the stores' copies.
 func (t *Term) MarkOutdated(ctx context.Context) error { return t.writeJSON(ctx, outdatedKey, true) }
 
-// Outdated reports whether MarkOutdated was called, in this term or an earlier term.
+// Outdated reports whether etcd's records are marked as outdated. A driver sets that mark when it finds that a store
+// has a newer copy of the records.
 func (t *Term) Outdated(ctx context.Context) (outdated bool, err error) {
 	err = t.readJSON(ctx, outdatedKey, &outdated)
 	return outdated, err

@@ -18,16 +18,18 @@ import (
 // immutable. Records are never deleted, so an update of a copy only needs to list the changed records.
 type Snapshot struct {
 	term, nonce, base uint64
-	// revision is the etcd revision at which any record last changed.
+	// revision is the etcd revision of the most recently changed record.
 	revision int64
 	records  map[string]*mvccpb.KeyValue
 }
 
-// Version grows with each change of a record, across terms and rebuilds.
+// Version returns a number that grows with each change of a record. It keeps growing when the leader changes, and
+// when etcd is rebuilt from the stores' copies.
 func (s *Snapshot) Version() uint64 { return s.base + uint64(s.revision) }
 
-// Since returns the update for a store whose copy of the records has the given version, which must come from this
-// term. For version zero it returns all records.
+// Since returns the records that have changed after the given version, or all records for version zero. The driver
+// sends the result to a store, to update the store's copy of etcd's records. A nonzero version must come from a
+// Snapshot of the same Term.
 func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
 	update := &pdpb.RecordsCopy{Term: s.term, TermNonce: s.nonce, Version: s.Version(), Since: version, Records: map[string][]byte{}}
 	for key, kv := range s.records {
@@ -38,21 +40,25 @@ func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
 	return update
 }
 
-// snapshotCache keeps the latest Snapshot, so that etcd need not be read for each heartbeat.
+// The driver sends copies of etcd's records to the stores in heartbeat responses. snapshotCache keeps the latest
+// Snapshot of these records, so that a heartbeat need not read etcd.
 type snapshotCache struct {
-	// changes counts the events that can make the cached snapshot stale. These are writes, and the reads that follow
-	// a write with an unknown outcome.
+	// changes is a counter. Incrementing it invalidates the cached snapshot, and every write to etcd does so.
+	// Term.Read increments it too. A write that timed out can still take effect later, and Read may be the first to
+	// see it.
 	changes atomic.Uint64
 
-	// mu is held during the read from etcd. That does no harm, because the blocked callers need the result of that
-	// read.
+	// mu guards the fields below. It stays locked while a new snapshot is read from etcd, because other callers must
+	// wait for that snapshot anyway.
 	mu     sync.Mutex
 	latest *Snapshot
-	covers uint64 // covers is the value that the field changes had just before the cached snapshot was read.
+	// covers is the value that the "changes" counter had before "latest" was read. If the counter is higher now,
+	// "latest" may be stale.
+	covers uint64
 }
 
-// Snapshot returns all records. They are at least as new as any record that a method of this Term has returned
-// before.
+// Snapshot returns the etcd records that the driver copies to the stores as a backup. The result may come from a
+// cache. It always includes this Term's earlier writes, and is at least as new as any earlier result of Term.Read.
 func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
@@ -72,9 +78,12 @@ func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 	return next, nil
 }
 
-// readChanges updates an earlier snapshot, which may be nil, with the records that have changed since, and returns
-// the result. After the read it confirms that this driver still leads. Otherwise a copy labelled with this term could
-// hold writes of the next term, and History.Covers would conclude that etcd has lost these writes.
+// readChanges returns an up-to-date snapshot of etcd's records. It reads only the records that have changed since the
+// previous snapshot, which may be nil.
+//
+// After the read, it confirms that this driver still leads. Otherwise the snapshot could label the next leader's
+// writes with this driver's term number. A store that saved the snapshot would seem to have more writes of this term
+// than etcd has. The next leader would wrongly conclude that etcd has lost data.
 func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error) {
 	next := &Snapshot{term: t.Number(), nonce: t.nonce, base: t.base, records: map[string]*mvccpb.KeyValue{}}
 	if was != nil {
@@ -97,11 +106,12 @@ func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error
 	return next, nil
 }
 
-// isRecord reports whether a key describes the cluster, and so belongs in the copies that stores keep.
+// Stores keep copies of most etcd keys, so that a lost etcd can be rebuilt. isRecord reports whether the given key is
+// copied. The progress of replica verification is left out, because it changes often and contains users' keys.
 //
-// A key that may be deleted must not be copied. The version of the records derives from their highest revision, so a
-// deletion could lower it below the version of the copies. The next leader would then take etcd for outdated. The
-// state of verifications is also left out because it changes often, and holds users' keys.
+// A copied key must never be deleted. The driver compares etcd with a copy by the highest revision among these keys.
+// Deleting the newest key would make etcd look older than the copies, and the next leader would consider etcd
+// outdated.
 func isRecord(key string) bool {
 	under := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
 	return under(root) && !under(electionPrefix) && !under(rebuildPrefix) && !under(verifyPrefix)

@@ -8,20 +8,24 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// History lists the last terms of this etcd, and ends with the present term. It shows whether a store's copy of the
-// records comes from one of these terms (R51). Comparing versions is not enough: a driver on an old directory reuses
-// the numbers of terms and versions, and eventually exceeds the numbers that it has lost.
+// History lists the recent leadership terms of the drivers, ending with the present one. It is used to detect that
+// etcd was restored from old data (R51). Each store keeps a copy of etcd's records, labelled with the term that wrote
+// it, and the driver looks that term up in the History.
+//
+// Comparing version numbers would not be enough. A restored etcd reuses the numbers for new changes, and would
+// eventually look newer than the stores' copies.
 type History []PastTerm
 
-// PastTerm is one term of a History.
+// PastTerm describes one period in which a placement driver led.
 type PastTerm struct {
 	Term  uint64 `json:"term"`
 	Nonce uint64 `json:"nonce"`
-	// First is the version of the records when the term began.
+	// First is the version that etcd's records had when the term began (see Snapshot.Version).
 	First uint64 `json:"first"`
 }
 
-// ExtendHistory adds this term to the history. It must be called before the term's first Snapshot.
+// ExtendHistory adds this term to the list of recent terms in etcd, and returns that list. It also chooses the random
+// nonce that identifies the term. Call it before Term.Snapshot, because every snapshot carries that nonce.
 func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
 	t.nonce = rand.Uint64() | 1
 	snapshot, err := t.Snapshot(ctx)
@@ -37,9 +41,12 @@ func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
 	return h, t.writeJSON(ctx, historyKey, h)
 }
 
-// Covers reports whether etcd has every change that a store's copy of the records has. Stores and drivers up to
-// release 0.5 do not record the nonce of a term. If a copy without a nonce has changes under the present term's
-// number, they may come from another etcd, so the copy is not covered.
+// Covers reports whether etcd has every change that is in c, a store's copy of etcd's records.
+//
+// A copy names the leadership term that wrote it, by number and random nonce. A copy from a past term must be no
+// newer than etcd was at the end of that term. The present term has no such bound yet, so only the nonce proves that
+// its changes came from this etcd. Releases up to 0.5 omit the nonce. Covers returns false if such a copy has changes
+// from the present term.
 func (h History) Covers(c *pdpb.RecordsCopy) bool {
 	if c.GetVersion() == 0 {
 		return true

@@ -16,11 +16,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Image holds a store's copy of the etcd records, by key. Records that this file does not name pass through a rebuild
-// unchanged, so a new kind of record needs no code here.
+// Image is a copy of etcd's records, as raw values by key. Each store keeps such a copy, so that a lost etcd can be
+// rebuilt. A rebuild writes unfamiliar records back unchanged, so a new kind of record needs no code here.
 type Image map[string][]byte
 
-// Contents is the decoded part of an Image.
+// Contents is the parsed form of an Image, which is a copy of the driver's records in etcd.
 type Contents struct {
 	Cluster    Cluster
 	Level      level.Level
@@ -82,7 +82,8 @@ func (m Image) access() (*pdpb.AccessPolicy, error) {
 	return policy, decode([]byte(accessKey), m[accessKey], policy)
 }
 
-// EditAccess replaces the access policy, if the image has one.
+// EditAccess replaces the access policy in this copy of etcd's records with the callback's result. It does nothing if
+// there is no policy.
 func (m Image) EditAccess(edit func(*pdpb.AccessPolicy) *pdpb.AccessPolicy) error {
 	if m[accessKey] == nil {
 		return nil
@@ -100,9 +101,10 @@ func (m Image) put(key string, record proto.Message) error {
 	return err
 }
 
-// Rebuilt returns a copy of the image that has the given store and shard records. Future terms get numbers above the
-// argument termBase. The ID counters are advanced, to skip the IDs that the lost drivers may have given out after the
-// image was taken.
+// Rebuilt returns the records to write when a lost etcd is rebuilt. The result is a copy of m with three changes:
+//   - It has the given store and shard records.
+//   - Future leadership terms get numbers above termBase.
+//   - The counters of store and shard IDs skip ahead, in case IDs were given out after m was copied from etcd.
 func (m Image) Rebuilt(stores []*metapb.Store, shards []*metapb.Shard, termBase uint64) (Image, error) {
 	next := maps.Clone(m)
 	next[termBaseKey] = []byte(encodeNumber(termBase))

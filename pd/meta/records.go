@@ -20,19 +20,19 @@ type Cluster struct {
 	Settings *pdpb.ClusterSettings `json:"settings"`
 }
 
-// Store is a recorded store and the revision that last changed it.
+// Store is a store's record in etcd, with the etcd revision of its last change.
 type Store struct {
 	*metapb.Store
 	Revision int64
 }
 
-// Shard is a recorded shard and the revision that last changed it.
+// Shard is a shard's record in etcd, with the etcd revision of its last change.
 type Shard struct {
 	*metapb.Shard
 	Revision int64
 }
 
-// Records is everything that etcd holds, as of one revision.
+// Records holds the records of all stores and shards, and the plan for the initial shards, as of one etcd revision.
 type Records struct {
 	Stores    []Store
 	Shards    []Shard
@@ -58,15 +58,15 @@ func ReadCluster(ctx context.Context, etcd clientv3.KV) (Cluster, bool, error) {
 	return c, err == nil, err
 }
 
-// Read returns all records.
+// Read returns the records of all stores and shards, and the plan for the initial shards.
 func (t *Term) Read(ctx context.Context) (Records, error) {
 	defer t.snapshots.changes.Add(1)
 	stores, err := t.readPrefix(ctx, storePrefix, 0)
 	if err != nil {
 		return Records{}, err
 	}
-	// Read the other records at the same revision. If an external etcd compacts that revision away meanwhile, these
-	// reads fail, and are repeated in the next term.
+	// Read the shards and the plan at the same etcd revision as the stores, to get a consistent result. If an
+	// external etcd has compacted that revision meanwhile, Read fails, and the driver tries again later.
 	revision := stores.Header.Revision
 	shards, err := t.readPrefix(ctx, shardPrefix, revision)
 	if err != nil {

@@ -14,43 +14,51 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Relocation records that the drivers have started with their old records at new addresses (R69). The cluster may
-// thus be a clone, and the recorded store addresses may belong to the original cluster. The record needs no feature
-// level, because a driver that does not know its key never reads it.
+// Relocation records that the drivers have started with their old data at new addresses (R69). They may be running on
+// copied disks while the original cluster still exists, so the recorded store addresses may lead to the original's
+// stores. The record may be written at any feature level, because older drivers never read its key.
 type Relocation struct {
-	// Boots has each store's boot number at the time of the relocation.
+	// Boots has, by store ID, each store's boot number at the time when the drivers' addresses changed.
 	Boots map[uint64]uint64 `json:"boots,omitempty"`
-	// BackupID, if not zero, identifies the cluster in backups. The field FormerBackupID is the ID that was used
-	// before this relocation.
+	// BackupID, if not zero, identifies the cluster in backups. Drivers that start at new addresses may belong to a
+	// copy of another cluster. They choose a new BackupID, so that their backups are not confused with the
+	// original's. FormerBackupID is the previous value.
 	BackupID       ident.ClusterID `json:"backup_id,omitempty"`
 	FormerBackupID ident.ClusterID `json:"former_backup_id,omitempty"`
 }
 
-// Doubts reports whether a store has not registered since the relocation, so that its recorded address may be
-// that of the original cluster's store.
+// Doubts reports whether a store's recorded address cannot be trusted, because the store has not registered since the
+// drivers' addresses changed. If this cluster is a copy of another, the address may lead to the original's store.
 func (r Relocation) Doubts(s *metapb.Store) bool {
 	boot, listed := r.Boots[s.GetId()]
 	return listed && boot == s.GetBoot()
 }
 
-// Confirmed drops the stores that have not registered since the relocation, because their recorded addresses must not
-// be given out. It modifies its argument.
+// Confirmed returns the stores whose addresses can be trusted. It filters the slice in place.
+//
+// Drivers that start at new addresses may be running on copies of another cluster's disks. The recorded store
+// addresses would then lead to that other cluster. So a store's address must not be given out until the store has
+// registered again.
 func (r Relocation) Confirmed(stores []*metapb.Store) []*metapb.Store {
 	return slices.DeleteFunc(stores, r.Doubts)
 }
 
-// ReadRelocation returns the last relocation, zero if there was none.
+// ReadRelocation returns the record of the last change of the drivers' addresses. The result is zero if they have
+// never changed.
 func (t *Term) ReadRelocation(ctx context.Context) (r Relocation, err error) {
 	err = t.readJSON(ctx, relocationKey, &r)
 	return r, err
 }
 
-// CancelRelocation records that only the drivers have moved, so that the cluster is no clone.
+// CancelRelocation undoes Relocate. Relocate assumes that drivers at new addresses may belong to a copy of the
+// cluster. Call CancelRelocation once it is clear that the drivers have merely moved. The stores' recorded addresses
+// are then trusted again, and backups use the cluster's previous ID.
 func (t *Term) CancelRelocation(ctx context.Context, r Relocation) error {
 	return t.writeJSON(ctx, relocationKey, Relocation{BackupID: r.FormerBackupID})
 }
 
-// Relocate records that the drivers run at new addresses. It is for an etcd that has kept its data through the move.
+// Relocate records that the drivers run at new addresses. Use it if etcd still has its data. If the drivers had to
+// start a new etcd, use Import instead.
 func (t *Term) Relocate(ctx context.Context) error {
 	snapshot, err := t.Snapshot(ctx)
 	if err != nil {
@@ -60,8 +68,9 @@ func (t *Term) Relocate(ctx context.Context) error {
 	if err := image.Relocate(); err != nil {
 		return err
 	}
-	// Forget how far the stores had synced. In a clone, their directories may have been copied earlier than the
-	// driver's.
+	// Delete the record of how far each store has synced its data. This cluster may run on copies of another
+	// cluster's disks, taken at different times. A store's disk may then be older than this record. The driver would
+	// conclude that the store has lost writes, and refuse it.
 	writes := []clientv3.Op{clientv3.OpDelete(syncedKey)}
 	for _, key := range append(keysOfProcesses(), relocationKey) {
 		writes = append(writes, clientv3.OpPut(key, string(image[key])))
@@ -70,12 +79,16 @@ func (t *Term) Relocate(ctx context.Context) error {
 	return err
 }
 
-// keysOfProcesses lists the records that describe running processes, which a clone of the cluster does not have.
-// Processes that still run report again.
+// keysOfProcesses lists the etcd keys that describe running processes, such as routers.
+//
+// The drivers clear these keys when they start at new addresses. Their data may have been copied from another
+// cluster, and the keys would then describe that cluster's processes. Clearing is harmless if the drivers have merely
+// moved, because the processes report again.
 func keysOfProcesses() []string { return []string{routersKey, backupsKey, driversKey, stopGrantKey} }
 
-// Import writes the records of the former etcd to a new etcd, and records that the drivers have moved. It must be
-// called after Prepare. It does nothing if the new etcd already has a cluster.
+// Import fills a new etcd with the records of the old one. That is needed when all drivers have moved to new
+// addresses. Like Relocate, it also records the move. It must be called after Prepare, and does nothing if the new
+// etcd already has a cluster.
 func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
 	if _, exists, err := ReadCluster(ctx, t.etcd); exists || err != nil {
 		return err
@@ -96,8 +109,9 @@ func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
 	version := base + uint64(revision)
 	base = version + ident.DriverTermJump
 	image[termBaseKey] = []byte(encodeNumber(base))
-	// Add a term that marks where the former etcd's last term ended. A store whose copy of the records goes beyond
-	// that point is then noticed.
+	// Record the last version of the old etcd's records, as a dummy entry in the history of leadership terms. Each
+	// store keeps a copy of these records. If a store later shows a higher version, the driver knows that some
+	// changes were not imported.
 	history = append(history, PastTerm{Term: base, First: version})
 	if err := errors.Join(err, image.putJSON(historyKey, history), image.Relocate()); err != nil {
 		return err
@@ -108,7 +122,9 @@ func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
 	return t.Prepare(ctx)
 }
 
-// Relocate records in the image that the drivers run at new addresses.
+// Relocate updates the records in m after the drivers have started at new addresses. The drivers may be running on
+// copies of another cluster's disks. So Relocate marks the stores' recorded addresses as unconfirmed, and chooses a
+// new ID for backups.
 func (m Image) Relocate() error {
 	var last Relocation
 	if value := m[relocationKey]; value != nil {
@@ -124,21 +140,25 @@ func (m Image) Relocate() error {
 		}
 		next.Boots[s.Id] = s.Boot
 	}
-	if maps.Equal(next.Boots, last.Boots) { // no store has registered since the last relocation
+	// If the drivers change addresses twice, and no store registers in between, treat the two changes as one. Keep
+	// the ID that backups used before the first change, so that CancelRelocation can restore it.
+	if maps.Equal(next.Boots, last.Boots) {
 		next.FormerBackupID = last.FormerBackupID
 	}
 	return m.putRelocation(next)
 }
 
-// RestoreAs gives the image the identity of another cluster, whose stores run on copies of the recorded stores'
-// directories (R71).
+// RestoreAs changes the cluster's identity in this copy of etcd's records. It is used when copies of the stores' data
+// directories are restored as a new cluster (R71).
 func (m Image) RestoreAs(c Cluster) error {
 	return errors.Join(m.putJSON(clusterKey, c), m.putRelocation(Relocation{}))
 }
 
 func (m Image) putRelocation(r Relocation) error {
 	for _, key := range keysOfProcesses() {
-		m[key] = []byte("null") // overwrite instead of deleting, because records must never be deleted
+		// Write a JSON null instead of deleting the key. Changes of etcd's records are copied to the stores, and a
+		// deletion cannot be copied.
+		m[key] = []byte("null")
 	}
 	return m.putJSON(relocationKey, r)
 }
@@ -149,8 +169,8 @@ func (m Image) putJSON(key string, v any) error {
 	return err
 }
 
-// DropCandidates deletes all keys of the leader election. In a clone of an etcd, these keys name the drivers of the
-// original cluster. Callers would be sent to those drivers until the leases expire.
+// DropCandidates deletes all keys of the drivers' leader election. In a cloned etcd, these keys name the drivers of
+// the original cluster. Clients would otherwise be redirected to those drivers until the keys expired.
 func DropCandidates(ctx context.Context, etcd *clientv3.Client) error {
 	if _, err := etcd.Delete(ctx, electionPrefix+"/", clientv3.WithPrefix()); err != nil {
 		return fmt.Errorf("remove the former candidates from etcd: %w", err)

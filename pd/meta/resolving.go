@@ -11,15 +11,17 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Resolved pairs a shard's current record with its next record. One etcd key holds the whole record, including the
-// state of a recovery. A write that is based on any stale part of the record therefore fails (R23).
+// Resolved is a planned update of a shard's record, such as one step of a recovery or split. Shard is the current
+// record, and Next is its replacement. The update is a compare-and-swap on one etcd key. It fails if any part of the
+// record has changed since it was read (R23).
 type Resolved struct {
 	Shard Shard
 	Next  *metapb.Shard
 }
 
-// Resolve writes the next records of shards, and returns them. The constant chunk limits how many shards one call
-// handles. The write is atomic: ErrConflict means that a shard changed since it was read, and nothing was written.
+// Resolve writes one step of recovery for several shards: it replaces their records, and returns the new records. One
+// call handles only as many shards as fit into an etcd transaction. The write is atomic: ErrConflict means that a
+// shard changed since it was read, and nothing was written.
 func (t *Term) Resolve(ctx context.Context, resolved []Resolved) ([]Shard, error) {
 	conditions, writes, err := replace(resolved[:min(chunk, len(resolved))])
 	if err != nil {
@@ -28,8 +30,9 @@ func (t *Term) Resolve(ctx context.Context, resolved []Resolved) ([]Shard, error
 	return t.resolve(ctx, resolved[:min(chunk, len(resolved))], conditions, writes)
 }
 
-// Recover writes the next record of a shard and permanently bans the dead stores, in one transaction. It also returns
-// the stores' new records.
+// Recover writes a forced recovery of a shard to etcd. In one transaction, it replaces the shard's record and
+// permanently removes the given dead stores from the cluster. It returns the new records of the shard and of these
+// stores.
 func (t *Term) Recover(ctx context.Context, r Resolved, dead []ident.StoreID) (Shard, []Store, error) {
 	if len(dead) > chunk {
 		return Shard{}, nil, refuse("%d stores are too many to be declared dead at once: at most %d", len(dead), chunk)
@@ -92,7 +95,8 @@ func (t *Term) resolve(ctx context.Context, resolved []Resolved, conditions []cl
 	return next, nil
 }
 
-// check asserts that the next record reverts nothing in the previous one.
+// check asserts that r.Next may replace the shard's current record. It must describe the same shard, and must not go
+// back to an earlier generation, recovery attempt or stage of a split.
 func (r *Resolved) check() {
 	was, next := r.Shard, r.Next
 	r.checkSplit()

@@ -11,7 +11,7 @@ import (
 )
 
 // ReserveShards reserves n consecutive shard IDs, and returns the first. They are higher than all IDs given out so
-// far, and higher than the argument floor (S5). IDs that the caller does not use are lost, which does no harm.
+// far, and higher than "floor" (S5). IDs that the caller does not use are lost, which does no harm.
 func (t *Term) ReserveShards(ctx context.Context, n int, floor ident.ShardID) (ident.ShardID, error) {
 	last, err := t.readNumber(ctx, lastShardKey)
 	if err != nil {
@@ -22,9 +22,9 @@ func (t *Term) ReserveShards(ctx context.Context, n int, floor ident.ShardID) (i
 	return ident.ShardID(highest + 1), err
 }
 
-// Split writes one step of a split: the next records of the parent and of its children, in one transaction (S4). If
-// no current record is given for a child, etcd must not have that child yet. Split returns the new records, the
-// parent's first.
+// Split writes one step of a split: it updates the records of the parent shard and its children in one etcd
+// transaction (S4). A child whose Shard field is empty is created, and must not exist yet. Split returns the new
+// records, starting with the parent.
 func (t *Term) Split(ctx context.Context, parent Resolved, children []Resolved) ([]Shard, error) {
 	conditions, writes, err := replace([]Resolved{parent})
 	if err != nil {
@@ -51,14 +51,15 @@ func checkChild(parent, child *metapb.Shard) {
 	}
 }
 
-// overrulesSplit reports whether the next record recovers a shard whose split was in the state READY. Such a record
-// skips the generation and the range version that were meant for the children (S18).
+// overrulesSplit reports whether r.Next recovers a shard whose split was almost complete (state READY). The recovery
+// cancels the split, but routers may already have routes to the split's children. To replace those routes, the
+// recovered shard needs a higher generation and range version than the children (S18).
 func (r *Resolved) overrulesSplit() bool {
 	return r.Shard.GetSplit().GetState() == metapb.SplitState_SPLIT_STATE_READY && r.Next.Generation != r.Shard.Generation
 }
 
-// checkSplit asserts that the next record neither undoes a split that has ended the shard, nor revives an abandoned
-// attempt.
+// checkSplit asserts that the new record, r.Next, does not take the shard's split back to an earlier state. A
+// completed split must not be undone, and an abandoned attempt must not be resumed.
 func (r *Resolved) checkSplit() {
 	was, next := r.Shard.GetSplit(), r.Next.GetSplit()
 	if next.GetAttempt() != was.GetAttempt() {

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Refusal says why a store is not admitted, and what to do. Trying again does
-// not help.
+// Refusal says why a store's registration or an administrator's request was refused, and what to do. Trying again
+// does not help.
 type Refusal string
 
 // Error implements error.
@@ -60,10 +60,11 @@ func checkRequest(cluster ident.ClusterID, req *pdpb.RegisterRequest) error {
 	return nil
 }
 
-// known holds the records that match a store's request to register. Each field is nil if etcd has no such record.
+// known holds what etcd already knows about a store that asks to register. Each field is nil if etcd has no such
+// record.
 type known struct {
-	byDirectory *Store // the store that is registered with the request's directory
-	claimed     *Store // the store with the ID that the request claims
+	byDirectory *Store // byDirectory is the record found by looking up the ID of the registering store's data directory.
+	claimed     *Store // the store that is registered with the request's store ID
 }
 
 func (t *Term) lookUp(ctx context.Context, req *pdpb.RegisterRequest) (known, error) {
@@ -109,8 +110,10 @@ func (t *Term) admit(ctx context.Context, k known, req *pdpb.RegisterRequest) (S
 	return t.updateStore(ctx, *k.byDirectory, req)
 }
 
-// check compares the identity that a store claims with the records. A directory keeps its store ID for ever, and
-// each boot must descend from the last registered one (R1).
+// check compares a registering store with the records in etcd. The store is refused in these cases:
+//   - Its ID is unknown, or belongs to another data directory.
+//   - It was removed from the cluster.
+//   - Its data directory is an old copy. Such a copy has no trace of the store's last registered boot (R1).
 func (k known) check(req *pdpb.RegisterRequest) error {
 	if req.Store != 0 {
 		switch {
@@ -156,9 +159,11 @@ func (t *Term) addStore(ctx context.Context, req *pdpb.RegisterRequest) (Store, 
 		[]clientv3.Op{last.put(uint64(id)), clientv3.OpPut(directory, encodeNumber(uint64(id)))})
 }
 
-// updateStore writes a store's record, even if it is unchanged. An unchanged record means that the response to an
-// earlier write was lost. Other stores may since have received a later store list without this record, and only a new
-// revision makes them receive it.
+// updateStore writes the record of a known store that registers again.
+//
+// It writes even if nothing has changed, because this may be a retry. The first attempt may have reached etcd but
+// returned an error, so that the driver never announced the change. Writing again raises the record's revision, which
+// makes the driver send out the list of stores again.
 func (t *Term) updateStore(ctx context.Context, old Store, req *pdpb.RegisterRequest) (Store, error) {
 	s := described(proto.CloneOf(old.Store), req)
 	current, err := t.Level(ctx)
@@ -181,8 +186,8 @@ func (t *Term) writeStore(ctx context.Context, s *metapb.Store, conditions []cli
 	return Store{s, revision}, err
 }
 
-// described copies the addresses, boot and labels from a store's request to register into its record, and returns the
-// record.
+// described updates a store's record with the addresses, boot and labels from its registration request, and returns
+// the record.
 func described(s *metapb.Store, req *pdpb.RegisterRequest) *metapb.Store {
 	s.Addr, s.MetricsAddr = req.Addr, req.MetricsAddr
 	s.Boot, s.Nonce = req.Boot, req.Nonce

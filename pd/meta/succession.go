@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// inherit makes a new store the successor of the store whose place it takes, if any (R48, R75). The new store
-// inherits the settings that an administrator gave the former store.
+// inherit checks whether the new store s takes the place of an earlier store (R48, R75). If so, s gets the weight and
+// labels that an administrator gave the earlier store.
 func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.StoreID) error {
 	former, err := t.predecessor(ctx, s.Addr, replaced)
 	if err != nil || former == nil {
@@ -20,14 +20,18 @@ func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.Stor
 	s.Weight = former.Weight
 	s.GivenLabels = former.GivenLabels
 	current, err := t.Level(ctx)
-	if current >= level.Repair { // a driver of an older release would refuse the field (L12)
+	// Line links the stores that have replaced one another. If store 7 replaces 4, and then 9 replaces 7, both get
+	// Line 4. Set the field only if the feature level allows it, because a driver of an older release would refuse
+	// the record (L12).
+	if current >= level.Repair {
 		s.Line = cmp.Or(former.Line, former.Id)
 	}
 	return err
 }
 
-// predecessor returns the store that was last recorded at an address and is still a member. Failing that, it returns
-// the replaced store whose files the new store has set aside, or nil.
+// predecessor returns the store that a new store replaces, or nil. It first looks for the latest store at the same
+// address, ignoring removed stores. If there is none, it uses the store ID in the last argument. That is the
+// process's former ID, if the process has started over because its data was unusable.
 func (t *Term) predecessor(ctx context.Context, addr string, replaced ident.StoreID) (former *metapb.Store, err error) {
 	resp, err := t.readPrefix(ctx, storePrefix, 0)
 	if err != nil {

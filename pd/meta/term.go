@@ -13,8 +13,7 @@ import (
 )
 
 var (
-	// ErrDeposed means that another driver leads, or may: the term is over, and
-	// the write did not happen.
+	// ErrDeposed means that this driver is no longer the leader. The write did not happen.
 	ErrDeposed = errors.New("this placement driver no longer leads")
 	// ErrConflict means that a key changed since it was read. The write did not
 	// happen; read again.
@@ -26,26 +25,28 @@ type Term struct {
 	etcd    *clientv3.Client
 	session *concurrency.Session
 
-	// key is the term's election key, which exists exactly as long as the term lasts. The field revision is the etcd
-	// revision that created the key.
+	// key is the etcd key with which this driver won the leader election. The term lasts exactly as long as the key
+	// exists. The next field is the etcd revision that created the key.
 	key      string
 	revision int64
-	// base is added to the field revision to give the term's number. After a rebuild, this offset keeps term numbers
-	// above all that the lost etcd has used. Prepare reads it.
+	// base is an offset: the term's number is base + revision. When a lost etcd is rebuilt from the stores, its
+	// revisions start over, and this offset keeps new term numbers above the old ones. Prepare reads it from etcd.
 	base uint64
-	// nonce distinguishes this term from a term with the same number in a copy of this etcd. ExtendHistory sets it to
-	// a random value.
+	// nonce is a random value that tells this term apart from others with the same number. Term numbers can repeat if
+	// etcd's data directory was cloned or restored. ExtendHistory chooses the nonce.
 	nonce     uint64
 	snapshots snapshotCache
 }
 
-// Number orders the terms: later ones have higher numbers, also after a rebuild (R51).
+// Number returns the term's number. Later terms have higher numbers, even after a lost etcd was rebuilt from the
+// stores (R51).
 func (t *Term) Number() uint64 { return t.base + t.Revision() }
 
-// Revision identifies the term in the election.
+// Revision returns the etcd revision that created this term's election key. It identifies the term in an Election.
 func (t *Term) Revision() uint64 { return uint64(t.revision) }
 
-// Done is closed when the lease cannot be renewed: the term is over or about to be.
+// Done returns a channel that is closed when the driver's etcd lease cannot be renewed. The driver has then lost the
+// leadership, or is about to.
 func (t *Term) Done() <-chan struct{} { return t.session.Done() }
 
 // Resign ends the term and lets the next candidate lead at once.

@@ -13,12 +13,13 @@ import (
 const (
 	// verifyPrefix begins the keys that hold the state of each shard's verification. The shard's ID follows it.
 	verifyPrefix = root + "verify/"
-	// MaxVerifyWrites bounds the records in one call of WriteVerifications. Each record may contain a user's key.
+	// MaxVerifyWrites bounds the records in one call of WriteVerifications. They must fit into one etcd transaction,
+	// and each may contain a user's key, which can be long.
 	MaxVerifyWrites = 32
 )
 
-// ReadVerifications returns the state of each shard's verification. It skips a record that it cannot decode,
-// which costs only one more pass over that shard.
+// ReadVerifications returns the state of each shard's verification. It skips a record that it cannot decode. That
+// shard is then simply verified again.
 func (t *Term) ReadVerifications(ctx context.Context) (map[ident.ShardID]*pdpb.VerifyRecord, error) {
 	resp, err := t.readPrefix(ctx, verifyPrefix, 0)
 	if err != nil {

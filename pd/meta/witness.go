@@ -6,21 +6,23 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Synced is the sequence number up to which a store has reported its data as synced during one boot (R1). It is
-// stored apart from the store's record, because each change of that record is sent to all stores and routers.
+// Synced records the RocksDB sequence number up to which a store has synced its data to disk. If the store restarts
+// with a lower number, its data directory is an old copy (R1). The number is not part of metapb.Store, because every
+// update would then be sent to all stores and routers.
 type Synced struct {
 	Store    ident.StoreID `json:"store"`
 	Boot     uint64        `json:"boot"`
 	Sequence uint64        `json:"sequence"`
 }
 
-// ReadSynced returns what WriteSynced has stored last.
+// ReadSynced returns, for each store, the RocksDB sequence number that was last recorded as synced to disk.
 func (t *Term) ReadSynced(ctx context.Context) (all []Synced, err error) {
 	err = t.readJSON(ctx, syncedKey, &all)
 	return all, err
 }
 
-// WriteSynced replaces the list of how far each store has synced.
+// WriteSynced records in etcd the RocksDB sequence number that each store has synced to disk. It replaces the whole
+// list.
 func (t *Term) WriteSynced(ctx context.Context, all []Synced) error {
 	return t.writeJSON(ctx, syncedKey, all)
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// Controller keeps the operations of one term, at most one per shard.
+// Controller tracks the running operations, at most one per shard. It lasts as long as this driver leads.
 type Controller struct {
 	last    uint64 // the highest operation number assigned so far
 	running map[ident.ShardID]*Operation
@@ -86,8 +86,8 @@ func (c *Controller) History() []Record {
 	return all
 }
 
-// Cancel ends an operation by its number. The schedulers complete or roll back partial
-// changes.
+// Cancel ends the operation with the given number. It does not undo the steps that are already done. The schedulers
+// later complete or roll back the half-finished change.
 func (c *Controller) Cancel(number uint64, why string, now time.Time) (Record, error) {
 	for _, op := range c.running {
 		if op.Number == number {
@@ -102,8 +102,8 @@ func (c *Controller) Cancelled(number uint64, why string) bool {
 	return slices.ContainsFunc(c.history, func(r Record) bool { return r.Number == number && r.Outcome == Cancelled && r.Reason == why })
 }
 
-// Book adds the effects of running operations to the load that the plan context counts for each store. It also marks
-// the stores to which earlier transfers timed out.
+// Book tells the schedulers about the running operations. It adjusts each store's load in pc as if these operations
+// had finished. It also marks a store as one to avoid if a recent move to that store has timed out.
 func (c *Controller) Book(pc *placement.PlanContext) {
 	c.bookMisses(pc)
 	for _, op := range c.running {
@@ -142,7 +142,8 @@ func (c *Controller) end(op *Operation, outcome Outcome, reason string, now time
 	return r
 }
 
-// advance finds the current step, and the outcome if the operation has ended.
+// advance moves the operation to its first unfinished step. If the operation is done, has timed out or has become
+// impossible, advance returns that outcome and the reason. Otherwise it returns "running".
 func (op *Operation) advance(snap *cluster.Snapshot, sh *cluster.ShardInfo) (outcome Outcome, reason string) {
 	switch {
 	case sh == nil || sh.Generation != op.Generation:
@@ -187,8 +188,8 @@ func (op *Operation) overdue(sh *cluster.ShardInfo, now time.Time) string {
 	return ""
 }
 
-// totalTimeout returns the time limit of the whole operation. This limit ends an operation whose steps keep being
-// undone, so that no single step times out.
+// totalTimeout returns the time limit of the whole operation. The timeouts of the steps are not enough: if steps keep
+// being undone and repeated, none of them ever times out.
 func (op *Operation) totalTimeout(sh *cluster.ShardInfo) (sum time.Duration) {
 	for _, s := range op.Steps {
 		sum += s.Timeout(sh)
@@ -196,8 +197,9 @@ func (op *Operation) totalTimeout(sh *cluster.ShardInfo) (sum time.Duration) {
 	return 3 * sum
 }
 
-// lostMember says which voter of the target layout is on a store that is down or removed. A balancing operation then
-// ends, to make way for the repair. An urgent operation continues, because it may be that repair.
+// lostMember checks the stores that are to hold the shard's voters after the operation. If one is down or removed,
+// the operation should be given up, so that the shard can be repaired. The result is the reason, or "". Urgent
+// operations are exempt, because they may be the repair itself.
 func (op *Operation) lostMember(snap *cluster.Snapshot) string {
 	if op.Urgent {
 		return ""
@@ -210,8 +212,8 @@ func (op *Operation) lostMember(snap *cluster.Snapshot) string {
 	return ""
 }
 
-// lostTarget returns a reason to give up if a store that is to receive a replica is gone or draining. Otherwise it
-// returns "".
+// lostTarget checks the stores that are still to receive a replica. If one is gone or draining, the operation should
+// be given up. The result is the reason, or "".
 func (op *Operation) lostTarget(snap *cluster.Snapshot, sh *cluster.ShardInfo) string {
 	for _, step := range op.Steps {
 		add, ok := step.(AddLearner)

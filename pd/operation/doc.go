@@ -1,15 +1,15 @@
 // Package operation changes where a shard's replicas are, one step at a time.
 //
-// Plan (plan.go) turns two layouts into steps such that every intermediate configuration has a
-// majority of live voters. An Operation is a list of steps (step.go) and a reason. The
+// Plan (plan.go) finds the steps from a shard's current stores to its target stores, such that every intermediate
+// Raft configuration has a majority of live voters. An Operation is a list of steps (step.go) and a reason. The
 // Controller holds the running operations, one per shard, and a history.
 //
-// Steps depend only on the cluster snapshot, so a change of driver loses nothing. A leftover learner or
-// allowed store shows in the next cluster snapshot, and the schedulers complete or roll back the
-// change. A shard leaves a joint configuration by itself.
+// Steps depend only on the cluster's current state, so nothing is lost when another driver takes over. An interrupted
+// operation may leave a learner behind, or an extra store in the shard's record. The new driver's schedulers see
+// that, and complete or roll back the change. A shard leaves a joint configuration by itself.
 //
-// It is pure: no goroutine, clock, lock or I/O. The owner of a Controller
-// serialises all calls. It must not import pd/meta or pd/schedule.
+// The package is pure: no goroutine, clock, lock or I/O. It must not import pd/meta or pd/schedule. The owner of a
+// Controller serialises all calls.
 //
 //	to change                                  edit
 //	a fixed limit, timeout or interval         limits.go

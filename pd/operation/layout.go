@@ -16,7 +16,7 @@ type Layout struct {
 	Leader ident.StoreID
 }
 
-// Of returns the current layout of a shard.
+// Of returns the stores that currently have a shard's voters, learners and leader.
 func Of(sh *cluster.ShardInfo) Layout {
 	l := Layout{Leader: sh.Leader.Store()}
 	for i := range sh.Peers {

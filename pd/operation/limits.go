@@ -2,21 +2,22 @@ package operation
 
 import "time"
 
-// For controller.go.
+// Limits on the history of operations (controller.go).
 const (
 	// historySize is how many ended operations the controller remembers.
 	historySize = 1000
 )
 
-// For misses.go.
+// If a move to a store times out, the schedulers avoid that store for a while. These constants say how long
+// (misses.go).
 const (
-	// firstPause is how long a store is avoided after a transfer to it has timed out. Each further timeout doubles
-	// the pause, up to longestPause.
+	// If a replica or leader cannot be moved to a store in time, the schedulers avoid that store. firstPause is how
+	// long they avoid it after one timeout. Each further timeout doubles the pause, up to longestPause.
 	firstPause   = time.Minute
 	longestPause = 16 * time.Minute
 )
 
-// For step.go.
+// Timeouts of an operation's steps (step.go).
 const (
 	// slowestBytes is the lowest expected rate of a snapshot transfer, in bytes per second.
 	slowestBytes    = 1 << 20

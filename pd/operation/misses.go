@@ -10,15 +10,16 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// misses counts consecutive replica or leader transfers to a store that timed out. A store may send heartbeats and
-// yet be unreachable for its peers. Such a store stays empty, so without this count it would always look like the
-// best target.
+// misses counts how many attempts in a row to move a replica or a leader to one store have timed out. A store may
+// send heartbeats and yet be unreachable for other stores. Such a store stays empty, so without this count it would
+// always look like the best target.
 type misses struct {
 	row  int
 	last time.Time
 }
 
-// pause returns how long the store is avoided after the last transfer that timed out.
+// pause returns how long the schedulers avoid a store after a move to it has timed out. The pause doubles with each
+// timeout in a row.
 func (m misses) pause() time.Duration { return min(firstPause<<min(m.row-1, 10), longestPause) }
 
 // updateMisses counts a timeout against the store that was to receive a replica or the leadership. After a successful
@@ -27,7 +28,9 @@ func (c *Controller) updateMisses(op *Operation, timedOut bool, now time.Time) {
 	if timedOut {
 		if to := target(op.Steps[op.at]); to != 0 {
 			m := c.misses[to]
-			if !op.Began.Before(m.last) { // timeouts of concurrent transfers count only once
+			// Count the timeout only if the operation began after the previous timeout. Concurrent failures thus
+			// count as one.
+			if !op.Began.Before(m.last) {
 				m.row++
 			}
 			c.misses[to] = misses{m.row, now}
@@ -50,8 +53,8 @@ func target(s Step) ident.StoreID {
 	return 0
 }
 
-// bookMisses marks the stores to avoid because transfers to them have timed out. It forgets the timeouts of a
-// disconnected store.
+// bookMisses tells the schedulers, through pc, which stores to avoid because of recent misses. A miss is a timed-out
+// attempt to move a replica or a leader to the store. The misses of a disconnected store are forgotten.
 func (c *Controller) bookMisses(pc *placement.PlanContext) {
 	for id, m := range c.misses {
 		switch at := pc.Place(id); {
@@ -63,7 +66,8 @@ func (c *Controller) bookMisses(pc *placement.PlanContext) {
 	}
 }
 
-// Notices names the stores that are avoided because a transfer to them has timed out.
+// Notices returns a health notice for each store that the schedulers currently avoid. They avoid a store for a while
+// if a move to it has timed out.
 func (c *Controller) Notices(snap *cluster.Snapshot) []health.Issue {
 	var all []health.Issue
 	for i := range snap.Stores {

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// Operation changes one shard from one layout to another.
+// Operation is a series of steps that changes which stores have a shard's replicas, or which replica leads.
 type Operation struct {
 	// Number identifies the operation, and is assigned when the operation starts. Numbers grow within a term.
 	Number     uint64
@@ -27,8 +27,10 @@ type Operation struct {
 	Urgent bool
 
 	Began time.Time
-	// at is the index of the current step. The field since is when that step last made progress. The field received
-	// is how many bytes had arrived at that time.
+	// These fields track the operation's progress:
+	//   - "at" is the index of the current step.
+	//   - "since" is the time when that step last made progress.
+	//   - "received" is the number of bytes that the new replicas have received so far.
 	at       int
 	since    time.Time
 	received uint64
@@ -36,7 +38,8 @@ type Operation struct {
 	waits string
 }
 
-// New plans an operation for a shard.
+// New plans the steps that give a shard the voters, learners and leader of the given layout. It does not start the
+// operation.
 func New(snap *cluster.Snapshot, sh *cluster.ShardInfo, to Layout, by, why string) (*Operation, error) {
 	if sh.Blocked != "" {
 		return nil, fmt.Errorf("shard %v: %s", sh.ID, sh.Blocked)
@@ -90,7 +93,8 @@ func (op *Operation) Received(sh *cluster.ShardInfo) (bytes uint64) {
 	return bytes
 }
 
-// Book adds the operation's effect to the load that the plan context counts for each store.
+// Book adjusts each store's load in pc as if this operation had finished, so that the schedulers take it into
+// account.
 func (op *Operation) Book(pc *placement.PlanContext, sh *cluster.ShardInfo) {
 	pc.Operations++
 	for _, id := range slices.Concat(op.To.Voters, op.To.Learners) {

@@ -91,7 +91,8 @@ func (p *planner) exchange() error {
 		p.change(promote, remove)
 		return nil
 	}
-	// None of the current voters can take over the leadership, so a new voter must be promoted first.
+	// The leader is leaving, and no current voter can take over. So promote the new voters first, transfer the
+	// leadership to one of them, and only then remove the old members.
 	if len(promote) == 0 {
 		return fmt.Errorf("store %v leads, and no other live voter stays", p.leader)
 	}

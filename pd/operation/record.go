@@ -26,7 +26,7 @@ func (r Record) Message() string {
 // Outcome says how an operation ended.
 type Outcome int
 
-// The outcomes.
+// These values say whether an operation has ended, and how.
 const (
 	running   Outcome = iota // the operation has not ended
 	Done                     // the shard has the target layout

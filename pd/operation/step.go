@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Step is one step of an operation. It is stateless, so a step that was undone runs again.
+// Step is one step of an operation. A step does not remember that it is done, but checks the shard's current state
+// each time. If its effect is undone, for example by an election, the step runs again.
 type Step interface {
 	fmt.Stringer
 	// Done reports whether there is nothing left to do.
@@ -27,8 +28,8 @@ type Step interface {
 // Act is a step's next action: either a change of the shard's record in etcd, or an instruction to a store.
 type Act struct {
 	Shard ident.ShardID
-	// Host is a store to add to the shard's record, which must happen before any instruction names that store (R23).
-	// It is zero if the field Instruction is set.
+	// Host, if not zero, is a store to add to the shard's record in etcd. The record must list a store before the
+	// store is given a replica (R23). Either Host or Instruction is set, never both.
 	Host ident.StoreID
 	// To is the store that receives the instruction. The caller must add the shard's record to the instruction, and a
 	// fence if the instruction changes the membership.
@@ -44,8 +45,8 @@ type AddLearner struct{ Store ident.StoreID }
 // uses a joint configuration.
 type Change struct{ Promote, Remove []ident.StoreID }
 
-// TransferLeader transfers the leadership to the store in the field To. If Away lists stores, the aim is only to take
-// the leadership from them, and the step is done once any store outside that list leads.
+// TransferLeader is the step that makes the store "To" the shard's leader. If "Away" lists stores, the aim is only to
+// take the leadership from them, and the step is done once any store outside that list leads.
 type TransferLeader struct {
 	To   ident.StoreID
 	Away []ident.StoreID
@@ -65,10 +66,11 @@ func (s AddLearner) Blocker(snap *cluster.Snapshot, _ *cluster.ShardInfo) string
 	return ""
 }
 
-// Act first adds the store to the shard's record, and then adds the store's empty replica to the group.
+// Act returns the next action for adding the learner. The first action adds the store to the shard's record in etcd.
+// The store reacts by creating an empty replica. The second action adds that replica to the Raft group.
 func (s AddLearner) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Peer(s.Store) != nil {
-		return nil // the learner is catching up
+		return nil // the learner has been added, so wait for it to catch up
 	}
 	if !slices.Contains(sh.Hosts, s.Store) {
 		return &Act{Shard: sh.ID, Host: s.Store}
@@ -78,10 +80,10 @@ func (s AddLearner) Act(sh *cluster.ShardInfo) *Act {
 			return change(sh, &pdpb.PeerChange{Kind: pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_LEARNER, Peer: uint64(name)})
 		}
 	}
-	return nil // wait for the store, which creates a replica because the shard's record lists it
+	return nil // Wait for the store to create an empty replica, which it does once the shard's record lists the store.
 }
 
-// Timeout implements Step.
+// Timeout implements Step. A larger shard gets more time, because the learner must receive a snapshot.
 func (s AddLearner) Timeout(sh *cluster.ShardInfo) time.Duration {
 	return addTimeout + time.Duration(sh.Bytes/slowestBytes)*time.Second
 }
@@ -89,7 +91,7 @@ func (s AddLearner) Timeout(sh *cluster.ShardInfo) time.Duration {
 // String implements fmt.Stringer.
 func (s AddLearner) String() string { return fmt.Sprintf("add learner on store %v", s.Store) }
 
-// Done implements Step.
+// Done reports whether all promotions and removals have taken effect, and the shard has left the joint configuration.
 func (s Change) Done(sh *cluster.ShardInfo) bool {
 	for _, id := range s.Promote {
 		if p := sh.Peer(id); p == nil || !p.Votes() {
@@ -145,7 +147,7 @@ func count(counts, lives bool, all, live *int) {
 	}
 }
 
-// Act implements Step.
+// Act returns the instruction for the promotions and removals that are still outstanding.
 func (s Change) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Joint {
 		return nil // the shard leaves the joint configuration by itself
@@ -163,7 +165,7 @@ func (s Change) Act(sh *cluster.ShardInfo) *Act {
 	return change(sh, changes...)
 }
 
-// Timeout implements Step.
+// Timeout returns how long the membership change may take.
 func (s Change) Timeout(*cluster.ShardInfo) time.Duration { return changeTimeout }
 
 // String implements fmt.Stringer.
@@ -177,7 +179,7 @@ func (s Change) String() string {
 	return fmt.Sprintf("replace %s by %s", words(s.Remove), words(s.Promote))
 }
 
-// Done implements Step.
+// Done reports whether the store s.To leads the shard. If s.Away lists stores, any leader outside that list will do.
 func (s TransferLeader) Done(sh *cluster.ShardInfo) bool {
 	if len(s.Away) > 0 {
 		return sh.Leader != 0 && !slices.Contains(s.Away, sh.Leader.Store())
@@ -185,7 +187,7 @@ func (s TransferLeader) Done(sh *cluster.ShardInfo) bool {
 	return sh.Leader.Store() == s.To
 }
 
-// Blocker implements Step.
+// Blocker returns the reason why the target store cannot take over the leadership now, or "".
 func (s TransferLeader) Blocker(snap *cluster.Snapshot, sh *cluster.ShardInfo) string {
 	voters, _ := sh.Voters()
 	live := sh.LiveVoters()
@@ -203,7 +205,7 @@ func (s TransferLeader) Blocker(snap *cluster.Snapshot, sh *cluster.ShardInfo) s
 	return ""
 }
 
-// Act implements Step.
+// Act returns the instruction to transfer the leadership, or nil if the transfer must wait.
 func (s TransferLeader) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Joint {
 		return nil // a transfer would keep Raft from leaving the joint configuration (P-8)
@@ -212,7 +214,7 @@ func (s TransferLeader) Act(sh *cluster.ShardInfo) *Act {
 	return instruct(sh, &pdpb.Order{Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{To: uint64(to.ID), ConfIndex: sh.Conf}}})
 }
 
-// Timeout implements Step.
+// Timeout returns how long the leader transfer may take.
 func (s TransferLeader) Timeout(*cluster.ShardInfo) time.Duration { return transferTimeout }
 
 // String implements fmt.Stringer.
@@ -220,8 +222,8 @@ func (s TransferLeader) String() string {
 	return fmt.Sprintf("transfer the leadership to store %v", s.To)
 }
 
-// change builds the instruction for the leader to change the membership. The instruction names the configuration on
-// which the change is based.
+// change builds an instruction that tells the shard's leader to change the Raft membership. The instruction includes
+// the index of the current configuration, and has no effect if the configuration changes first.
 func change(sh *cluster.ShardInfo, changes ...*pdpb.PeerChange) *Act {
 	return instruct(sh, &pdpb.Order{Step: &pdpb.Order_Change{Change: &pdpb.Change{ConfIndex: sh.Conf, Changes: changes}}})
 }

@@ -1,5 +1,6 @@
-// Package phrase formats the values that appear in the placement driver's messages, so that the refusals of
-// pd/cluster and the issues of pd/health word them alike. It has no state, and imports no other package of pd.
+// Package phrase formats the values that appear in the placement driver's messages, such as durations and lists of
+// stores. pd/cluster and pd/health share it, so that their messages look alike. It has no state, and imports no other
+// package of pd.
 package phrase
 
 import (
@@ -12,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Duration rounds down to one unit: "90 s", "5 min" or "3 h".
+// Duration formats a duration in a single unit, rounded down: "90 s", "5 min" or "3 h".
 func Duration(d time.Duration) string {
 	switch {
 	case d < 2*time.Minute:

@@ -21,8 +21,8 @@ type PlanContext struct {
 	wanted int
 }
 
-// NewPlanContext returns the context for one scheduling pass. Its store loads do not yet include the operations in
-// progress.
+// NewPlanContext returns the context for one run of the schedulers. The load of each store comes from the snapshot
+// alone. The caller must add the effects of running operations.
 func NewPlanContext(snap *cluster.Snapshot, r Rules) *PlanContext {
 	pc := &PlanContext{Snapshot: snap, Rules: r, Ledger: newLedger(snap), topology: newTopology(snap, r)}
 	pc.wanted = r.Wanted(pc.topology.places(func(at int) bool { return snap.Stores[at].MayHost() }, len(snap.Stores)))
@@ -33,24 +33,24 @@ func NewPlanContext(snap *cluster.Snapshot, r Rules) *PlanContext {
 // Wanted returns how many voters each shard should have, given the stores that are available.
 func (pc *PlanContext) Wanted() int { return pc.wanted }
 
-// Question describes a shard for which a store must be chosen, either for a new replica or as the leader.
+// Question is the input for choosing a store, either for a shard's new replica or for its leader.
 type Question struct {
 	Shard *cluster.ShardInfo
 	// Staying are the stores whose replicas stay. The new replica should share as few failure domains with them as
 	// possible.
 	Staying []ident.StoreID
-	// Urgent is set if the change restores redundancy, or an administrator waits for it. Half of every limit is
-	// reserved for urgent work.
+	// Urgent is set if the change restores redundancy, or an administrator waits for it. Changes that are not urgent
+	// may use only half of each limit on concurrent snapshots and leader transfers.
 	Urgent bool
 }
 
-// Admits reports whether a store passes all filters for a new replica.
+// Admits reports whether the store at the given index may take a new replica of the shard.
 func (pc *PlanContext) Admits(q *Question, at int) bool {
 	return pc.passes(hosting, q, at)
 }
 
-// AdmitsLeader reports whether the store at the given index passes all filters for leading a shard. The store must
-// have a replica of that shard.
+// AdmitsLeader reports whether the store at the given index may become the shard's leader. The store must have a
+// replica of that shard.
 func (pc *PlanContext) AdmitsLeader(q *Question, at int) bool {
 	return pc.passes(leading, q, at)
 }
@@ -96,11 +96,11 @@ func (pc *PlanContext) Proximity(at int, others []ident.StoreID) float64 {
 	return pc.topology.proximity(at, others, pc.Snapshot)
 }
 
-// Labelled reports whether any store has a placement label.
+// Labelled reports whether any store has a label that names a failure domain, such as its zone or rack.
 func (pc *PlanContext) Labelled() bool { return pc.topology.labelled }
 
-// Leader chooses, among the candidates that pass the filters, the store that leads the fewest shards for its weight.
-// It returns false if no candidate passes.
+// Leader chooses a shard's next leader among the candidate stores that may lead. It takes the store that leads the
+// fewest shards, relative to its configured weight. It returns false if no candidate may lead.
 func (pc *PlanContext) Leader(q *Question, candidates []ident.StoreID) (ident.StoreID, bool) {
 	best, bestShare := -1, 0.0
 	for _, id := range candidates {
@@ -118,13 +118,13 @@ func (pc *PlanContext) Leader(q *Question, candidates []ident.StoreID) (ident.St
 	return pc.Stores[best].ID, true
 }
 
-// LeaderShare is how many shards a store leads, relative to its weight. The last parameter is a number of further
-// leaders to assume.
+// LeaderShare returns the number of shards that the store at the given index leads, divided by the store's configured
+// weight. Pass 1 or -1 as "more" to get the result after the store has gained or lost a leader.
 func (pc *PlanContext) LeaderShare(at, more int) float64 {
 	return share(float64(pc.Accounts[at].Leaders+more), pc.Stores[at].Weight)
 }
 
-// Verdict says whether the filters accept one candidate store.
+// Verdict says whether a store may take a replica or the leadership of a shard, and if not, why.
 type Verdict struct {
 	Store ident.StoreID
 	// Filter names the filter that refused the store, and the field Why gives the reason. Both are empty if the store
@@ -132,7 +132,8 @@ type Verdict struct {
 	Filter, Why string
 }
 
-// HostVerdicts says for every store whether the filters let it take a new replica. The accepted stores come first.
+// HostVerdicts says for every store whether it may take a new replica of the shard, and if not, why. The accepted
+// stores come first.
 func (pc *PlanContext) HostVerdicts(q *Question) []Verdict {
 	all := make([]Verdict, 0, len(pc.Stores))
 	for at := range pc.Stores {
@@ -141,7 +142,7 @@ func (pc *PlanContext) HostVerdicts(q *Question) []Verdict {
 	return sorted(all)
 }
 
-// LeaderVerdicts returns, for each store with a replica of the shard, the verdict on making it the leader.
+// LeaderVerdicts says for each store with a replica of the shard whether it may become the leader, and if not, why.
 func (pc *PlanContext) LeaderVerdicts(q *Question) []Verdict {
 	var all []Verdict
 	for i := range q.Shard.Peers {
@@ -167,7 +168,8 @@ func sorted(all []Verdict) []Verdict {
 	return all
 }
 
-// limit returns the part of the limit n that this change may use: all of it if the change is urgent, and otherwise half.
+// limit scales n, a limit on concurrent snapshots or leader transfers. It returns n if q is urgent. Otherwise it
+// returns half, to leave room for urgent work.
 func (q *Question) limit(n int) int {
 	if q.Urgent {
 		return n
@@ -175,15 +177,17 @@ func (q *Question) limit(n int) int {
 	return max(1, n/2)
 }
 
-// Clashes reports whether a store has the same value of the isolation label as any of the other given stores.
+// Clashes reports whether the store at the given index is in the same location, such as a zone, as any of the other
+// given stores. Rules.Isolation names the label that is compared.
 func (pc *PlanContext) Clashes(at int, others []ident.StoreID) bool {
 	return pc.topology.clash(at, others, pc.Snapshot) != 0
 }
 
-// HostVerdict says whether the filters let the store at the given index take a new replica.
+// HostVerdict says whether the store at the given index may take a new replica of the shard, and if not, why.
 func (pc *PlanContext) HostVerdict(q *Question, at int) Verdict { return pc.verdict(hosting, q, at) }
 
-// HostRefusal names the filter that rejects a store, if any, without formatting a reason.
+// HostRefusal returns the name of the check that keeps a store from taking a new replica, or "". It is cheaper than
+// HostVerdict, because it formats no explanation.
 func (pc *PlanContext) HostRefusal(q *Question, at int) string {
 	for i := range hosting {
 		if name := hosting[i].refusal(pc, q, at); name != "" {

@@ -13,15 +13,16 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// check is a test that can reject a candidate store. The reason has a separate method, because a normal scheduling
-// pass need not format it.
+// check is a test that can reject a candidate store. A separate method, explain, formats the reason for a rejection,
+// because normal scheduling does not need that text.
 type check interface {
 	// refusal returns the name of the filter that rejects the store at the given index, or "" if the store passes.
 	refusal(pc *PlanContext, q *Question, at int) string
 	explain(pc *PlanContext, q *Question, at int) string
 }
 
-// filter is a check that reports all its refusals under the same name.
+// filter is a test that a store must pass, for example to get a new replica. "refuses" reports whether the store
+// fails the test, and "why" gives the reason in words.
 type filter struct {
 	name    string
 	refuses func(pc *PlanContext, q *Question, at int) bool
@@ -37,8 +38,8 @@ func (f filter) refusal(pc *PlanContext, q *Question, at int) string {
 
 func (f filter) explain(pc *PlanContext, q *Question, at int) string { return f.why(pc, q, at) }
 
-// hosting lists the filters that a store must pass to take a replica. Those that are cheap, and explain a
-// refusal best, come first.
+// hosting lists the filters that a store must pass to get a new replica. Cheap filters, and those with the most
+// helpful messages, come first.
 var hosting = []check{stateFilter, holdsFilter, linkFilter, fitToHost, reachFilter, weightFilter, replicasFilter, diskFilter, incomingFilter, isolationFilter}
 
 // leading lists the filters that a store must pass to be given a leadership.
@@ -76,8 +77,8 @@ var holdsFilter = filter{
 	},
 }
 
-// fitFilter refuses a store whose conditions make it unfit for a purpose, such as hosting or leading (R72). Usual and
-// urgent changes each have their own purpose.
+// fitFilter refuses a store whose condition makes it unfit for a task, such as hosting a replica or leading a shard
+// (R72). The requirements are given by "urgent" if Question.Urgent is set, and by "usual" otherwise.
 type fitFilter struct{ usual, urgent fitness.Purpose }
 
 var (
@@ -125,10 +126,11 @@ var linkFilter = filter{
 	},
 }
 
-// brokenLink finds a broken link between a store and the live voters of a shard.
+// brokenLink returns a broken network connection between the store at the given index and any live voter of the
+// shard. It returns false if there is none.
 func (pc *PlanContext) brokenLink(q *Question, at int) (cluster.Link, bool) {
 	if len(pc.BrokenLinks) == 0 {
-		return cluster.Link{}, false // the usual case, which allocates nothing
+		return cluster.Link{}, false // Return early in the usual case, to avoid allocating the list of voters.
 	}
 	return pc.BrokenLinks.Between(pc.Stores[at].ID, q.Shard.LiveVoters()...)
 }
@@ -146,9 +148,11 @@ var lowDiskFilter = filter{
 	},
 }
 
-// OutOfSpace reports whether a shard has no majority without the stores that are low on disk. One of these stores
-// should then lead the shard, because a leader that is low on disk refuses new data. Under any other leader these
-// stores would fill up and stop, and reads would fail too.
+// OutOfSpace reports whether a shard would have no majority without the voters that are low on disk space.
+//
+// One of these voters should then lead, because a leader that is low on space refuses new data. A leader with free
+// space would accept writes until the other stores were full and stopped. The shard would then lose its majority, and
+// reads would fail too.
 func (pc *PlanContext) OutOfSpace(sh *cluster.ShardInfo) bool {
 	if !pc.AnyDiskLow {
 		return false
@@ -185,8 +189,8 @@ var replicasFilter = filter{
 	},
 }
 
-// replicas returns the number of a store's replicas, including incoming ones. It also returns the limit that the
-// store has reported, or zero.
+// replicas returns how many replicas a store has, including incoming ones. It also returns the store's own limit on
+// that number, or zero if the store has reported no limit.
 func (pc *PlanContext) replicas(at int) (has, own int) {
 	return max(pc.Stores[at].Replicas, pc.Accounts[at].Replicas), pc.Stores[at].MaxReplicas
 }
@@ -202,8 +206,8 @@ var diskFilter = filter{
 	},
 }
 
-// diskUse is the used fraction of a store's disk once incoming snapshots and this shard have
-// arrived.
+// diskUse predicts what fraction of a store's disk would be in use if the store got a replica of q.Shard. It includes
+// the snapshots that are already on their way to the store.
 func (pc *PlanContext) diskUse(q *Question, at int) float64 {
 	store := &pc.Stores[at]
 	used := float64(store.CapacityBytes-min(store.AvailableBytes, store.CapacityBytes)) + pc.Accounts[at].IncomingBytes

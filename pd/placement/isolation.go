@@ -7,19 +7,20 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// topology measures how far apart stores are in their failure domains. Label values are interned as numbers, because
-// a scheduling pass compares them often.
+// topology works out which failure domains, such as zones and racks, two stores share. It stores the values of
+// location labels as numbers, because the schedulers compare them often.
 type topology struct {
 	depth int
 	// codes has one number for each label of each store, at index store*depth + label. Equal label values get equal
 	// numbers, and zero means that the store lacks the label.
 	codes []int32
-	// level is the index of the label that no two replicas may share, -1 if
-	// there is none.
+	// The setting placement.isolation can name a label, such as zone. All replicas of a shard must then be in
+	// different zones. level is that label's index in Rules.Labels, or -1 if the setting is empty.
 	level int
-	// labelled is set if any store has a placement label.
+	// labelled is set if any store has a label that names a failure domain, such as its zone or rack.
 	labelled bool
-	// steps holds the nearness score of two stores, indexed by the result of topology.apart.
+	// steps[n] is the penalty for placing two replicas on stores that share n failure domains, such as a zone and a
+	// rack.
 	steps []float64
 }
 
@@ -47,7 +48,8 @@ func newTopology(snap *cluster.Snapshot, r Rules) topology {
 	return t
 }
 
-// apart returns the index of the widest label in which two stores differ, or t.depth if they differ in none.
+// apart compares the location labels of two stores, from the largest failure domain to the smallest (by default zone,
+// rack, host). It returns the index of the first label that differs, or t.depth if none differs.
 func (t *topology) apart(a, b int) int {
 	for i := range t.depth {
 		if t.codes[a*t.depth+i] != t.codes[b*t.depth+i] {
@@ -57,13 +59,15 @@ func (t *topology) apart(a, b int) int {
 	return t.depth
 }
 
-// nearness scores how many failure domains two stores share. It is zero if they differ in the widest label. One
-// pair that shares a narrower domain outweighs any number of pairs that do not.
+// nearness returns a score for how close two stores are. It is zero if they share no failure domain, and grows a
+// hundredfold with each further domain that they share. In a sum over a shard's replicas, one shared rack thus
+// outweighs all shared zones.
 func (t *topology) nearness(a, b int) float64 {
 	return t.steps[t.apart(a, b)]
 }
 
-// proximity sums the nearness scores between the store at the given index and each of the other given stores.
+// proximity scores how close the store at the given index is to the other given stores. The more failure domains it
+// shares with them, the higher the score.
 func (t *topology) proximity(at int, others []ident.StoreID, snap *cluster.Snapshot) float64 {
 	if !t.labelled {
 		return 0
@@ -77,7 +81,8 @@ func (t *topology) proximity(at int, others []ident.StoreID, snap *cluster.Snaps
 	return sum
 }
 
-// clash returns one of the other stores that shares the isolation label with the store at the given index, or zero.
+// clash checks one store, given by index, against the setting placement.isolation. If the setting is "zone", for
+// example, clash searches "others" for a store in the same zone. It returns the first such store, or zero.
 func (t *topology) clash(at int, others []ident.StoreID, snap *cluster.Snapshot) ident.StoreID {
 	if t.level < 0 {
 		return 0
@@ -90,9 +95,8 @@ func (t *topology) clash(at int, others []ident.StoreID, snap *cluster.Snapshot)
 	return 0
 }
 
-// places returns how many replicas of one shard fit on the stores that the callback accepts. Normally that is the
-// number of these stores. If replicas must not share a label, it is the number of different failure domains among
-// them.
+// places returns how many replicas of one shard can be placed on the stores for which "admitted" returns true.
+// Normally each store can take one. If Rules.Isolation names a label, such as zone, each zone can take only one.
 func (t *topology) places(admitted func(at int) bool, stores int) int {
 	count, seen := 0, map[string]bool{}
 	for at := range stores {

@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Unread returns a warning if a label has no effect under these rules, and otherwise "".
+// Unread returns a warning if a store label has no effect on placement, because r.Labels does not list it. Otherwise
+// it returns "".
 func (r Rules) Unread(label string) string {
 	if slices.Contains(r.Labels, label) {
 		return ""
@@ -22,9 +23,11 @@ func (r Rules) Unread(label string) string {
 	return fmt.Sprintf("no rule reads the label %s; placement.labels are %s", label, cmp.Or(strings.Join(r.Labels, ", "), "empty"))
 }
 
-// LabelIssues reports misspelt placement labels, and stores without a label
-// that other stores have or that placement.isolation requires. Other labels
-// that no rule reads are informational, such as owner=team-a.
+// LabelIssues reports problems with the store labels that name failure domains, such as zone and rack:
+//   - A store has a label that looks like a misspelling of one of them.
+//   - A store lacks one that other stores have, or that placement.isolation requires.
+//
+// Unrelated labels, such as owner=team-a, are not reported.
 func LabelIssues(snap *cluster.Snapshot, r Rules) []health.Issue {
 	used := map[string]bool{}
 	misspelt, without := map[string][]ident.StoreID{}, map[string][]ident.StoreID{}

@@ -22,8 +22,8 @@ type Account struct {
 	Transfers          int
 	// Splits counts the shards that the store is splitting.
 	Splits int
-	// Misses counts consecutive transfers to the store that timed out. The field Shunned is set while the store is
-	// avoided because of these timeouts.
+	// Misses counts how many attempts in a row to move a replica or a leader to the store have timed out. Shunned is
+	// set while the schedulers avoid the store for that reason.
 	Misses  int
 	Shunned bool
 }
@@ -33,14 +33,14 @@ type Ledger struct {
 	Accounts []Account
 	// Operations counts the operations that are running or planned.
 	Operations int
-	// unit is a fixed cost in bytes that is added to each replica's size: the mean size, but at least emptyBytes. A
-	// single score thus balances by count while shards are empty or alike, and also by size when they differ.
-	// Separate scores for count and size could undo each other's moves for ever.
+	// unit is the fixed cost of a replica, in bytes: a store's load is its data size plus one unit per replica. The
+	// unit is the mean size of a replica, but at least emptyBytes. One figure thus covers both replica count and data
+	// size. Balancing the two separately could move replicas back and forth for ever.
 	unit float64
 }
 
-// emptyBytes is roughly the cost of an almost empty column family. Reported sizes below it are too imprecise to
-// balance by.
+// emptyBytes is roughly the space that RocksDB needs for an almost empty replica. Sizes below this are too imprecise
+// to use for balancing.
 const emptyBytes = 8 << 20
 
 func newLedger(snap *cluster.Snapshot) *Ledger {
@@ -69,8 +69,8 @@ func newLedger(snap *cluster.Snapshot) *Ledger {
 // replica.
 func (l *Ledger) Burden(sh *cluster.ShardInfo) float64 { return float64(sh.Bytes) + l.unit }
 
-// Load is the sum of Burden over a store's replicas, relative to the store's weight. A store of weight zero counts as
-// full while it has replicas.
+// Load returns the figure that balancing evens out between stores. It is the store's bytes plus a fixed cost per
+// replica, divided by the store's configured weight. A store of weight zero counts as full while it has replicas.
 func (l *Ledger) Load(snap *cluster.Snapshot, at int) float64 {
 	return share(l.burden(at), snap.Stores[at].Weight)
 }
@@ -108,7 +108,8 @@ func (l *Ledger) PutLeader(snap *cluster.Snapshot, on ident.StoreID, sh *cluster
 	}
 }
 
-// PutState accounts for a snapshot in flight between two stores.
+// PutState records that one store will send a shard's state to another, as a snapshot. The snapshot counts towards
+// the expected load of both stores.
 func (l *Ledger) PutState(snap *cluster.Snapshot, from, to ident.StoreID, sh *cluster.ShardInfo) {
 	if at := snap.Place(from); at >= 0 {
 		l.Accounts[at].Outgoing++

@@ -10,18 +10,19 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Nearness ranks the narrowest location, such as a zone or rack, that a router shares with a store. Zero means that
-// they share none, and 1 that they share only the widest of Rules.Labels.
+// Nearness says how near a router is to a store. Higher values are nearer. With the default Rules.Labels, 0 means no
+// shared location, 1 the same zone, 2 the same rack, and 3 the same host.
 type Nearness uint8
 
-// Sharing a machine or a process counts as nearer than sharing any label.
+// These are the highest values of Nearness. A router on a store's machine, or in its process, is nearer than a router
+// that only shares a location label with the store.
 const (
 	SameMachine Nearness = maxLabels + 1 + iota
 	SameProcess
 )
 
-// Describe names the routers that are this near to a store, as in "routers on the machine of store 3". The Nearness
-// must not be zero.
+// Describe puts a nearness into words. For SameMachine and store 3, for example, it returns "routers on the machine
+// of store 3". The nearness must not be zero.
 func (n Nearness) Describe(store *cluster.StoreInfo, labels []string) string {
 	switch n {
 	case SameProcess:
@@ -35,16 +36,17 @@ func (n Nearness) Describe(store *cluster.StoreInfo, labels []string) string {
 // Locate returns how near a router is to each of the stores.
 func Locate(router *pdpb.RouterTraffic, stores []cluster.StoreInfo, labels []string) []Nearness {
 	kernel := router.Kernel
-	// Ignore machines if any store does not report its machine, because that store might be on the router's machine
-	// too.
+	// The field Kernel identifies the machine on which a process runs. If any connected store does not report it, do
+	// not compare machines at all. That store might share the router's machine, and would wrongly seem farther away
+	// than the others.
 	if slices.ContainsFunc(stores, func(s cluster.StoreInfo) bool { return s.Connected() && s.Kernel == "" }) {
 		kernel = ""
 	}
 	inProcess := func(s *cluster.StoreInfo) bool { return s.ID == ident.StoreID(router.Store) }
 	onMachine := func(s *cluster.StoreInfo) bool { return kernel != "" && s.Kernel == kernel && !s.Gone() }
 
-	// The labels of the stores on the router's machine override the router's own, because an administrator can
-	// correct the labels of stores.
+	// Work out the router's location labels. Start with the labels that it reports, and override them with those of
+	// the stores on its machine. The stores' labels are more reliable, because an administrator can correct them.
 	own := map[string]string{}
 	maps.Copy(own, router.Labels)
 	maps.Copy(own, commonLabels(stores, onMachine))
@@ -80,9 +82,9 @@ func commonLabels(stores []cluster.StoreInfo, selected func(*cluster.StoreInfo) 
 	return common
 }
 
-// compareLabels returns the narrowest failure domain that two sets of labels share, and whether they differ in a
-// label. It skips labels that either side lacks. It stops at the first difference, because racks in two zones
-// may have the same name.
+// compareLabels returns the smallest failure domain that two sets of labels share, and whether any label differs. It
+// goes from the largest domain to the smallest, and skips labels that either set lacks. It stops at the first
+// difference, because racks in two different zones may have the same name.
 func compareLabels(a, b map[string]string, labels []string) (shared Nearness, differ bool) {
 	for i, name := range labels {
 		switch {

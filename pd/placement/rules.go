@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// maxLabels bounds Rules.Labels.
+// maxLabels is the maximum number of location labels, such as zone and rack, in Rules.Labels.
 const maxLabels = 8
 
 // Rules are the placement settings.
@@ -21,8 +21,9 @@ type Rules struct {
 	// Labels name a store's failure domains, the widest first. Default zone, rack, host. Replicas
 	// of a shard are spread as widely as possible.
 	Labels []string
-	// Isolation is the label that no two replicas of a shard may share. Default none: a poorly
-	// isolated replica is better than a missing one.
+	// Isolation names a store label. If it is "zone", for example, no two replicas of a shard may be in the same
+	// zone, even if the shard then lacks a replica. It is empty by default, because sharing a zone is better than
+	// lacking a replica.
 	Isolation string
 
 	// DiskStop is the used fraction of its disk above which a store takes no new replica. The default of 0.85 leaves
@@ -32,8 +33,8 @@ type Rules struct {
 	// Creating a column family blocks all writes, and takes longer the more of them exist.
 	StoreReplicas int
 
-	// StoreIncoming and StoreOutgoing bound a store's concurrent snapshots. Default 4. Higher
-	// values finish sooner and slow clients more.
+	// StoreIncoming and StoreOutgoing limit how many snapshots a store receives and sends at once. Default 4. With
+	// higher values, replicas move sooner, but clients are slowed down more.
 	StoreIncoming, StoreOutgoing int
 	// StoreTransfers bounds a store's concurrent leader transfers. Default 8.
 	StoreTransfers int
@@ -45,38 +46,43 @@ type Rules struct {
 	// replicas are rebuilt elsewhere. Its default of 5 min outlasts the restart of a machine, because rebuilding is
 	// expensive.
 	DisconnectedAfter, DownAfter time.Duration
-	// DeadAfter is how long a replica may be missing on a connected store before the replica is replaced. Default 30
-	// s. A replica that has only lost its log rejoins far sooner.
+	// DeadAfter applies if a store is connected, but one of its replicas is not running. After this time, the replica
+	// counts as dead and is replaced. The default of 30 s leaves ample time for a replica to rejoin after losing its
+	// Raft log.
 	DeadAfter time.Duration
-	// HotShare decides when a store is hot, so that leaders are moved away from it. A store is hot if the traffic of
-	// its leaders exceeds HotShare times the mean of all stores. Default 1.5. The field HotFloor is the traffic, in
-	// requests per second, below which no store is hot. Default 1000.
+	// HotShare and HotFloor decide when a store is hot, so that leaders are moved away from it. The traffic of its
+	// leaders must exceed two thresholds: HotShare times the mean of all stores, and HotFloor requests per second.
+	// The defaults are 1.5 and 1000.
 	HotShare, HotFloor float64
 
-	// RaiseAfter is how long after the last start of any process the feature level is raised. Default 1 h. An upgrade
-	// can be rolled back during this time.
+	// RaiseAfter is how long the driver waits before it raises the feature level, counted from the latest start of
+	// any process. Default 1 h. An upgrade can be rolled back during this time.
 	RaiseAfter time.Duration
-	// VerifyInterval is the time between two verifications of a shard.
+	// VerifyInterval is how often the replicas of a shard are compared, to check that they hold the same data.
 	VerifyInterval time.Duration
 
 	// TxnSyncOff lets stores acknowledge the steps of a cross-shard transaction without syncing them to disk.
 	TxnSyncOff bool
 
-	// SplitAuto lets the scheduler split shards. The field SplitAutoSet is true if an administrator has chosen that
-	// value. Otherwise Rules.For derives the value from the state of the cluster.
+	// SplitAuto enables automatic splits. SplitAutoSet is true if an administrator has set SplitAuto explicitly.
+	// Otherwise Rules.For chooses a default that suits the cluster.
 	SplitAuto, SplitAutoSet bool
 	// SplitBytes is the size above which a shard splits. Default 8 GiB. Sending a snapshot of that size takes about
 	// two minutes at the default rate.
 	SplitBytes uint64
-	// If the cluster has too few shards for its stores, a shard splits once it reaches SplitSpreadBytes, default 1
-	// GiB, or SplitSpreadRate requests per second, default 5000.
+	// These thresholds make shards split early while there are too few shards to spread the load over all stores.
+	// They apply only to the shards with the largest hash ranges. Such a shard splits in either of two cases:
+	//   - Its size reaches SplitSpreadBytes. Default 1 GiB.
+	//   - Its requests per second stay at SplitSpreadRate or above for the duration SplitWindow. Default 5000.
 	SplitSpreadBytes uint64
 	SplitSpreadRate  float64
-	// SplitMaxReplicas is the number of replicas per store at which automatic splits stop. Default 32. With more
-	// replicas, fewer writes are batched into each log entry, and a write costs more CPU.
+	// SplitMaxReplicas stops automatic splits on a store that has this many replicas. Default 32. More shards cost
+	// more CPU per write, because each shard gets fewer writes to batch together.
 	SplitMaxReplicas int
-	// SplitWindow is how long a shard's load must last, and its stores must run steadily, before a split. It is also
-	// the first pause after a failed split. Default 10 min.
+	// SplitWindow, by default 10 min, sets three delays of automatic splits:
+	//   - how long a shard must stay busy before it splits because of its traffic;
+	//   - how long the shard's stores must have run without interruption;
+	//   - how long to wait before the first retry of a failed split.
 	SplitWindow time.Duration
 }
 
@@ -107,8 +113,11 @@ func (r Rules) WithDefaults() Rules {
 	return r
 }
 
-// For returns the rules with the default of SplitAuto for this cluster. Shards split automatically as soon as a split
-// cannot break the atomic multi-key writes of client programs (S28).
+// For adapts the rules to the given cluster, and returns the result. It chooses SplitAuto, unless an administrator
+// has set that explicitly.
+//
+// Automatic splits are on if the stores and routers support transactions over several shards. Without that support,
+// an atomic write of several keys would fail once a split had separated the keys (S28).
 func (r Rules) For(snap *cluster.Snapshot) Rules {
 	if !r.SplitAutoSet {
 		r.SplitAuto = snap.SplitHazard == ""
@@ -149,8 +158,9 @@ func (r Rules) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Wanted returns the target number of voters per shard. The argument places is the number of available stores or
-// failure domains.
+// Wanted returns how many voters each shard should have. The argument is how many replicas of one shard the available
+// stores can hold. If that is enough, the result is r.Replicas. Otherwise it is the largest odd number that fits, and
+// at least 1.
 func (r Rules) Wanted(places int) int {
 	n := min(r.Replicas, places)
 	if n < r.Replicas && n%2 == 0 {

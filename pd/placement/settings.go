@@ -18,7 +18,8 @@ const (
 	IsolationSetting = "placement.isolation"
 )
 
-// Names of the other settings whose change may need a confirmation.
+// Names of two settings that have a risky value. An administrator must confirm turning txn.sync off. Turning
+// split.auto on needs confirmation if a split could break client applications.
 const (
 	SplitAutoSetting = "split.auto"
 	TxnSyncSetting   = "txn.sync"
@@ -31,14 +32,14 @@ var (
 	errNotOnOrOff = errors.New("give on or off")
 )
 
-// Setting gives a field of Rules the name under which users read and set it.
+// Setting describes a setting that users can read and change by name. Each setting maps to one field of Rules.
 type Setting struct {
 	Name, About string
 	field       func(*Rules) any
 }
 
-// inverted wraps a field of Rules that is true while its setting is off. That way the default, "on", is the field's
-// zero value.
+// inverted maps an on/off setting to a field with the opposite meaning, such as txn.sync to Rules.TxnSyncOff. Such
+// fields are negated so that their zero value gives the default, "on".
 type inverted struct{ off *bool }
 
 // Settings lists the rules that can be set.
@@ -109,7 +110,7 @@ func onOrOff(on bool) string {
 	return "off"
 }
 
-// exactSize writes a size in the largest unit that divides it.
+// exactSize formats a size in the largest unit that needs no rounding, such as "2GiB" or "1536MiB".
 func exactSize(bytes uint64) string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
 	for bytes > 0 && bytes%1024 == 0 && len(units) > 1 {
@@ -118,16 +119,18 @@ func exactSize(bytes uint64) string {
 	return strconv.FormatUint(bytes, 10) + units[0]
 }
 
-// RulesOf builds rules from the stored settings, with defaults for the rest. A setting that is unknown, malformed or
-// contradicts other settings is ignored, and returned with the cause. Such a setting may come from a newer release.
-// All other settings still apply, because falling back to their defaults could remove replicas.
+// RulesOf builds Rules from the stored settings, and uses defaults for the missing ones.
+//
+// It skips each setting that is unknown, malformed or in conflict with others, and returns the reason in "ignored". A
+// newer release may have written such a setting. All valid settings still apply, because falling back to the defaults
+// could lower the replica count and so delete replicas.
 func RulesOf(values map[string]string) (r Rules, ignored map[string]error) {
 	r, ignored = Rules{}.WithDefaults(), map[string]error{}
 	for name := range values {
 		ignored[name] = errUnknown
 	}
-	// A value may be rejected only because it contradicts the default of a setting that has not been applied yet. So
-	// rejected values are tried again until no more are accepted.
+	// Apply the settings repeatedly, until no further one is accepted. A valid value can fail at first, if it
+	// contradicts the default of another setting whose stored value has not been applied yet.
 	for accepted := true; accepted; {
 		accepted = false
 		for _, s := range Settings() {
@@ -147,8 +150,8 @@ func RulesOf(values map[string]string) (r Rules, ignored map[string]error) {
 	return r, ignored
 }
 
-// Change returns a copy of the stored settings with one of them changed; an empty
-// value removes it. Settings that are ignored already do not block a change.
+// Change returns a copy of the stored settings with one setting changed. An empty value removes that setting. The
+// change can succeed even if other stored settings are invalid.
 func Change(stored map[string]string, name, value string) (map[string]string, error) {
 	next := map[string]string{}
 	maps.Copy(next, stored)
@@ -171,7 +174,8 @@ func Change(stored map[string]string, name, value string) (map[string]string, er
 	if err != nil {
 		return nil, fmt.Errorf("%s cannot be %q: %w", name, value, err)
 	}
-	// This check is not in Validate, so that an even number of replicas that is already stored stays in effect.
+	// Refuse to set an even number of replicas. This check is not in Validate, which also runs on stored settings: a
+	// cluster that already uses an even number must be able to keep it.
 	if n := rules.Replicas; name == ReplicasSetting && n%2 == 0 {
 		return nil, fmt.Errorf("%s cannot be %q: %s; give %d or %d", name, value, EvenReplicas(n), n-1, n+1)
 	}
@@ -193,8 +197,8 @@ func Lookup(name string) (Setting, bool) {
 	return Setting{}, false
 }
 
-// apply returns the rules with this setting changed, and validates them. The value has the syntax that the method
-// Value produces.
+// apply parses a new value for this setting, such as "on" or "30s", and returns the rules with that value. It fails
+// if the value is malformed, or if the resulting rules are invalid.
 func (s Setting) apply(r Rules, value string) (_ Rules, err error) {
 	var hint string
 	switch v := s.field(&r).(type) {

@@ -10,34 +10,35 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// splitRoom lists the filters for disk space and replica slots, which each store of a shard must pass for an
-// automatic split. Waiting does not end a refusal by these filters, unlike a refusal by the other split filters
-// (S26).
+// A store has room for an automatic split if it has enough disk space, and not too many replicas. splitRoom lists
+// these two checks. They have their own list because a lack of room lasts, whereas other obstacles to a split pass
+// with time (S26).
 var splitRoom = []check{splitReplicasFilter, splitDiskFilter}
 
 // splitting lists all filters that each store of a shard must pass for an automatic split.
 var splitting = []check{splitReplicasFilter, splitDiskFilter, stateFilter, restartFilter, fitToSplit, copyFilter}
 
-// SplitVerdict checks whether all stores of a shard allow an automatic split. If a store fails a filter, it returns
-// the first such refusal and true.
+// SplitVerdict returns true if one of the shard's stores prevents an automatic split. The Verdict names the first
+// such store and the reason.
 func (pc *PlanContext) SplitVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal(splitting, sh)
 }
 
-// SplitRoomVerdict returns a refusal and true if a store of the shard lacks the disk space or the replica slots for
-// an automatic split.
+// SplitRoomVerdict checks whether any store of the shard has too little disk space or too many replicas for an
+// automatic split. If so, it returns the reason and true.
 func (pc *PlanContext) SplitRoomVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal(splitRoom, sh)
 }
 
-// SplitReplicasVerdict returns a refusal and true if a store of the shard has too many replicas for an automatic
-// split.
+// SplitReplicasVerdict returns true if one of the shard's stores has too many replicas to allow an automatic split.
+// The Verdict names that store and the reason.
 func (pc *PlanContext) SplitReplicasVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal([]check{splitReplicasFilter}, sh)
 }
 
-// SeparationVerdict is an additional check, like SplitVerdict, for a split whose only reason is to separate
-// namespaces (S31).
+// SeparationVerdict checks a split whose only purpose is to put namespaces into different shards. The result is true
+// if the split is refused, because one of the shard's stores has too many replicas. The Verdict then names that
+// store. The limit on replicas is lower than for other splits (S31).
 func (pc *PlanContext) SeparationVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal([]check{separationFilter}, sh)
 }
@@ -72,8 +73,9 @@ var splitReplicasFilter = filter{
 	},
 }
 
-// separationFilter limits the splits that only separate namespaces. It keeps a quarter of split.max-replicas free for
-// shards that grow too large later.
+// separationFilter limits the splits whose only purpose is to put namespaces into different shards. It refuses a
+// store that has reached three quarters of split.max-replicas. The last quarter is kept for splitting shards that
+// grow too large.
 var separationFilter = filter{
 	"replicas",
 	func(pc *PlanContext, _ *Question, at int) bool {
@@ -89,11 +91,13 @@ func (pc *PlanContext) separationLimit() int {
 	return pc.Rules.SplitMaxReplicas - pc.Rules.SplitMaxReplicas/4
 }
 
-// splittable is the number of replicas that count against split.max-replicas. Shards that isolate a namespace do not
-// count: their hash ranges are so narrow that they get almost no other keys.
+// splittable returns how many of the store's replicas count towards the limit split.max-replicas. A shard does not
+// count if its hash range is too narrow to split, because hardly any keys hash into it by chance. An example is a
+// shard dedicated to one namespace.
 func (a *Account) splittable() int { return a.Replicas - a.Narrow }
 
-// DescribeSplittable names the replicas that count against split.max-replicas.
+// DescribeSplittable returns a phrase such as "12 replicas". It says how many of the store's replicas count towards
+// the limit split.max-replicas.
 func (a *Account) DescribeSplittable() string {
 	if a.Narrow == 0 {
 		return plural.Of(a.Replicas, "replica")
@@ -101,7 +105,8 @@ func (a *Account) DescribeSplittable() string {
 	return fmt.Sprintf("%s besides %d too narrow to split", plural.Of(a.splittable(), "replica"), a.Narrow)
 }
 
-// replicasBeforeReserve is three quarters of a store's replica limit.
+// replicasBeforeReserve returns three quarters of a store's replica limit. Automatic splits stop at this number, so
+// that the last quarter is left for repairs.
 func (pc *PlanContext) replicasBeforeReserve(at int) int {
 	limit := pc.Rules.StoreReplicas
 	if own := pc.Stores[at].MaxReplicas; own > 0 {
@@ -121,14 +126,15 @@ var splitDiskFilter = filter{
 	},
 }
 
-// diskUseInSplit returns the used fraction of a store's disk during a split. It adds the shard's size twice:
-// once for the children, and once for the writes and compactions meanwhile.
+// diskUseInSplit predicts what fraction of a store's disk will be in use during a split. diskUse already adds the
+// shard's size once, which covers the children. This function adds the size again, for the writes and compactions
+// during the split.
 func (pc *PlanContext) diskUseInSplit(q *Question, at int) float64 {
 	return pc.diskUse(q, at) + float64(q.Shard.Bytes)/float64(pc.Stores[at].CapacityBytes)
 }
 
-// restartFilter delays a split until the store has run steadily for split.window. During a rolling restart, each
-// restart would otherwise abort another attempt.
+// restartFilter delays a split until the store has run without interruption for the duration split.window. A restart
+// aborts a split, so splits would otherwise fail again and again during a rolling restart.
 var restartFilter = filter{
 	"steady",
 	func(pc *PlanContext, _ *Question, at int) bool { return pc.Stores[at].SteadyFor < pc.Rules.SplitWindow },
@@ -154,7 +160,8 @@ var copyFilter = filter{
 	},
 }
 
-// PutSplit accounts for the copies that a split makes on the stores of a shard.
+// PutSplit adds a split to the load of each of the shard's stores. Each store needs space for a second copy of the
+// shard's data, for the children.
 func (l *Ledger) PutSplit(snap *cluster.Snapshot, sh *cluster.ShardInfo) {
 	for i := range sh.Peers {
 		if at := snap.Place(sh.Peers[i].Store()); at >= 0 {

@@ -1,13 +1,14 @@
-// Package rebuild plans how the placement driver's records are rebuilt from the stores (R51). It is pure: it has no
-// clock, I/O or state.
+// Package rebuild plans how to restore the placement driver's etcd records from the copies that the stores keep
+// (R51). It is pure: it has no clock, I/O or state.
 //
-// Each store syncs a copy of all records before it follows an instruction that derives from them. No store has
-// therefore acted on records that are newer than the newest copy among all stores. A driver that resumes from that
-// copy is in the position of a new leader, and completes splits, moves and recoveries by the usual rules. The plan
-// only adds what changes without an instruction: the boots of stores and the numbers of terms.
+// Before a store follows an instruction, it syncs to disk a copy of all records on which the instruction is based. So
+// the newest copy among all stores includes everything that any store has acted on. A driver can resume from that
+// copy like a newly elected leader, and complete splits, moves and recoveries by the usual rules. The plan adds only
+// what can change without an instruction: the stores' boot numbers and the drivers' term numbers.
 //
-// A missing store may have had a newer copy, so it must be banned. Changes that this store made as a shard's leader
-// may still have reached other stores through Raft. shards.go finds such changes in the other stores' reports.
+// A missing store may have had a newer copy, so it must be removed from the cluster for good. Changes that this store
+// made as a shard's leader may still have reached other stores through Raft. shards.go finds such changes in the
+// other stores' reports.
 package rebuild
 
 import (
@@ -22,10 +23,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Offer is what one store reports for a rebuild: its identity, its copy of the records and its replicas.
+// Offer is what one store sends to a driver that has lost its etcd records: the store's identity, its copy of these
+// records, and the list of its replicas.
 type Offer = pdpb.OfferRecordsRequest
 
-// Newest returns the offer with the newest copy of the records, or nil if no store has a copy.
+// Newest compares the copies of etcd's records that the stores have offered, and returns the offer with the newest
+// copy. It returns nil if no store has a copy.
 func Newest(offers []*Offer) (newest *Offer) {
 	for _, o := range offers {
 		if o.Copy.GetVersion() > newest.GetCopy().GetVersion() {
@@ -35,7 +38,8 @@ func Newest(offers []*Offer) (newest *Offer) {
 	return newest
 }
 
-// Input holds the offers of one cluster's stores, and the records from the offer that Newest has chosen.
+// Input is what Make needs to plan the restoration of etcd's records. The field Offers holds what each store of the
+// cluster has sent. The fields Stores and Shards hold the records from the newest copy that any store has.
 type Input struct {
 	Offers []*Offer
 	Stores []*metapb.Store
@@ -44,18 +48,21 @@ type Input struct {
 	Dead []uint64
 }
 
-// Plan holds the records that a rebuild writes. It must not be carried out unless the field Obstacles is empty.
+// Plan holds the store and shard records to write to etcd in place of the lost ones. It may be carried out only if
+// the field Obstacles is empty.
 type Plan struct {
 	Stores []*metapb.Store
 	Shards []*metapb.Shard
-	// TermBase is the offset for future term numbers. It exceeds all earlier term numbers, so that new fences and
-	// record versions exceed all earlier ones too.
+	// TermBase is an offset for the drivers' future term numbers. It keeps them above the terms from before etcd was
+	// lost. Fences and record versions depend on it in the same way, so they keep growing too.
 	TermBase uint64
-	// Notes and Obstacles are sentences for the administrator.
+	// Notes tells the administrator about the plan's effects. Obstacles lists the reasons why the plan cannot be
+	// carried out.
 	Notes, Obstacles []string
 }
 
-// Make returns the plan. It does not modify its input.
+// Make returns a plan for restoring the driver's lost etcd records. The plan is based on the copies and reports that
+// the stores have sent. Make does not modify its input.
 func Make(in Input) *Plan {
 	p := &Plan{Stores: cloneAll(in.Stores), Shards: cloneAll(in.Shards), TermBase: termBase(in.Offers)}
 	offers := slices.DeleteFunc(slices.Clone(in.Offers), func(o *Offer) bool { return removed(p.store(o.Identity.Store)) })
@@ -77,8 +84,8 @@ func termBase(offers []*Offer) uint64 {
 	return highest + ident.DriverTermJump
 }
 
-// register records a store's current boot in the plan. A running store that has registered with the lost driver does
-// not register again by itself.
+// register adds a running store's current boot number and address to the plan for restoring etcd. A store registers
+// these only when it starts, so it will not register them again after the restore.
 func (p *Plan) register(id *pdpb.RegisterRequest) {
 	s := p.store(id.Store)
 	if s == nil {
@@ -121,8 +128,9 @@ func (p *Plan) requireAll(offers []*Offer) {
 	}
 }
 
-// checkAbandoned refuses the rebuild if a driver of an old release has led since the newest copy was made. Such a
-// driver does not update the stores' copies, so the copies may lack its changes.
+// checkAbandoned refuses to restore etcd if the stores' copies of its records may lack changes. Drivers of release
+// 0.4 or older do not update these copies. A store marks its copy as abandoned when such a driver leads. The check
+// fails if a copy from the latest term has that mark.
 func (p *Plan) checkAbandoned(offers []*Offer) {
 	var last uint64
 	for _, o := range offers {

@@ -11,8 +11,11 @@ import (
 // reports holds the replica reports of all stores, by shard ID.
 type reports map[uint64][]*pdpb.ReplicaReport
 
-// reconcileShards compares the shard records with the replicas that the stores report. The replicas can be ahead of
-// the records only if some store has not offered its copy. In that case it updates the plan, or adds an obstacle.
+// reconcileShards checks the restored shard records against the replicas that the stores report.
+//
+// The records come from the newest copy on any reachable store. A missing store may have had a newer copy, and
+// changed a shard accordingly. The shard's other replicas then show a change that the record lacks. reconcileShards
+// adds the change to the record if it can, and otherwise refuses the restore.
 func (p *Plan) reconcileShards(offers []*Offer) {
 	records, all := map[uint64]*metapb.Shard{}, reports{}
 	for _, s := range p.Shards {
@@ -36,8 +39,9 @@ func (p *Plan) reconcileShards(offers []*Offer) {
 	}
 }
 
-// ahead reports whether a replica has acted on a later record of its shard than the given one. The child of a
-// split does not count, because it begins before its record says so (S14).
+// ahead reports whether a replica has seen a later generation or recovery attempt than the shard's record shows. It
+// returns false for the child of an unfinished split, which may legitimately start before its record is updated
+// (S14).
 func ahead(r *pdpb.ReplicaReport, record *metapb.Shard) bool {
 	if record == nil {
 		return true
@@ -45,8 +49,8 @@ func ahead(r *pdpb.ReplicaReport, record *metapb.Shard) bool {
 	return record.Serves() && (r.GetEpoch().GetGeneration() > record.Generation || r.GetSealed().GetAttempt() > record.GetSeal().GetAttempt())
 }
 
-// admitMembers adds the members of the newest reported configuration to the shard's allowed stores, which must
-// include every member (R23).
+// admitMembers finds the newest Raft configuration that the shard's replicas report, and adds the stores of its
+// members to s.Stores. That list must include the store of every member (R23).
 func admitMembers(s *metapb.Shard, all []*pdpb.ReplicaReport) {
 	var newest *pdpb.ReplicaReport
 	for _, r := range all {
@@ -61,9 +65,10 @@ func admitMembers(s *metapb.Shard, all []*pdpb.ReplicaReport) {
 	}
 }
 
-// admitEnd handles a shard that has split, although the surviving records still show the split as building. Only the
-// dead store that led the shard had the later record. admitEnd marks the split as ready. The driver then accepts the
-// stores' proof that the parent has ended, and completes the split (S16).
+// admitEnd corrects a shard's record while a lost etcd is being restored from the stores' copies. If the newest copy
+// was on a dead store, the record can be out of date. It may show a split as BUILDING, although the children have
+// already replaced the parent. admitEnd then sets the state to READY, so that the driver completes the split in the
+// usual way (S16).
 func (p *Plan) admitEnd(s *metapb.Shard, all reports) {
 	proves := func(r *pdpb.ReplicaReport) bool { return s.Split.HasChild(r.GetEnd().GetChild()) }
 	if s.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_BUILDING || !slices.ContainsFunc(all[s.Id], proves) {

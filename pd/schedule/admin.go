@@ -75,8 +75,8 @@ func (r AdminRequest) String() string {
 	}
 }
 
-// planRequests plans the changes that administrators have requested. These changes must pass the placement filters
-// too.
+// planRequests plans the shard changes that administrators have requested. A requested target store must pass the
+// placement checks, like a store that a scheduler has chosen.
 func planRequests(ps *pass) {
 	for _, r := range ps.requests {
 		if sh := ps.Shard(r.Shard); sh != nil && !r.Granted(sh) {

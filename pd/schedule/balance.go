@@ -13,12 +13,12 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planBalance moves replicas from the most to the least loaded stores. A replica's burden is the load that it adds to
-// a store.
+// planBalance moves replicas from the most loaded stores to the least loaded stores.
 //
-// The two stores' loads must differ by at least 1.5 times that burden, so the target ends at most half a burden above
-// the source. Every move lowers the sum of squared loads, so balancing converges. A replica moves back only if its
-// burden shrinks to a third.
+// Replicas do not move back and forth. Take two stores of equal weight, and a replica with load L. The replica moves
+// only if the stores' loads differ by at least 1.5 L. Afterwards the target is at most 0.5 L above the source, a
+// third of what a move back would need. Every move also lowers the sum of the stores' squared loads, so balancing
+// converges.
 func planBalance(ps *pass) {
 	targets := ps.byLoad()
 	if len(targets) == 0 {
@@ -32,15 +32,15 @@ func planBalance(ps *pass) {
 	for !ps.full(false) && ps.probes >= 0 {
 		source := ps.mostLoaded(spent)
 		if source < 0 || ps.mostOver(source, targets[0], heaviest) < ps.LeastBurden() {
-			return // less loaded stores cannot move anything either
+			return // Stop if even the largest difference in load between two stores is too small to justify a move.
 		}
 		spent[source] = !ps.moveReplicaOff(source, targets, heaviest)
 		ps.sortByLoad(targets)
 	}
 }
 
-// mostLoaded returns the index of the most loaded connected store, or -1. The argument spent marks the stores to
-// skip, because no more replicas can move off them.
+// mostLoaded returns the index of the most loaded connected store, or -1. It skips the stores marked in "spent", from
+// which no more replicas can move.
 func (ps *pass) mostLoaded(spent []bool) int {
 	most := -1
 	for at := range ps.Stores {
@@ -75,18 +75,21 @@ func (ps *pass) sortByLoad(stores []int) {
 	}
 }
 
-// moveReplicaOff moves one replica off a store.
+// moveReplicaOff plans to move one replica from a store to the first suitable target, and reports whether it did. The
+// targets must be sorted by load, the lowest first.
 func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 	for _, to := range targets {
 		if ps.mostOver(from, to, heaviest) < ps.LeastBurden() {
-			return false // the remaining targets are even more loaded
+			// The difference in load is too small to move even an empty replica. Stop, because the remaining targets
+			// have even more load.
+			return false
 		}
 		limit := ps.mostToMove(from, to)
 		if limit < ps.LeastBurden() {
 			if !ps.probe() {
 				return false
 			}
-			continue // even the lightest replica is too much for this target
+			continue // the loads of the two stores are too close to move even an empty replica
 		}
 		if i := ps.pick(from, to, limit); i >= 0 {
 			return ps.move(i, from, to)
@@ -98,7 +101,9 @@ func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 	return false
 }
 
-// mostToMove is the largest load (see Ledger.Burden) that a replica may have if it is to move between the two stores.
+// mostToMove returns the most load that one move should take from the first store to the second. A heavier replica
+// would leave the second store too far above the first. A replica's load is its size in bytes plus a fixed cost (see
+// Ledger.Burden).
 func (ps *pass) mostToMove(from, to int) float64 {
 	if ps.Stores[from].Weight <= 0 {
 		return math.Inf(1)
@@ -106,9 +111,10 @@ func (ps *pass) mostToMove(from, to int) float64 {
 	return ps.gap(from, to) / (gapShare * (1/ps.Stores[from].Weight + 1/ps.Stores[to].Weight))
 }
 
-// mostOver returns an upper bound of the load of a replica that may move between two stores. The bound holds for any
-// pair of stores whose loads differ as much as those of the given pair. It uses the argument heaviest, the highest
-// weight of any store, because a replica changes the relative load of such a store least.
+// mostOver lets the search for a replica move stop early. It returns a generous limit on the load that is worth
+// moving between two stores. Unlike mostToMove, it assumes that both stores have the cluster's highest weight, given
+// as "heaviest". If no replica fits under this limit, none fits for any pair of stores with a smaller difference in
+// load.
 func (ps *pass) mostOver(from, to int, heaviest float64) float64 {
 	return ps.gap(from, to) * heaviest / (2 * gapShare)
 }
@@ -117,10 +123,9 @@ func (ps *pass) gap(from, to int) float64 {
 	return ps.Load(ps.Snapshot, from) - ps.Load(ps.Snapshot, to)
 }
 
-// pick chooses the shard to move between two stores, or returns -1. It takes the shard whose size is nearest to the
-// result of targetBytes, so that counts and bytes even out together. In a tie it prefers a shard that the source
-// store does not lead. The last choice is a shard whose leader is kept on the source store to be near the routers
-// that use the shard.
+// pick chooses a replica to move between two stores, and returns the index of its shard, or -1. It prefers a size
+// close to targetBytes, which evens out both replica counts and bytes. In a tie, it prefers a follower to a leader.
+// Some leaders are placed near the routers that use them, and these move only as a last resort.
 func (ps *pass) pick(from, to int, limit float64) int {
 	held, _ := ps.shardsOf()
 	leaver, want := ps.Stores[from].ID, ps.targetBytes(from, to)
@@ -150,8 +155,9 @@ func (ps *pass) pick(from, to int, limit float64) int {
 	return best
 }
 
-// targetBytes is the ideal size of a replica to move: the source's surplus of bytes, divided by its surplus of
-// replicas.
+// targetBytes returns the ideal size of a replica to move between two stores. Replicas of that size even out the
+// bytes and the replica counts together. For example, suppose that the source has 6 GiB more data and 3 more replicas
+// than the target. The ideal size is then 2 GiB.
 func (ps *pass) targetBytes(from, to int) float64 {
 	wf, wt := ps.Stores[from].Weight, ps.Stores[to].Weight
 	if wf <= 0 {

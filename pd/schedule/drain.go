@@ -27,7 +27,7 @@ func planDrain(ps *pass) {
 	}
 }
 
-// drained returns a draining store that has a replica of the shard, or zero if there is none.
+// drained checks whether any of the shard's stores is being drained. It returns the first such store, or zero.
 func (ps *pass) drained(sh *cluster.ShardInfo) ident.StoreID {
 	for i := range sh.Peers {
 		if store := ps.Store(sh.Peers[i].Store()); store != nil && store.Draining {
@@ -75,7 +75,7 @@ func explainDrainOf(ps *pass, at int) {
 		if !ps.busy[i] {
 			ps.say("shard %v waits:", ps.Shards[i].ID)
 			ps.evacuate(int(i), store.ID)
-			return // one example is enough
+			return // explaining one waiting shard is enough
 		}
 	}
 }

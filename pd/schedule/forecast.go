@@ -10,9 +10,11 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Forecast simulates the schedulers as if every operation finished instantly, beginning with the running operations.
-// It returns the new operations, the resulting store loads, and whether it stopped at the limit maxForecast. The
-// input's field Controller is ignored.
+// Forecast previews what the schedulers would do. It treats the running operations as finished. It then runs the
+// schedulers repeatedly, as if each new operation finished at once.
+//
+// It returns the new operations and the final load of each store. The last result is true if the preview was cut
+// short at maxForecast operations. Input.Controller is ignored.
 func Forecast(in Input, running []*operation.Operation) (ops []*operation.Operation, after []placement.Account, cut bool) {
 	snap := *in.Snapshot
 	snap.Stores, snap.Shards = slices.Clone(snap.Stores), slices.Clone(snap.Shards)
@@ -41,7 +43,7 @@ func Accounts(in Input) []placement.Account {
 	return placement.NewPlanContext(in.Snapshot, in.Rules).Accounts
 }
 
-// carryOut applies an operation to the cluster snapshot.
+// carryOut simulates an operation: it changes the given snapshot of the cluster as if the operation had finished.
 func carryOut(snap *cluster.Snapshot, op *operation.Operation) {
 	sh := snap.Shard(op.Shard)
 	var peers []cluster.PeerInfo

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planHot relieves the busiest store if its traffic is far above the mean. It transfers a leader or, if no follower
-// is suitable, moves the replica together with the leadership. It moves only one shard per pass, because the measured
-// rates show the effect of a move late.
+// planHot takes traffic off the busiest store if that store is far above the mean. It transfers the leadership of one
+// shard to a follower. If no follower is suitable, it moves the leading replica to another store. It handles only one
+// shard per call, because the measured traffic takes a while to reflect a move.
 func planHot(ps *pass) {
 	from, limit := ps.hottest()
 	if from < 0 || ps.Accounts[from].Transfers > 0 {
@@ -25,8 +25,8 @@ func planHot(ps *pass) {
 	ps.coolByReplica(from, limit)
 }
 
-// hottest returns the index of the store that leads the most traffic, and the limit above which a store is hot. The
-// index is -1 if no store is hot.
+// hottest returns the index of the store whose leaders get the most requests per second. It also returns the rate
+// above which a store counts as hot. The index is -1 if no store exceeds that rate.
 func (ps *pass) hottest() (hottest int, limit float64) {
 	hottest = -1
 	limit = ps.heatLimit()
@@ -41,8 +41,9 @@ func (ps *pass) hottest() (hottest int, limit float64) {
 // heatLimit returns the traffic, in requests per second, above which a store counts as hot.
 func (ps *pass) heatLimit() float64 { return max(ps.Rules.HotFloor, ps.Rules.HotShare*ps.meanHeat()) }
 
-// fillLimit is the traffic up to which other schedulers may give a store leaders. It lies above the mean. It also
-// lies well below heatLimit, so that noise does not make the hot scheduler take these leaders away again.
+// fillLimit returns the request rate up to which a store may be given more leaders. It lies between the mean rate of
+// the stores and heatLimit, the rate at which leaders are moved away again. The margin below heatLimit keeps small
+// fluctuations from undoing a transfer.
 func (ps *pass) fillLimit() float64 {
 	hot := ps.heatLimit()
 	return max(fillShare*hot, (ps.meanHeat()+hot)/2)
@@ -59,8 +60,8 @@ func (ps *pass) meanHeat() float64 {
 	return sum / float64(max(1, stores))
 }
 
-// wouldBeHot reports whether a store would have too much traffic if it also led the given shard. This check keeps the
-// balancing of leader counts from undoing the balancing of traffic.
+// wouldBeHot reports whether a store would have too much traffic if it also led the given shard. Such a store should
+// not get the leader, because the "hot" scheduler would then move leaders off it again.
 func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo, limit float64) bool {
 	return !ps.cold(sh) && ps.Accounts[at].Heat+sh.Heat() > limit
 }
@@ -69,14 +70,16 @@ func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo, limit float64) bool {
 // reaches zero.
 func (ps *pass) cold(sh *cluster.ShardInfo) bool { return sh.Heat() <= ps.coldRate }
 
-// cools reports whether moving a shard's leader would leave the target with clearly less traffic than the source has
-// now. It is false for a shard with almost no traffic: the move would not help, and the leaders scheduler could undo it.
+// cools reports whether moving a shard's leader between two stores would spread the traffic ("heat") better. The
+// target must end up with less than 90% of the source's current traffic. An almost idle shard never qualifies: moving
+// it would not help, and planLeaders could move it back.
 func (ps *pass) cools(sh *cluster.ShardInfo, from, to int) bool {
 	return sh.Heat() > 2*ps.coldRate && ps.Accounts[to].Heat+sh.Heat() < 0.9*ps.Accounts[from].Heat
 }
 
-// coolByLeader chooses the hot store's busiest shard whose leadership a follower can take over, and that follower's
-// store.
+// coolByLeader chooses a leader transfer that takes traffic off a hot store. It picks the busiest shard that has a
+// suitable follower, and returns the indexes of that shard and of the follower's store. The shard index is -1 if
+// there is none.
 func (ps *pass) coolByLeader(from int, limit float64) (shard, to int) {
 	_, led := ps.shardsOf()
 	shard = -1

@@ -20,13 +20,15 @@ func Issues(in Input) []health.Issue {
 		ps.findHotNamespaces(), ps.findSharedNamespaces(), ps.findIsolationCosts())
 }
 
-// findUnplaceable reports the shards that lack a replica which no store can take.
+// findUnplaceable reports the shards that need another replica, but have no suitable store for it.
 func (ps *pass) findUnplaceable() []health.Issue {
 	short := 0
 	var first ident.ShardID
 	least := ""
 	for i := range ps.Shards {
-		if ps.probes < 0 { // Stop when the pass has used up its work budget, which bounds the coordinator's time.
+		// Searching for a store for every shard could block the coordinator for too long. So stop when the budget of
+		// search steps, ps.probes, is used up. The count of shards is then only a lower bound.
+		if ps.probes < 0 {
 			least = "at least "
 			break
 		}
@@ -47,8 +49,8 @@ func (ps *pass) findUnplaceable() []health.Issue {
 	}}
 }
 
-// short reports whether a shard lacks a voter that no store can take. A store that is refused only for a temporary
-// reason counts as able to take the voter.
+// short reports whether a shard needs another voter, but has no suitable store for it. A store that is only
+// temporarily unable to take the voter counts as suitable.
 func (ps *pass) short(i int) bool {
 	sh := &ps.Shards[i]
 	lost := ps.worstLost(sh)
@@ -85,7 +87,7 @@ func (ps *pass) findFull() []health.Issue {
 	return issues
 }
 
-// findUnreached reports connected stores to which transfers time out.
+// findUnreached reports a connected store if attempts to move a replica or a leader to it keep timing out.
 func (ps *pass) findUnreached() []health.Issue {
 	var issues []health.Issue
 	for at := range ps.Stores {

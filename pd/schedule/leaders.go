@@ -11,13 +11,15 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planLeaders first moves leaders off stores that are unfit to lead. It then moves leaders from the stores with the
-// most leaders to the stores with the fewest. The target never ends up with more leaders for its weight than the
-// source, so moves do not oscillate.
+// planLeaders first moves leaders off stores that are unfit to lead. It then evens out the stores' numbers of
+// leaders, in proportion to their configured weights. The receiving store never ends up with more leaders per unit of
+// weight than the giving store, so leaders do not move back and forth.
 func planLeaders(ps *pass) {
 	ps.freeUnfit()
 	if ps.Origins.Awaited {
-		return // leaders may be uneven on purpose, to be near routers that have not reported yet
+		// Do not even out the leaders until the routers have reported their traffic. Otherwise this could move
+		// leaders that were deliberately placed near their routers.
+		return
 	}
 	spent := make([]bool, len(ps.Stores))
 	for !ps.full(false) && ps.probes >= 0 {
@@ -29,8 +31,9 @@ func planLeaders(ps *pass) {
 	}
 }
 
-// leadsMost returns the index of the store with the most leaders for its weight. The argument spent marks stores to
-// skip. The result is -1 if no other store has so few leaders that a transfer would improve the balance.
+// leadsMost returns the index of the store that has the most leaders, relative to its configured weight. It returns
+// -1 if moving a leader off that store would not improve the balance. "spent" marks the stores to skip, because none
+// of their leaders can move.
 func (ps *pass) leadsMost(spent []bool) int {
 	most, least := -1, -1.0
 	for at := range ps.Stores {
@@ -53,7 +56,8 @@ func receives(s *cluster.StoreInfo) bool {
 	return s.Connected() && s.Weight > 0 && !s.Absent && !s.Draining && !s.Conditions.Blocks(fitness.Host)
 }
 
-// freeUnfit takes leaderships away from stores that should not have them.
+// freeUnfit plans leader transfers away from stores that are unfit to lead, for example because they are low on disk
+// space.
 func (ps *pass) freeUnfit() {
 	for at := range ps.Stores {
 		store := &ps.Stores[at]
@@ -119,9 +123,9 @@ func (ps *pass) evenOut(source int) bool {
 	return len(chain) > 0
 }
 
-// chain returns the shortest chain of leader transfers from the source to a store that can take another leader. That
-// store must not end up with more leaders for its weight than the source. The result is empty if there is no such
-// chain.
+// chain returns the shortest series of leader transfers that takes one leader off the source store. For example, the
+// source hands one shard to store B, and B hands another shard to store C. The last store must not end up with more
+// leaders than the source, relative to their weights. The result is empty if there is no such series.
 func (ps *pass) chain(source int) []handover {
 	_, led := ps.shardsOf()
 	ceiling, fillLimit := ps.LeaderShare(source, -1), ps.fillLimit()

@@ -12,17 +12,21 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// LocalityScheduler is the name of the scheduler that moves leaders toward their traffic.
+// LocalityScheduler is the name of the scheduler that moves each shard's leader nearer to the routers that use the
+// shard.
 const LocalityScheduler = "locality"
 
-// localityPlanner is the locality scheduler during one pass. The comment of Locality describes its rules.
+// localityPlanner plans the transfers that bring leaders nearer to the routers that use their shards. It lasts for
+// one run of the schedulers. See Locality for the rules.
 type localityPlanner struct {
 	*pass
-	// fillTo caches the result of fillLimit, which leader transfers do not change.
+	// fillTo is the most requests per second that a store may reach by receiving leaders. The value is computed once
+	// per run, because moving leaders does not affect it.
 	fillTo float64
 }
 
-// planLocality transfers leaders to voters that are nearer to their routers, the busiest shards first.
+// planLocality moves each shard's leadership to a voter that is nearer to the routers that use the shard. It handles
+// the busiest shards first.
 func planLocality(ps *pass) {
 	if ps.Origins.Unknown != "" {
 		return
@@ -36,7 +40,8 @@ func planLocality(ps *pass) {
 	}
 }
 
-// misplaced lists the movable shards in which some voter is nearer to the traffic than the leader, the busiest first.
+// misplaced lists the shards whose leader could move nearer to the routers that use the shard. The busiest shards
+// come first. Shards that cannot be changed now are left out.
 func (p localityPlanner) misplaced() (shards []int) {
 	for i := range p.Shards {
 		if slices.ContainsFunc(p.locality.shards[p.Shards[i].ID].voters, voterAffinity.nearer) && p.movable(i) {
@@ -47,8 +52,8 @@ func (p localityPlanner) misplaced() (shards []int) {
 	return shards
 }
 
-// follow plans a transfer of the shard's leader toward its routers. It takes the best target that can handle the
-// shard's traffic.
+// follow plans to move the leader of shard i nearer to the routers that use the shard. It picks the nearest voter
+// whose store can handle the shard's traffic.
 func (p localityPlanner) follow(i int) {
 	for _, h := range p.options(i) {
 		if p.try(h) {
@@ -57,8 +62,9 @@ func (p localityPlanner) follow(i int) {
 	}
 }
 
-// options lists the possible leader transfers of a shard whose waiting time is over. The targets nearest to the
-// shard's routers come first and, among equally near targets, the least busy.
+// options lists the transfers that would bring the leader of shard i nearer to the routers that use the shard. A
+// voter qualifies only once it has been nearer for long enough (see affinity.dueAt). The nearest voters come first.
+// In a tie, the less busy store comes first.
 func (p localityPlanner) options(i int) (options []handover) {
 	sh := &p.Shards[i]
 	a := p.locality.shards[sh.ID]
@@ -89,9 +95,9 @@ func (p localityPlanner) options(i int) (options []handover) {
 	return options
 }
 
-// try plans a leader transfer. If the target store is too busy, it first plans transfers that move other leaders off
-// that store. It returns false if the store would still be too busy. If the limit on concurrent transfers is reached
-// halfway, the next pass plans the rest.
+// try plans the transfer h, which brings a leader nearer to its routers. If the target store is too busy, other
+// leaders are moved off that store first. The result is false if the store would still be too busy. If the limit on
+// concurrent transfers is reached halfway, the scheduler's next run plans the rest.
 func (p localityPlanner) try(h handover) bool {
 	sh, to := &p.Shards[h.shard], p.Stores[h.to].ID
 	displaced, ok := p.displace(h)
@@ -108,8 +114,8 @@ func (p localityPlanner) try(h handover) bool {
 	return true
 }
 
-// transfer plans one leader transfer. It checks the target again, because the transfers planned before it count
-// toward the store's limit.
+// transfer plans one leader transfer. It checks the target store again, because transfers that were planned in the
+// meantime may have used up that store's limit on concurrent transfers.
 func (p localityPlanner) transfer(h handover, why string) bool {
 	sh := &p.Shards[h.shard]
 	return p.AdmitsLeader(&placement.Question{Shard: sh}, h.to) &&

@@ -27,8 +27,9 @@ func explainLocality(ps *pass, sh *cluster.ShardInfo) {
 	}
 }
 
-// explainOrigin names the store that is nearest to the routers that use a shard. Among equally near stores it prefers
-// the leader's store, and then a store with a replica of the shard.
+// explainOrigin adds a line to `miructl scheduler why` about where a shard's requests come from. The line names the
+// store nearest to the sending routers. In a tie, it prefers the leader's store, and then any store with a replica of
+// the shard.
 func (p localityPlanner) explainOrigin(sh *cluster.ShardInfo) {
 	traffic := p.locality.trafficOf(sh.ID)
 	nearest := p.Store(sh.Leader.Store())

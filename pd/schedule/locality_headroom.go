@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// projection is the traffic that each store would lead after some transfers that are not yet planned.
+// projection tries out leader transfers before they are planned. It tracks the request rate that each store would
+// have after them.
 type projection struct {
 	localityPlanner
 	gain map[int]float64
@@ -15,25 +16,27 @@ type projection struct {
 
 func (p projection) heat(at int) float64 { return p.Accounts[at].Heat + p.gain[at] }
 
-// book adds the effect of a leader transfer to the projected traffic. If the argument sign is -1, it takes that
-// effect back.
+// book simulates the leader transfer h. It subtracts the shard's traffic from the old leader's store, and adds it to
+// the new leader's store. A sign of 1 applies the transfer, and -1 undoes it.
 func (p projection) book(h handover, sign float64) {
 	p.gain[h.from] -= sign * p.Shards[h.shard].Heat()
 	p.gain[h.to] += sign * p.Shards[h.shard].Heat()
 }
 
-// hasHeadroom reports whether the target of a transfer can take the shard's traffic, so that the hot scheduler would
-// not move the leader again. The transfer must already be part of the projection.
+// hasHeadroom reports whether the target store would stay within its traffic limit after the leader transfer h. Above
+// that limit, planHot might move the leader away again. The caller must first simulate the transfer with p.book.
 func (p projection) hasHeadroom(h handover) bool {
 	shard, all := p.Shards[h.shard].Heat(), p.heat(h.to)
-	// A shard that has its store almost to itself may stay, however busy the shard is. On any other store it would
-	// cause at least as much load.
+	// The store may exceed its traffic limit if almost all of its traffic comes from this shard. Any other store that
+	// led the shard would be about as busy.
 	return all <= p.fillTo || all-shard <= negligibleShare*shard
 }
 
-// displace makes room for the traffic that the given transfer brings to its target store. It returns transfers that
-// move enough other leaders off that store, the busiest first, or false if that is impossible. A leader that is near
-// its own routers stays, unless the arriving shard has far more traffic than all of the store's leaders together.
+// The leader transfer h may give its target store too much traffic. displace returns the transfers that make room, by
+// moving other leaders off that store, the busiest first. It returns false if it cannot make enough room.
+//
+// Normally it moves no leader farther from the routers that use that leader's shard. It makes an exception if h.shard
+// has far more traffic than the whole target store has now.
 func (p localityPlanner) displace(h handover) (displaced []handover, ok bool) {
 	after := projection{p, map[int]float64{}}
 	after.book(h, 1)
@@ -58,8 +61,8 @@ func (p localityPlanner) displace(h handover) (displaced []handover, ok bool) {
 	return nil, false
 }
 
-// coolestTarget returns the index of the least busy store that can take over the leadership and traffic of shard i,
-// or -1.
+// coolestTarget finds another store for the leader of shard i, which must make room for an arriving leader. It
+// returns the index of the least busy store that can take the shard's traffic, or -1.
 func (p projection) coolestTarget(i int, arriving handover) int {
 	sh, best := &p.Shards[i], -1
 	if !p.movable(i) || p.cold(sh) {

@@ -11,56 +11,61 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// Locality says which stores are near the traffic of each shard, and since when. It lasts for a term. The zero value
-// is empty, and each value is immutable, so a forecast can use it on another goroutine.
+// Locality records, for each shard, which stores are near the routers that send the shard's requests, and since when.
+// A newly elected driver starts with the zero value, which is empty. Each value is immutable, so Forecast can use it
+// on another goroutine.
 //
 // Three schedulers move leaders, and none may undo the work of another:
 //
-//   - "locality" moves a leader nearer to its traffic only if "hot" would leave it there. It may move other leaders
-//     away to make room (locality_headroom.go).
-//   - "leaders" evens out the numbers of leaders. It moves only those that do not end up farther from their traffic
-//     (see Holds).
-//   - "hot" ignores distance, as do repairs, drains, administrators and the moves off unfit stores.
+//   - "hot" moves leaders off stores that are too busy. It ignores the distance to routers. So do repairs, drains,
+//     administrators' requests and moves off stores that are unfit to lead.
+//   - "locality" moves a leader nearer to its routers, but only if "hot" would leave it there. It may move other
+//     leaders away to make room (locality_headroom.go).
+//   - "leaders" evens out the numbers of leaders, but never moves a leader farther from its routers (see Holds).
 //
-// Delays filter out noise. A store must be nearer than the leader for localityWait before the leader moves. In
-// contrast, a single observation of nearby traffic keeps a leader in place for localityHold. So a new driver, which
-// has no history, leaves the leaders where the former driver put them. If traffic keeps shifting, the pause between
-// moves grows.
+// Moving a leader takes lasting evidence: another store must stay nearer for the duration localityWait. If traffic
+// keeps shifting, the pause between moves grows.
+//
+// Keeping a leader in place takes only one report of requests from nearby routers, which counts for the duration
+// localityHold. Well-placed leaders thus stay where they are, even under a new driver that has no history.
 type Locality struct {
-	// labels are the placement labels to which each Nearness refers.
+	// labels lists the kinds of location, such as zone and rack, that were used to compare routers with stores.
 	labels  []string
 	routers []locatedRouter
 	shards  map[ident.ShardID]affinity
 }
 
-// locatedRouter is a router together with its nearness to each store, in the order of Snapshot.Stores.
+// locatedRouter records how near one router is to each store. The slice is in the order of Snapshot.Stores.
 type locatedRouter struct {
 	cluster.RouterInfo
 	nearness []placement.Nearness
 }
 
-// affinity records how near each voter of one shard is to the shard's traffic.
+// affinity records how near each voter of one shard is to the routers that send the shard's requests.
 type affinity struct {
-	// leader is the store that led the shard when the voters' nearness was compared with the leader's.
+	// leader is the store that led the shard when the list in "voters" was computed.
 	leader ident.StoreID
 	voters []voterAffinity
-	// moves counts the recent moves of the leader toward the shard's traffic. The field movedAt is the time of the
-	// last move.
+	// moves counts how often the leader has recently moved toward the routers that use the shard. The field movedAt
+	// is the time of the last such move.
 	moves   int
 	movedAt time.Time
 }
 
-// voterAffinity says how near one voter is to its shard's traffic. It exists only for voters on connected stores.
+// voterAffinity says how near one voter is to the routers that send its shard's requests. It exists only for voters
+// on connected stores.
 type voterAffinity struct {
 	store ident.StoreID
 	origin
-	// nearerSince is when the store became nearer to the traffic than the leader, or zero if the store is not nearer.
-	// The field fartherAt is when the store was last farther away than the leader.
+	// nearerSince and fartherAt compare how near this voter and the leader are to the routers that use the shard.
+	// nearerSince is when the voter became the nearer one, or zero if it is not nearer now. fartherAt is when the
+	// voter was last the farther one.
 	nearerSince, fartherAt time.Time
 }
 
-// origin is the narrowest location of a store (its process, machine or failure domain) whose routers send most of a
-// shard's requests.
+// origin says how near one store is to the routers that send most of a shard's requests. "nearness" is the smallest
+// area around the store that contains these routers, such as its machine or zone. "share" is the fraction of the
+// shard's requests that comes from that area.
 type origin struct {
 	nearness placement.Nearness
 	share    float64
@@ -92,8 +97,9 @@ func (l Locality) Observe(snap *cluster.Snapshot, rules placement.Rules) Localit
 	return next
 }
 
-// ledBy returns the affinity updated for the shard's current leader. If the leader has changed, for whatever reason,
-// the result drops the comparisons of the voters with the former leader.
+// ledBy records which store leads the shard, and returns the updated affinity. The field "voters" compares each voter
+// with the leader, by their distance to the routers. A change of leader makes these comparisons obsolete, so ledBy
+// then clears the field.
 func (a affinity) ledBy(leader ident.StoreID, now time.Time) affinity {
 	if now.Sub(a.movedAt) > 2*longestLocalityPause {
 		a.moves = 0
@@ -131,8 +137,8 @@ func (a affinity) observe(snap *cluster.Snapshot, sh *cluster.ShardInfo, traffic
 	return a
 }
 
-// voter returns how near the voter on the given store is to the traffic, or the zero value if that store was not
-// observed.
+// voter returns how near the voter on the given store is to the routers that use the shard. It returns the zero value
+// if nothing is known about that voter.
 func (a affinity) voter(store ident.StoreID) voterAffinity {
 	for _, v := range a.voters {
 		if v.store == store {
@@ -144,7 +150,8 @@ func (a affinity) voter(store ident.StoreID) voterAffinity {
 
 func (v voterAffinity) nearer() bool { return !v.nearerSince.IsZero() }
 
-// dueAt is the time from which the leader may move to a nearer voter.
+// dueAt returns the earliest time at which the leadership may move to v, a voter that is nearer to the routers that
+// use the shard.
 func (a affinity) dueAt(v voterAffinity) time.Time {
 	due := v.nearerSince.Add(localityWait)
 	if a.moves == 0 {
@@ -157,16 +164,17 @@ func (a affinity) dueAt(v voterAffinity) time.Time {
 	return due
 }
 
-// Holds reports whether a shard's leader should stay in place, because a transfer to the given store would take the
-// leader farther from its present or recent traffic.
+// Holds reports whether a shard's leader should stay where it is, instead of moving to the given store. The leader
+// should stay if that store is farther from the routers that use the shard. The result remains true for the duration
+// localityHold after the store was last farther.
 func (l Locality) Holds(sh *cluster.ShardInfo, to ident.StoreID, now time.Time) bool {
 	a, leader := l.shards[sh.ID], sh.Leader.Store()
 	v := a.voter(to)
 	return v.store != 0 && (v.nearness < a.voter(leader).nearness || a.leader == leader && now.Sub(v.fartherAt) < localityHold)
 }
 
-// holdsLeader reports whether the leader is nearer to the shard's present or recent traffic than at least one other
-// voter.
+// holdsLeader reports whether moving the shard's leader could take it away from the routers that use the shard. The
+// result is true if any voter is farther from these routers than the leader is, or recently was.
 func (l Locality) holdsLeader(sh *cluster.ShardInfo, now time.Time) bool {
 	return slices.ContainsFunc(l.shards[sh.ID].voters, func(v voterAffinity) bool { return l.Holds(sh, v.store, now) })
 }
@@ -174,7 +182,8 @@ func (l Locality) holdsLeader(sh *cluster.ShardInfo, now time.Time) bool {
 // shardTraffic is what the routers report for one shard. Rates are in requests per second.
 type shardTraffic struct {
 	parts []routerRate
-	// rate is estimated from the routers' samples. The field variance is the sampling variance of that estimate.
+	// rate is the shard's requests per second from all routers, estimated from a sample of the requests. "variance"
+	// is the statistical variance of that estimate.
 	rate, variance float64
 }
 
@@ -195,8 +204,9 @@ func (l Locality) trafficOf(shard ident.ShardID) (t shardTraffic) {
 	return t
 }
 
-// originAround tries ever wider locations of a store, from its process to its widest failure domain. It returns the
-// first whose routers send a clear majority of the requests.
+// originAround works out how near a store is to the source of most of the shard's requests. It looks at ever wider
+// areas: the store's process, its machine, and then failure domains such as its rack and zone. It returns the first
+// area whose routers send a clear majority of the requests.
 func (t shardTraffic) originAround(snap *cluster.Snapshot, store ident.StoreID) (o origin) {
 	at := snap.Place(store)
 	if at < 0 || t.rate < localityFloor {
@@ -204,7 +214,7 @@ func (t shardTraffic) originAround(snap *cluster.Snapshot, store ident.StoreID) 
 	}
 	var rates [placement.SameProcess + 1]float64
 	for _, p := range t.parts {
-		if at < len(p.router.nearness) { // the store may have joined since the observation
+		if at < len(p.router.nearness) { // a store that joined after the slice was computed has no entry
 			rates[p.router.nearness[at]] += p.rate
 		}
 		o.unreachable = o.unreachable || slices.Contains(p.router.Unreachable, store)

@@ -63,8 +63,8 @@ func why(in Input, explain func(*pass, *Scheduler)) Note {
 	return *ps.note
 }
 
-// say adds a remark to the explanation, if one was requested. It always returns false, so that a function can explain
-// a refusal in its return statement.
+// say adds a line to the output of `miructl scheduler why`, and does nothing during normal scheduling. It always
+// returns false, so that a function can explain a refusal in its return statement.
 func (ps *pass) say(format string, args ...any) bool {
 	if ps.note != nil {
 		ps.note.Remarks = append(ps.note.Remarks, Remark{Scheduler: ps.by, Text: fmt.Sprintf(format, args...)})
@@ -72,14 +72,16 @@ func (ps *pass) say(format string, args ...any) bool {
 	return false
 }
 
-// show attaches the candidate stores to the last remark of the explanation, if an explanation was requested.
+// show lists the candidate stores under the latest line of the output of `miructl scheduler why`. It does nothing
+// during normal scheduling.
 func (ps *pass) show(candidates func() []placement.Verdict) {
 	if ps.note != nil && len(ps.note.Remarks) > 0 {
 		ps.note.Remarks[len(ps.note.Remarks)-1].Candidates = candidates()
 	}
 }
 
-// String writes one line per remark, its candidates indented below it.
+// String formats the explanation with one line per remark. The stores that the scheduler considered are indented
+// below each remark.
 func (n Note) String() string {
 	var b strings.Builder
 	for _, r := range n.Remarks {

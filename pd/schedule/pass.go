@@ -14,10 +14,11 @@ import (
 // Scheduler plans changes of shards for one purpose, such as repair or balance.
 type Scheduler struct {
 	Name, About string
-	// plan adds operations to the pass. It is nil for the split scheduler, whose work the function Splits does.
+	// plan plans this scheduler's operations. It is nil for the split scheduler, because splits are planned
+	// separately, by Splits.
 	plan func(*pass)
-	// explainShard and explainStore add the scheduler's remarks about one shard or one store to an explanation.
-	// Either function may be nil.
+	// explainShard and explainStore write this scheduler's part of the output of `miructl scheduler why`, for one
+	// shard or one store. Either function may be nil.
 	explainShard func(*pass, *cluster.ShardInfo)
 	explainStore func(*pass, int)
 }
@@ -44,7 +45,7 @@ func Known(name string) bool {
 	return slices.ContainsFunc(All(), func(s Scheduler) bool { return s.Name == name })
 }
 
-// Input is what a pass looks at.
+// Input is everything that the schedulers need for one run.
 type Input struct {
 	Snapshot   *cluster.Snapshot
 	Rules      placement.Rules
@@ -55,16 +56,18 @@ type Input struct {
 	Requests []AdminRequest
 	// History is the load that was observed before this cluster snapshot. Nil counts as an empty history.
 	History *History
-	// Locality must be empty while the locality scheduler is paused, so that it does not keep other schedulers from
-	// moving leaders.
+	// Locality says which stores are near the routers that use each shard. Several schedulers use it to keep leaders
+	// near these routers. It must be empty while the locality scheduler is paused, so that the pause turns this
+	// preference off everywhere.
 	Locality Locality
-	// MaySplit returns an error if a shard cannot be split now, not even at an administrator's request. It is needed
-	// only if the field History is set.
+	// MaySplit returns an error if a shard's current state rules out any split, automatic or manual. Without a
+	// History no split is planned, so MaySplit may then be nil.
 	MaySplit func(ident.ShardID) error
 }
 
-// Pass looks at all shards once and returns what should be done, the most
-// important first. It plans nothing before the stores have reported.
+// Pass runs the schedulers once over all shards, and returns the operations to start, the most important first. It
+// skips paused schedulers, and leaves splits to Splits. It plans nothing until the stores have reported their state
+// to this driver.
 func Pass(in Input) []*operation.Operation {
 	if !in.Snapshot.Settled {
 		return nil
@@ -91,16 +94,16 @@ type pass struct {
 	// busy marks, by index, the shards that have an operation or were given one in this pass.
 	busy    []bool
 	planned []*operation.Operation
-	// note records decisions for an explanation; nil in a normal pass.
+	// note collects the schedulers' decisions for `miructl scheduler why`. It is nil during normal scheduling.
 	note *Note
-	// probes is the current scheduler's remaining search budget. It bounds the cost of passes that
-	// find no improvement.
+	// probes is how many more search steps the current scheduler may take in this run. The limit bounds the time that
+	// is spent on searching when no useful move exists.
 	probes int
-	// coldRate is the traffic up to which a shard adds nothing notable to its store's traffic.
+	// coldRate is a number of requests per second. A shard with no more traffic than this counts as almost idle.
 	coldRate float64
 
-	// The fields held and led list, for each store, the shards of which the store has a replica and the shards that
-	// it leads. Stores and shards are given by index. The method shardsOf builds both lists on first use.
+	// held[i] lists the shards that have a replica on store i, and led[i] lists the shards that store i leads. Stores
+	// and shards are given by index. The method shardsOf builds both lists on first use.
 	held, led [][]int32
 }
 
@@ -123,7 +126,8 @@ func open(in Input) *pass {
 	return ps
 }
 
-// idle reports whether something may be planned for a shard at all.
+// idle reports whether shard i is free for a new operation: it has a leader, nothing blocks it, and no other change
+// is under way.
 func (ps *pass) idle(i int) bool {
 	sh := &ps.Shards[i]
 	switch {
@@ -172,14 +176,15 @@ func (ps *pass) full(urgent bool) bool {
 	return ps.Operations >= limit
 }
 
-// probe spends one unit of the current scheduler's search budget. It returns false if that budget is used up.
+// probe counts one step of the current scheduler's search for moves. It returns false once the scheduler has exceeded
+// its limit of steps for this run.
 func (ps *pass) probe() bool {
 	ps.probes--
 	return ps.probes >= 0
 }
 
-// shardsOf lists, for each store by index, the shards that it has a replica of,
-// and those that it leads.
+// shardsOf returns the shards of each store. held[i] lists the shards with a replica on store i, and led[i] lists the
+// shards that store i leads. Stores and shards are given by their indexes in the snapshot.
 func (ps *pass) shardsOf() (held, led [][]int32) {
 	if ps.held != nil {
 		return ps.held, ps.led

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planRepair repairs shards, those closest to losing their majority first.
+// planRepair plans the repair of shards. It starts with the shards that are closest to losing their majority.
 func planRepair(ps *pass) {
 	var bySpare [maxSpare][]int32
 	isolation := ps.Labelled()
@@ -24,7 +24,8 @@ func planRepair(ps *pass) {
 	}
 	for _, shards := range bySpare {
 		for n := range shards {
-			// Rotate the start, so that unrepairable shards do not starve the others.
+			// Start at a different shard each second. Otherwise shards that cannot be repaired could use up the
+			// search budget in every run, and the others would never get a turn.
 			i := int(shards[(n+int(ps.At.Unix()))%len(shards)])
 			if ps.full(true) || !ps.probe() {
 				return
@@ -120,10 +121,12 @@ func (ps *pass) replaceLost(i int, layout operation.Layout, lost *cluster.PeerIn
 	ps.add(i, layout.Without(lost.Store()).With(on), true, "the replica on store %v is lost", lost.Store())
 }
 
-// waitsFor returns a store that could take a new replica, except that it is still leaving the shard. It returns zero
-// if there is none. Such a store must keep its old replica until every voter knows that the store has left (R23). A
-// lost voter never learns that, so the caller removes the lost voter first. This removal does not weaken the
-// majority.
+// A store that is still being removed from a shard cannot get a new replica of that shard. waitsFor returns a store
+// that is unsuitable only for this reason, or zero.
+//
+// The removal finishes only when every voter knows of it (R23), so a dead voter blocks it for ever. The caller
+// therefore removes the dead voter first, and adds the replacement later. That is safe, because a dead voter does not
+// help to form a majority.
 func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.StoreID {
 	for _, host := range sh.Hosts {
 		at := ps.Place(host)
@@ -148,8 +151,8 @@ func (ps *pass) newcomer(q *placement.Question) (ident.StoreID, bool) {
 	return ps.host(q)
 }
 
-// host finds the best store for a new replica. It charges the pass's search budget in proportion to the number of
-// stores.
+// host finds the best store for a new replica. The work counts against ps.probes, the scheduler's limit on search
+// steps.
 func (ps *pass) host(q *placement.Question) (ident.StoreID, bool) {
 	ps.probes -= len(ps.Stores) / hostProbes
 	on, ok := ps.Host(q)
@@ -158,8 +161,8 @@ func (ps *pass) host(q *placement.Question) (ident.StoreID, bool) {
 	return on, ok
 }
 
-// learner returns the store of a live learner that may join the voters in q.Staying, or zero. It prefers a learner
-// that has caught up.
+// learner returns the store of a live learner that may be promoted to voter, or zero. It prefers a learner that has
+// caught up.
 func (ps *pass) learner(q *placement.Question) (found ident.StoreID) {
 	for i := range q.Shard.Peers {
 		p := &q.Shard.Peers[i]
@@ -174,14 +177,15 @@ func (ps *pass) learner(q *placement.Question) (found ident.StoreID) {
 	return found
 }
 
-// mayStay reports whether the store at the given index, which has a learner, is suitable for a voter.
+// mayStay reports whether the store at the given index is a suitable place for a voter, so that the learner on it can
+// be promoted.
 func (ps *pass) mayStay(at int, q *placement.Question) bool {
 	store := &ps.Stores[at]
 	return store.Connected() && !store.Draining && store.Weight > 0 && !ps.Accounts[at].Shunned && !ps.Clashes(at, q.Staying)
 }
 
-// grow adds the voters that a shard lacks. It grows the shard to an even number of voters only if that number is the
-// target, because two voters tolerate no more failures than one.
+// grow adds the voters that a shard lacks. If there are too few stores to reach the target, it stops at an odd number
+// of voters, because one more would not let the shard tolerate more failures.
 func (ps *pass) grow(i int, layout operation.Layout) {
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh, Staying: slices.Clone(layout.Voters), Urgent: true}
@@ -204,7 +208,8 @@ func (ps *pass) grow(i int, layout operation.Layout) {
 	ps.add(i, next.LedBy(0), true, "%d of %d voters", len(layout.Voters), ps.Wanted())
 }
 
-// newcomerBeside picks a store for a further voter, other than the stores chosen already.
+// newcomerBeside picks the store for one new voter when a shard gains several at once. It skips the stores in
+// q.Staying, where the caller collects the existing voters and the earlier picks.
 func (ps *pass) newcomerBeside(q *placement.Question) (ident.StoreID, bool) {
 	if learner := ps.learner(q); learner != 0 {
 		return learner, true
@@ -237,8 +242,9 @@ func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 	return worst.Store()
 }
 
-// leaderAway sets the leader of a target layout. If the leaving store leads the shard, it chooses a suitable new
-// leader. Otherwise the layout allows any leader.
+// leaderAway chooses the leader for a shard that one store, "leaver", is about to leave. It returns the planned
+// layout with that choice. If the leaving store leads now, another suitable voter is chosen. Otherwise the layout
+// allows any leader.
 func (ps *pass) leaderAway(sh *cluster.ShardInfo, to operation.Layout, leaver ident.StoreID) operation.Layout {
 	if sh.Leader.Store() != leaver {
 		return to.LedBy(0)
@@ -249,7 +255,7 @@ func (ps *pass) leaderAway(sh *cluster.ShardInfo, to operation.Layout, leaver id
 }
 
 // resolveLearner promotes or removes a learner that an earlier operation has left behind. A learner that has caught
-// up needs no more copying, so it replaces a voter if that improves the placement.
+// up already has all the data. Such a learner takes the place of a voter, provided that this improves the placement.
 func (ps *pass) resolveLearner(i int, layout operation.Layout) {
 	sh := &ps.Shards[i]
 	learner := layout.Learners[0]
@@ -271,8 +277,8 @@ func (ps *pass) resolveLearner(i int, layout operation.Layout) {
 	ps.add(i, layout.Without(learner), true, "a learner on store %v was left behind", learner)
 }
 
-// questionFor describes the search for a store that can replace a lost replica. If the argument lost is nil, the
-// search is for an additional replica.
+// questionFor builds the placement.Question for choosing the store of a new replica. The new replica replaces "lost".
+// If "lost" is nil, all current voters stay.
 func questionFor(sh *cluster.ShardInfo, lost *cluster.PeerInfo) *placement.Question {
 	q := &placement.Question{Shard: sh, Urgent: true}
 	if lost != nil {

@@ -23,7 +23,8 @@ const SplitScheduler = "split"
 type Split struct {
 	Shard ident.ShardID
 	Why   string
-	// Cut is the last hash of the first child. Zero means that the shard's range is split in the middle.
+	// Cut is where the shard's hash range is split. Hashes up to and including Cut go to the first new shard, and the
+	// rest to the second. Zero means the middle of the range.
 	Cut partition.Hash
 }
 
@@ -39,7 +40,8 @@ func Splits(in Input) []Split {
 	}
 	var splits []Split
 	for _, sh := range sp.candidates() {
-		// Check again, because after an earlier split of this pass the cluster may have enough shards.
+		// Check that the shard still needs to split. The splits that this loop has already planned may give the
+		// cluster enough shards.
 		reason, due := sp.reason(sh)
 		if !due || sp.obstacle(sh, reason) != "" {
 			continue
@@ -47,7 +49,9 @@ func Splits(in Input) []Split {
 		if sp.probes < 0 {
 			break
 		}
-		sp.probes -= len(sp.Shards) // Charge the search budget, because maySplit looks at all reports.
+		// The call of maySplit below looks at every shard. Charge that work to sp.probes, the scheduler's work budget
+		// for this run.
+		sp.probes -= len(sp.Shards)
 		if sp.maySplit(sh.ID) != nil {
 			continue
 		}
@@ -82,22 +86,27 @@ func DueSplits(in Input) []Split {
 
 // splitter decides on automatic splits (S25, S26).
 //
-// More shards on the same stores cost more CPU per request, and shards never merge. A shard therefore needs a reason
-// to split: to separate large or busy namespaces, to give stores enough shards to balance, or to stay small enough to
-// move. In addition there must be no obstacle, neither in the cluster (method clusterObstacle) nor in the shard and
-// its stores (method obstacle).
+// More shards on the same stores cost more CPU per request, and shards never merge. A shard therefore splits only for
+// one of these reasons:
 //
-// Splitting ends by itself, because each split separates two namespaces or halves a range. A split cannot undo the
-// work of another scheduler, because the children stay on the stores of their parent.
+//   - to put large or busy namespaces into different shards;
+//   - to have enough shards for balancing the stores;
+//   - to stay small enough to move.
+//
+// The methods clusterObstacle and obstacle check whether the split must wait.
+//
+// Shards cannot keep splitting for ever, because each split separates two namespaces or halves a hash range. A split
+// cannot undo the work of another scheduler, because the children stay on the stores of their parent.
 type splitter struct {
 	*pass
-	// shards is the number of shards once all running splits have ended. The field target is how many shards the
-	// cluster should have for its stores. Shards that are too narrow to split do not count, because they get almost
-	// none of the keys that are spread by hash.
+	// shards is how many shards the cluster will have after the running splits. "target" is how many it needs to
+	// balance the stores. A shard does not count if its hash range is too narrow to split, because hardly any keys
+	// hash into it.
 	shards, target int
-	// widest is the number of hashes of the widest shard.
+	// widest is the size of the largest hash range that any shard has.
 	widest uint64
-	// leastDensity is the bytes per hash of the sparsest shard.
+	// leastDensity is the lowest density of any shard. A shard's density is its bytes divided by the size of its hash
+	// range.
 	leastDensity float64
 }
 
@@ -136,7 +145,9 @@ func (sp *splitter) candidates() []*cluster.ShardInfo {
 type splitReason struct {
 	text   string
 	bySize bool
-	cut    partition.Hash // the last hash of the first child, or zero to split in the middle
+	// cut is where to split the shard's hash range: the highest hash that goes to the lower part. Zero means the
+	// middle of the range.
+	cut partition.Hash
 	// onlySeparates is set if the only reason for the split is to separate namespaces.
 	onlySeparates bool
 }
@@ -160,8 +171,8 @@ func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 	return splitReason{}, false
 }
 
-// roomVerdict returns a refusal and true if a store of the shard lacks the disk space or the replica slots for a
-// split.
+// roomVerdict returns true if the shard cannot split because one of its stores has too little disk space or too many
+// replicas. The Verdict names that store and the reason.
 func (sp *splitter) roomVerdict(sh *cluster.ShardInfo, reason splitReason) (placement.Verdict, bool) {
 	if v, full := sp.SplitRoomVerdict(sh); full || !reason.onlySeparates {
 		return v, full
@@ -181,17 +192,20 @@ func (sp *splitter) spreads(sh *cluster.ShardInfo) bool {
 		(sh.Bytes >= sp.Rules.SplitSpreadBytes || sp.history.busyFor(sh.ID) >= sp.Rules.SplitWindow)
 }
 
-// amongWidest reports whether the shard can split, and has more than three quarters as many hashes as the widest
-// shard. The margin allows for splits that were not in the middle.
+// amongWidest reports whether the shard can split, and has one of the largest hash ranges. Any range above three
+// quarters of the largest counts, because splits do not always divide a range in the middle.
 func (sp *splitter) amongWidest(sh *cluster.ShardInfo) bool {
 	return !cluster.TooNarrow(sh.Split.Range) && 4*cluster.Width(sh.Split.Range) > 3*sp.widest
 }
 
 func (sp *splitter) oversized(sh *cluster.ShardInfo) bool { return sh.Bytes > sp.Rules.SplitBytes }
 
-// lopsided reports whether the last split left almost all data in this child. A further split would be as uneven, so
-// the shard is not split again until its size has doubled. If the cut was not in the middle, the sibling's size is
-// judged against its share of the hashes.
+// lopsided reports whether this shard got almost all the data in the split that created it. Another split would be
+// just as uneven, and would not help.
+//
+// The test looks at the sibling, the other shard from that split. For example, the sibling may have half of the
+// hashes, but less than a tenth of the data. The result turns false once this shard has grown to twice the size of
+// its parent.
 func lopsided(sh *cluster.ShardInfo) bool {
 	share := float64(sh.Split.SiblingHashes) / float64(sh.Split.SiblingHashes+cluster.Width(sh.Split.Range))
 	expected := share * float64(sh.Bytes+sh.Split.SiblingBytes)
@@ -237,8 +251,8 @@ func (sp *splitter) obstacle(sh *cluster.ShardInfo, reason splitReason) string {
 		return fmt.Sprintf("store %v: %s", v.Store, v.Why)
 	}
 	for i := range sh.Peers {
-		// Overload delays only a split by size. A split that spreads load or separates namespaces goes ahead, because
-		// it relieves the overload.
+		// If the shard splits only because it is large, wait until its stores are no longer overloaded. A split that
+		// spreads load or separates namespaces does not wait, because it relieves the overload.
 		if store := sh.Peers[i].Store(); reason.bySize && sp.history.overloadedWithin(store, sp.Rules.SplitWindow) {
 			return fmt.Sprintf("store %v: it was overloaded in the last %v (split.window)", store, sp.Rules.SplitWindow)
 		}

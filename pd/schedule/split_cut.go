@@ -7,26 +7,31 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A cut is the last hash of a split's first child. Each child needs at least cluster.MinShardHashes hashes. The
-// functions of this file choose cuts (S29), and are pure.
+// This file has pure functions that choose where to split a shard's hash range (S29). The split point is called a
+// cut, and is the last hash that goes to the lower child. Each child's range must span at least
+// cluster.MinShardHashes hashes.
 
-// cutSeparating returns the split point that puts two hashes into different children, as near to the middle of the
-// range as possible.
+// cutSeparating finds where to split the hash range r so that two given hashes end up in different shards. It picks
+// the point nearest to the middle of r. It returns false if there is no such point, or if a resulting range would be
+// too narrow.
 func cutSeparating(r partition.Range, a, b partition.Hash) (cut partition.Hash, found bool) {
 	lowest := max(int64(min(a, b)), int64(r.First)+cluster.MinShardHashes-1)
 	highest := min(int64(max(a, b))-1, int64(r.Last)-cluster.MinShardHashes)
 	return partition.Hash(min(max(int64(cluster.Middle(r)), lowest), highest)), lowest <= highest
 }
 
-// hashWeight is the size or load of a namespace, in any unit.
+// hashWeight describes a namespace whose keys all have the same hash. Value is the namespace's size or load, in any
+// unit.
 type hashWeight struct {
 	Hash  partition.Hash
 	Value float64
 }
 
-// balancedCut returns the split point that divides the namespaces' weights most evenly, and leaves each child at
-// least one namespace. The weights must be sorted by hash. Within the gap between two namespaces, the point lies as
-// near to the middle of the range as possible, which best divides the keys that are spread by hash.
+// balancedCut chooses where to split a shard that holds several namespaces. Each namespace lies at one hash, and
+// "weights" gives their sizes or loads, sorted by hash.
+//
+// It finds the gap between two neighbouring namespaces that divides the total weight most evenly. Within that gap, it
+// picks the point nearest to the middle of r, to divide the shard's other keys evenly too.
 func balancedCut(r partition.Range, weights []hashWeight) (cut partition.Hash, found bool) {
 	var total, below float64
 	for _, w := range weights {
@@ -43,9 +48,10 @@ func balancedCut(r partition.Range, weights []hashWeight) (cut partition.Hash, f
 	return cut, found
 }
 
-// IsolationPlan describes the splits that put one namespace's hash into a shard that has no other namespace.
+// IsolationPlan describes the splits that give a namespace a shard of its own. All keys of the namespace have the
+// same hash, so the splits cut out a small range around that hash.
 type IsolationPlan struct {
-	// Range is the range of the isolated shard after all splits.
+	// Range is the goal of the plan: the hash range of the new shard that will be dedicated to one namespace.
 	Range partition.Range
 	// Cuts has the split points of up to two splits, in order. The second split divides a child of the first split.
 	Cuts []partition.Hash
@@ -55,11 +61,15 @@ type IsolationPlan struct {
 // may lie outside the hash space.
 type interval struct{ low, high int64 }
 
-// planIsolation finds the narrowest part of a shard's range that contains the given hash but none of the other
-// hashes, and that splits can turn into a shard. Among equally narrow parts it prefers the fewest splits.
+// planIsolation plans how to split the hash range r so that one namespace gets a shard of its own. All keys of a
+// namespace have the same hash. The arguments give the hash of this namespace, and those of the other namespaces.
+//
+// The dedicated shard is made as narrow as possible, but every resulting range must be at least minHashes wide. In a
+// tie, the plan with fewer splits wins.
 func planIsolation(r partition.Range, hash partition.Hash, others []partition.Hash, minHashes int64) (best IsolationPlan, found bool) {
 	first, last, h := int64(r.First), int64(r.Last), int64(hash)
-	free := interval{first, last} // the gap between the nearest other namespaces on both sides
+	// Find the gap around this namespace's hash, up to the nearest other namespace on each side.
+	free := interval{first, last}
 	for _, other := range others {
 		if other <= hash {
 			free.low = max(free.low, int64(other)+1)
@@ -68,8 +78,8 @@ func planIsolation(r partition.Range, hash partition.Hash, others []partition.Ha
 			free.high = min(free.high, int64(other)-1)
 		}
 	}
-	// Each end of the new shard either coincides with that end of the parent's range, or leaves enough hashes outside
-	// for another shard.
+	// List where the namespace's dedicated shard may start and end within the old range r. Whatever remains of r on
+	// either side becomes a shard too. So each remainder must be either empty or at least minHashes wide.
 	starts := []interval{{free.low, first}, {max(free.low, first+minHashes), h}}
 	ends := []interval{{last, free.high}, {h, min(free.high, last-minHashes)}}
 	for _, start := range starts {
@@ -87,8 +97,8 @@ func planIsolation(r partition.Range, hash partition.Hash, others []partition.Ha
 	return best, found
 }
 
-// narrowestRange returns the narrowest range that begins in the first interval and ends in the second interval. The
-// argument minHashes is its minimum width. The hash h lies as near to the middle of the result as possible.
+// narrowestRange returns the smallest hash range that begins within the first interval, ends within the second, and
+// has at least minHashes hashes. If there are several, it picks the one that is best centred on the hash h.
 func narrowestRange(start, end interval, h, minHashes int64) (_ partition.Range, found bool) {
 	if start.low > start.high || end.low > end.high || end.high-start.low+1 < minHashes {
 		return partition.Range{}, false
@@ -99,8 +109,9 @@ func narrowestRange(start, end interval, h, minHashes int64) (_ partition.Range,
 	return partition.Range{First: partition.Hash(first), Last: partition.Hash(first + width - 1)}, true
 }
 
-// cutsAround returns the split points that carve the inner range out of the outer range. The wider side is split off
-// first, so that the second split has less to copy.
+// cutsAround returns the split points that carve the inner hash range out of the outer one. There may be a remainder
+// on each side of the inner range. The larger remainder is split off first, so that the second split has less data to
+// copy.
 func cutsAround(outer, inner partition.Range) (cuts []partition.Hash) {
 	before, after := inner.First-outer.First, outer.Last-inner.Last
 	if before > 0 {

@@ -34,7 +34,8 @@ func explainSplit(ps *pass, sh *cluster.ShardInfo) {
 	}
 }
 
-// saySetting explains split.auto, unless an administrator has turned it on.
+// saySetting explains why split.auto is on or off, in the output of `miructl scheduler why`. It says nothing if an
+// administrator has turned the setting on.
 func (sp *splitter) saySetting() {
 	switch {
 	case !sp.Rules.SplitAuto:
@@ -81,8 +82,8 @@ func (sp *splitter) whyNotBySize(sh *cluster.ShardInfo) string {
 		humanize.IBytes(sh.Bytes), humanize.IBytes(sh.Split.SiblingBytes), humanize.IBytes(2*sh.Split.ParentBytes))
 }
 
-// anyObstacle returns the first reason why a due split cannot begin, or "". It checks in the same order as the
-// function Splits.
+// anyObstacle takes a shard that should split, and returns the reason why the split cannot begin yet, or "". It runs
+// the same checks as the function Splits, in the same order.
 func (sp *splitter) anyObstacle(sh *cluster.ShardInfo, reason splitReason) string {
 	if obstacle := sp.clusterObstacle(); obstacle != "" {
 		return obstacle
@@ -106,8 +107,8 @@ func explainSplitOf(ps *pass, at int) {
 	ps.say("its shards may split: it has %s, and split.max-replicas is %d", ps.Accounts[at].DescribeSplittable(), ps.Rules.SplitMaxReplicas)
 }
 
-// findUnsplit reports shards that should split, but will not split without an administrator. Such shards still serve,
-// so these issues are only notices.
+// findUnsplit reports shards that should split, but are blocked until an administrator acts. Such shards still serve
+// requests, so these issues are only notices.
 func (ps *pass) findUnsplit() []health.Issue {
 	sp := newSplitter(ps)
 	first, count := map[string]health.Issue{}, map[string]int{}

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// History is what the split scheduler remembers of earlier cluster snapshots. A split cannot be undone, so only
-// lasting load justifies it. A History lasts for a term. A new leading driver therefore observes the load for
-// split.window before it splits anything.
+// History records the cluster's past load for the split scheduler. A split cannot be undone, so only lasting load
+// justifies it. A newly elected driver starts with an empty History, and therefore observes the load for split.window
+// before it splits anything.
 //
 // The zero value is empty. A History is owned by the caller of Observe.
 type History struct {
@@ -20,27 +20,31 @@ type History struct {
 	// windows holds the cluster's request counts for consecutive periods, the oldest period first.
 	windows []window
 	stores  map[ident.StoreID]storeHistory
-	// busySince holds, for each busy shard, since when its request rate has stayed at or above split.spread-rate.
+	// busySince holds the time at which each busy shard became busy. A shard is busy while its request rate is at
+	// least split.spread-rate.
 	busySince map[ident.ShardID]time.Time
-	// namespaceBusySince holds, for each busy namespace that lies in one shard, since when it has been busy. The
-	// threshold for a namespace is 1/busyPart of the threshold for a shard.
+	// namespaceBusySince holds the time at which each busy namespace became busy. A namespace is busy while its
+	// request rate is at least Rules.SplitSpreadRate / busyPart. Namespaces that are spread over several shards are
+	// not tracked.
 	namespaceBusySince map[string]time.Time
 }
 
-// window counts the requests that stores served during one period, and how many of them were the first pages of scans
-// over all shards.
+// window counts the requests that stores served during one period. A scan over all shards starts by requesting a page
+// of keys from each shard, and firstPages counts only these initial requests.
 type window struct {
 	began                time.Time
 	requests, firstPages float64
 }
 
-// storeHistory holds a store's latest counters, and when it last refused a request for overload.
+// storeHistory holds two counters from a store's last report. firstPages counts the requests for the first page of a
+// scan. "overloads" counts the requests refused because of overload. overloadedAt is when the driver last saw such a
+// refusal.
 type storeHistory struct {
 	firstPages, overloads uint64
 	overloadedAt          time.Time
 }
 
-// Observe adds a cluster snapshot. It should be called about once a second.
+// Observe adds the load shown in a cluster snapshot to the history. It should be called about once a second.
 func (h *History) Observe(snap *cluster.Snapshot, rules placement.Rules) {
 	if h.began.IsZero() {
 		h.began, h.last = snap.At, snap.At
@@ -61,7 +65,9 @@ func (h *History) currentWindow(now time.Time, length time.Duration) *window {
 	return &h.windows[len(h.windows)-1]
 }
 
-// observeStores returns how many first pages of scans over all shards the stores have served since the last call.
+// observeStores records the stores' latest counters. It returns how many first pages of scans the stores have served
+// since the last call. A scan over the whole cluster requests a first page from every shard, so this load grows with
+// each split.
 func (h *History) observeStores(snap *cluster.Snapshot) (firstPages uint64) {
 	for i := range snap.Stores {
 		s := &snap.Stores[i]
@@ -121,7 +127,7 @@ func (h *History) observeNamespaces(snap *cluster.Snapshot, rules placement.Rule
 	h.namespaceBusySince = busy
 }
 
-// namespaceBusyFor is how long a namespace has been busy.
+// namespaceBusyFor returns how long a namespace's request rate has stayed high enough for it to count as busy.
 func (h *History) namespaceBusyFor(name string) time.Duration {
 	if since, busy := h.namespaceBusySince[name]; busy {
 		return h.last.Sub(since)
@@ -140,14 +146,17 @@ func (h *History) busyFor(shard ident.ShardID) time.Duration {
 	return 0
 }
 
-// overloadedWithin reports whether a store refused a request for overload lately.
+// overloadedWithin reports whether a store has refused a request within the last d because it was overloaded.
 func (h *History) overloadedWithin(store ident.StoreID, d time.Duration) bool {
 	at := h.stores[store].overloadedAt
 	return !at.IsZero() && h.last.Sub(at) < d
 }
 
-// scans describes the first pages of scans over all shards. It returns their share of all requests, their number per
-// second, and the time over which both were measured.
+// scans returns the load that cluster-wide scans cause. Each such scan requests a first page of keys from every
+// shard.
+//   - "share" is the fraction of all requests that ask for a first page.
+//   - "rate" is the number of first pages per second.
+//   - "over" is the length of the measured period.
 func (h *History) scans() (share, rate float64, over time.Duration) {
 	var requests, firstPages float64
 	for _, w := range h.windows {
@@ -158,6 +167,7 @@ func (h *History) scans() (share, rate float64, over time.Duration) {
 		return 0, 0, 0
 	}
 	over = max(time.Second, h.last.Sub(h.windows[0].began))
-	// There can be more first pages than requests: followers serve stale scans too, but only leaders count requests.
+	// The first result is the fraction of all requests that ask for the first page of a scan. Use max to cap it at 1.
+	// firstPages can exceed "requests", because only firstPages includes the scans that followers serve.
 	return firstPages / max(requests, firstPages), firstPages / over.Seconds(), over
 }

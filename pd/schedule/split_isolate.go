@@ -15,20 +15,21 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Isolation is what remains to be done until a namespace has a shard of its own (S30).
+// Isolation describes the splits that are still needed to give a namespace its own shard (S30).
 type Isolation struct {
 	IsolationPlan
-	// Shard is the shard that holds the namespace's hash now. The field Neighbours names the other namespaces in that
+	// Shard is the shard to which the namespace's keys belong now. Neighbours lists the other namespaces in that
 	// shard.
 	Shard      *cluster.ShardInfo
 	Neighbours []string
-	// Warning is set if the isolation leaves a store no room for automatic splits.
+	// Warning tells the administrator if this plan would put an end to automatic splits on some store. Each split
+	// adds replicas, and automatic splits stop once a store has too many.
 	Warning string
 }
 
-// Isolate plans the splits that give a namespace its own shard. The namespace need not exist yet. An error names an
-// obstacle that waiting does not remove. The settings split.* do not apply, because an administrator has requested
-// these splits.
+// Isolate plans the splits that give a namespace its own shard. The namespace need not exist yet. An error describes
+// a lasting obstacle, so the caller should not just wait and retry. The settings for automatic splits (split.*) do
+// not apply, because an administrator has requested these splits.
 func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	ps := open(in)
 	at := slices.IndexFunc(ps.Shards, func(sh cluster.ShardInfo) bool { return sh.Split.Range.Contains(n.Hash) })
@@ -60,8 +61,8 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	return isolation, nil
 }
 
-// putIsolation adds to the stores' loads the replicas that result from giving a namespace its own shard. Each store
-// gets a replica of the namespace's shard, and a further replica if there are two splits.
+// putIsolation updates the stores' replica counts as if the plan had been carried out. The plan gives a namespace its
+// own shard, by splitting sh once or twice. Each split adds one replica to every store of sh.
 func (ps *pass) putIsolation(sh *cluster.ShardInfo, plan IsolationPlan) {
 	var own, remainder cluster.ShardInfo
 	own.Split.Range, remainder.Split.Range = plan.Range, sh.Split.Range
@@ -83,9 +84,9 @@ func isolationOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) (_ IsolationPla
 	return planIsolation(sh.Split.Range, n.Hash, others, cluster.MinShardHashes)
 }
 
-// tooClose returns the error for a namespace that cannot get its own shard, because the hashes of other namespaces
-// are too close. The error names the namespaces within twice MinShardHashes, since those farther away cannot be the
-// cause.
+// tooClose returns the error for a namespace that cannot get its own shard. A shard must cover at least
+// MinShardHashes hash values, so namespaces with very close hashes cannot always be separated. The error names the
+// other namespaces whose hashes are less than 2*MinShardHashes away. More distant ones cannot be the cause.
 func tooClose(sh *cluster.ShardInfo, n cluster.NamespaceInfo) error {
 	var names []string
 	for _, other := range neighboursOf(sh, n) {
@@ -98,8 +99,9 @@ func tooClose(sh *cluster.ShardInfo, n cluster.NamespaceInfo) error {
 		plural.List(names), sh.ID, humanize.Comma(cluster.MinShardHashes), n.Name)
 }
 
-// checkIsolationRoom checks that the shard's stores have the replica slots and disk space for all splits that are
-// needed to give a namespace its own shard. The check comes before the first split, which cannot be undone.
+// checkIsolationRoom checks that the shard's stores have room for the splits that will give a namespace its own
+// shard. Each store needs enough disk space, and must stay within its limit on replicas. The check covers all the
+// splits in advance, because the first split cannot be undone if a later one does not fit.
 func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
 	needed := splits - 1 + cluster.SplitReplicas
 	for i := range sh.Peers {
@@ -122,9 +124,12 @@ func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
 	return nil
 }
 
-// findIsolationCosts reports the lasting costs of giving namespaces their own shards, which remain because shards
-// never merge. No record marks such a shard, so it is recognized as one that is too narrow to split while other
-// shards are wider.
+// findIsolationCosts reports two lasting side effects of giving namespaces their own shards:
+//   - A shard remains after its namespace is removed, because shards never merge.
+//   - The extra shards can give a store so many replicas that automatic splits stop.
+//
+// The driver does not remember why it created a shard. So the function guesses: if a shard's hash range is too narrow
+// to split, the shard was made for a namespace. If all shards are that narrow, the function reports nothing.
 func (ps *pass) findIsolationCosts() (all []health.Issue) {
 	var wide, unused []*cluster.ShardInfo
 	for i := range ps.Shards {

@@ -15,33 +15,42 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Unless a namespace is spread over shards, all its keys have one hash, so no split divides it. If a split leaves
-// almost all data in one child, that child may hold one large namespace, or two with nearby hashes. This file tells
-// the two cases apart by the routers' counts for each namespace.
+// By default all keys of a namespace have the same hash, so no split can divide the namespace. The exception is a
+// namespace that is configured to spread over all shards.
+//
+// Suppose that a split leaves almost all data in one of the two new shards. That shard may hold one large namespace,
+// and another split would be useless. Or it may hold two namespaces with nearby hashes, which another split could
+// separate. This file tells these cases apart by the namespace sizes that routers report.
 
 const (
-	// A shard's largest namespace is worth separating from the shard's other namespaces once these together hold more
-	// than 1/crowdPart of split.bytes.
+	// crowdPart decides when a shard's smaller namespaces are worth splitting off from its largest namespace.
+	// Together they must hold more than 1/crowdPart of the size in the cluster setting split.bytes.
 	crowdPart = 8
-	// A namespace may occupy up to countPart times the size that routers have counted for it, because stores add
-	// bytes to each key and element.
+	// countPart is used to judge whether one namespace fills a shard. Routers count the namespace's bytes, whereas
+	// stores measure the shard's bytes, including overhead for each key and element. So a namespace may fill its
+	// shard even if its count is only 1/countPart of the shard's size.
 	countPart = 4
-	// hotShare is the fraction of a shard's requests from which a namespace counts as the cause of the shard's load.
+	// hotShare is the minimum fraction of a shard's requests that a namespace must get to count as the cause of the
+	// shard's load.
 	hotShare = 0.8
-	// A namespace counts as busy once its request rate reaches 1/busyPart of split.spread-rate. The threshold is low,
-	// because a busy namespace's commits delay the shard's other namespaces long before the shard is at its limit.
+	// busyPart decides when a namespace counts as busy. Its request rate must reach 1/busyPart of the cluster setting
+	// split.spread-rate. This threshold is low on purpose. A namespace's commits delay the other namespaces in its
+	// shard long before the shard is overloaded.
 	busyPart = 10
 )
 
 func busyNamespaceRate(rules placement.Rules) float64 { return rules.SplitSpreadRate / busyPart }
 
-// heavy reports whether a namespace is large, or has been busy for split.window.
+// heavy reports whether a namespace is large or busy enough to be separated from other such namespaces by a split. A
+// busy namespace counts only once it has been busy for the time in the setting split.window.
 func (ps *pass) heavy(n cluster.NamespaceInfo) bool {
 	return n.Bytes >= ps.Rules.SplitSpreadBytes || ps.history.namespaceBusyFor(n.Name) >= ps.Rules.SplitWindow
 }
 
-// separation returns the reason to split a shard that has several large or busy namespaces (S31). To weigh the
-// namespaces against each other, size and load are each measured in multiples of their threshold.
+// separation decides whether and where a shard should split to separate its large or busy namespaces (S31). Each such
+// namespace gets a weight, and the split point divides the total weight as evenly as possible. The weight is:
+//
+//	size / threshold for "large" + request rate / threshold for "busy"
 func (sp *splitter) separation(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 	var weights []hashWeight
 	var names []string
@@ -68,8 +77,9 @@ func (sp *splitter) whyNotSeparate(sh *cluster.ShardInfo) string {
 		humanize.IBytes(sp.Rules.SplitSpreadBytes), busyNamespaceRate(sp.Rules), sp.Rules.SplitWindow)
 }
 
-// cutBySize returns the split point that divides the bytes of a shard's namespaces most evenly. It returns zero,
-// which means the middle, if little data can be separated from the shard's largest namespace.
+// cutBySize returns the hash at which to split a shard. It divides the namespaces into two groups of about equal
+// size. If too little data can be split off from the largest namespace, the result is zero. Zero means "split in the
+// middle of the hash range".
 func (sp *splitter) cutBySize(sh *cluster.ShardInfo) partition.Hash {
 	if !sp.crowded(sh) {
 		return 0
@@ -91,7 +101,8 @@ func largestNamespace(sh *cluster.ShardInfo) cluster.NamespaceInfo {
 	return slices.MaxFunc(sh.Split.Namespaces, func(a, b cluster.NamespaceInfo) int { return cmp.Compare(a.Bytes, b.Bytes) })
 }
 
-// splitHelps reports whether splitting a shard makes it smaller, at once or after further splits.
+// splitHelps reports whether one or more splits could divide a shard's data. Splits separate keys by their hash, so
+// they are useless if almost all data is under one hash.
 func (sp *splitter) splitHelps(sh *cluster.ShardInfo) bool {
 	if cluster.TooNarrow(sh.Split.Range) {
 		return false
@@ -99,8 +110,9 @@ func (sp *splitter) splitHelps(sh *cluster.ShardInfo) bool {
 	return sp.crowded(sh) || !lopsided(sh) && !sp.heldByNamespace(sh)
 }
 
-// crowded reports whether a shard holds much data of other namespaces that splits could separate from the shard's
-// largest namespace.
+// crowded reports whether a shard's smaller namespaces hold enough data to be split off from its largest namespace.
+// Each namespace lies at one hash. A namespace is not counted if it lies so close to the largest that no split can
+// separate the two.
 func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 	var others uint64
 	largest := largestNamespace(sh)
@@ -112,9 +124,11 @@ func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 	return others > sp.Rules.SplitBytes/crowdPart
 }
 
-// heldByNamespace reports whether a shard holds little besides its largest namespace. Keys that are spread by hash
-// are about equally dense in all shards, so their size in this shard is estimated from the density of the sparsest
-// shard.
+// heldByNamespace reports whether almost all of a shard's data belongs to one namespace.
+//
+// A shard also holds keys that are spread evenly over the whole cluster, and their size must be estimated. The
+// estimate is the width of the shard's hash range times leastDensity. leastDensity is the number of bytes per hash
+// value in the cluster's most sparsely filled shard.
 func (sp *splitter) heldByNamespace(sh *cluster.ShardInfo) bool {
 	spread := sp.leastDensity * float64(cluster.Width(sh.Split.Range))
 	return len(sh.Split.Namespaces) > 0 && largestNamespace(sh).Bytes >= sh.Bytes/countPart && !sp.crowded(sh) &&
@@ -149,8 +163,8 @@ func (ps *pass) findHotNamespaces() (all []health.Issue) {
 	return all
 }
 
-// findSharedNamespaces reports the large or busy namespaces that share their shard with another namespace that is in
-// use.
+// findSharedNamespaces looks for shards in which a large or busy namespace lives beside another namespace that is in
+// use. It returns at most one issue, which describes the first such shard and counts the others.
 func (ps *pass) findSharedNamespaces() []health.Issue {
 	var all []health.Issue
 	for i := range ps.Shards {

@@ -7,14 +7,15 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// sharesDomain reports whether two replicas of a shard share the widest failure domain.
+// sharesDomain reports whether any two voters of a shard are in the same failure domain, such as the same zone.
 func (ps *pass) sharesDomain(sh *cluster.ShardInfo) bool {
 	_, proximity := ps.leastIsolated(sh)
 	return proximity > 0
 }
 
-// leastIsolated returns the store of the voter that shares the most failure domains with the other voters, and its
-// proximity score.
+// leastIsolated finds the voter that shares the most failure domains, such as zones, with the shard's other voters.
+// It returns that voter's store and a score. The score grows with the number of shared domains, and is zero if there
+// are none.
 func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most float64) {
 	if !ps.Labelled() {
 		return 0, 0
@@ -27,7 +28,8 @@ func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most fl
 			continue
 		}
 		proximity := ps.Proximity(at, otherVoters(sh, p.Store(), buffer[:0]))
-		// In a tie, choose a follower instead of the leader.
+		// Keep the voter with the highest proximity, which is the candidate for a move to another store. In a tie,
+		// prefer to move a follower rather than the leader.
 		if proximity > most || proximity == most && proximity > 0 && who == sh.Leader.Store() {
 			who, most = p.Store(), proximity
 		}

@@ -1,3 +1,3 @@
-// Package diagpb is the protocol with which miructl cluster report reads the state of processes, generated
-// from diag.proto. It imports no other package of this module.
+// Package diagpb is the protocol for reading a process's diagnostics, as the command "miructl cluster report" does.
+// It is generated from diag.proto, and imports no other package of this module.
 package diagpb

@@ -10,11 +10,11 @@ const (
 	MaxProfileSeconds = 30
 )
 
-// IsProfile reports whether the page is a runtime profile, which only authenticated callers may read. Pages that this
-// release does not know count as profiles.
+// IsProfile reports whether a diagnostic page is a runtime profile, which only authenticated callers may read. Pages
+// that this release does not know count as profiles.
 func (p Page) IsProfile() bool { return p >= Page_PAGE_GOROUTINE_PROFILE }
 
-// Path returns where the metrics port serves the page, or "" if the request is invalid.
+// Path returns the URL path of the requested diagnostic page on the metrics port, or "" if the request is invalid.
 func (r *GetPageRequest) Path() string {
 	switch r.Page {
 	case Page_PAGE_VERSION:
@@ -26,7 +26,9 @@ func (r *GetPageRequest) Path() string {
 	case Page_PAGE_METRICS:
 		return "/metrics"
 	case Page_PAGE_GOROUTINE_PROFILE:
-		return "/debug/pprof/goroutine" // Do not add debug=2, which would show function arguments. These can be parts of keys.
+		// Do not add debug=2 to this URL. The profile would then show function arguments, which can contain parts of
+		// users' keys.
+		return "/debug/pprof/goroutine"
 	case Page_PAGE_HEAP_PROFILE:
 		return "/debug/pprof/heap"
 	case Page_PAGE_CPU_PROFILE:

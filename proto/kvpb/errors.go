@@ -28,8 +28,11 @@ func ErrorResponse(d *ErrorDetail) *Response {
 	return &Response{Answer: &Response_Error{Error: d}}
 }
 
-// IsOutcome reports whether a refusal is the result of applying a command. If a write is retried after an unknown
-// outcome, only such a refusal tells what became of the write (R36).
+// IsOutcome reports whether an error is the result of executing a write, such as an overflow in an increment.
+//
+// This matters when a write with an unknown outcome is retried, and the retry is refused (R36):
+//   - If IsOutcome is true, the refusal is the write's final result.
+//   - If it is false, the retry had no effect, but the first attempt may have been applied.
 func (r Reason) IsOutcome() bool {
 	switch r {
 	case Reason_REASON_NOT_AN_INTEGER, Reason_REASON_NOT_A_NUMBER, Reason_REASON_OVERFLOW, Reason_REASON_TOO_LARGE:
@@ -38,16 +41,17 @@ func (r Reason) IsOutcome() bool {
 	return false
 }
 
-// IsOutcome reports whether a refusal is the result of applying a command, such as an overflow or a wrong type. The
-// detail may be nil.
+// IsOutcome reports whether the error comes from executing the command, as an overflow or a wrong type does. Such an
+// error is the command's final result. The receiver may be nil.
 func (d *ErrorDetail) IsOutcome() bool { return d.GetReason().IsOutcome() || d.GetWrongType() }
 
-// ShedRetryMs is the value of RetryAfterMs from which a BUSY refusal means that the store is shedding load.
+// ShedRetryMs separates two kinds of BUSY error. If the error's RetryAfterMs is at least this value, the store is
+// overloaded and is shedding load. Routers do not retry such an error.
 const ShedRetryMs = 1000
 
-// IsShed reports whether a store has refused a request to shed load: it has more such requests than it can serve
-// soon. A router returns this refusal to the client at once, because retries would only hide the overload until the
-// deadline.
+// IsShed reports whether the error means that a store is shedding load: it has more requests of this kind than it can
+// serve soon. A router returns this error to the client at once, because retries would only hide the overload until
+// the deadline.
 func (d *ErrorDetail) IsShed() bool {
 	return d.GetReason() == Reason_REASON_BUSY && d.GetRetryAfterMs() >= ShedRetryMs
 }
@@ -73,13 +77,13 @@ func DetailOf(err error) *ErrorDetail {
 // failure is an error that carries an ErrorDetail. The detail is encoded only when gRPC sends the error.
 type failure struct{ detail *ErrorDetail }
 
-// Error writes the kind, the reason and the message, such as
-// "refused NO_QUORUM: shard 17 has no leader".
+// Error returns the kind, the reason and the message as one string, such as "refused NO_QUORUM: shard 17 has no
+// leader".
 func (f *failure) Error() string {
 	return fmt.Sprintf("%s %s: %s", f.detail.Kind.Word(), RowOf(f.detail.Reason).Name(), f.detail.Message)
 }
 
-// GRPCStatus is what the gRPC server sends.
+// GRPCStatus returns the status that the gRPC server sends for this error, with the ErrorDetail attached.
 func (f *failure) GRPCStatus() *status.Status {
 	st, err := status.New(RowOf(f.detail.Reason).Code, f.Error()).WithDetails(f.detail)
 	if err != nil {
@@ -88,7 +92,7 @@ func (f *failure) GRPCStatus() *status.Status {
 	return st
 }
 
-// Word is the kind as it appears in messages.
+// Word returns the name of the error kind for messages, such as "refused".
 func (k Kind) Word() string {
 	switch k {
 	case Kind_KIND_REFUSED:

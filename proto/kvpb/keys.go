@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// PrefixEnd is the exclusive upper bound of the keys with the prefix, nil if there is none.
+// PrefixEnd returns the lowest key that sorts after all keys with the given prefix, or nil if there is no such key.
 func PrefixEnd(prefix []byte) []byte {
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] < math.MaxUint8 {

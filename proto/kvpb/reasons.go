@@ -14,8 +14,8 @@ import (
 type Retrier string
 
 const (
-	// RouterRetries means that the router retries until the deadline. A client sees the reason only after the
-	// deadline, or when the router itself is busy or stopping.
+	// RouterRetries means that the router retries the request until its deadline. A client sees such an error only
+	// after the deadline, or when the router itself is busy or stopping.
 	RouterRetries Retrier = "the router, within the deadline"
 	// ClientRetries means that the request had no effect, and may succeed if the client sends it again later.
 	ClientRetries Retrier = "the client, after a pause"
@@ -23,10 +23,12 @@ const (
 	NoRetry Retrier = "nobody: change the request"
 	// NobodyRetries is another name for NoRetry.
 	NobodyRetries = NoRetry
-	// ReadsOnly means that a read may be retried. A write may be retried only if applying it twice is harmless.
+	// ReadsOnly means that only reads are retried automatically. An application may repeat a write itself, if
+	// applying the write twice is harmless.
 	ReadsOnly Retrier = "reads: the router; writes: nobody blindly"
-	// InSession means that a write may be retried in the same session. The write then takes effect only once, and the
-	// retry returns the first outcome.
+	// InSession means that a write may be retried if it belongs to a session. A session numbers its writes, so that
+	// the shard can recognize a retry. The write then takes effect only once, and the retry returns the first
+	// outcome.
 	InSession Retrier = "the router, in a session"
 )
 
@@ -34,19 +36,20 @@ const (
 type Row struct {
 	Reason Reason
 	Kind   Kind
-	// Code is the gRPC status. A reason with an unknown outcome never has UNAVAILABLE, because generic clients retry
-	// that code by themselves.
+	// Code is the gRPC status code. It is never UNAVAILABLE for an unknown outcome, because generic gRPC clients
+	// retry that code automatically and could apply a write twice.
 	Code codes.Code
 	HTTP int
-	// Redis is the first word (or more) of the Redis error. The message follows
-	// unless Redis itself has a fixed text for the case.
+	// Redis is the start of the error reply for Redis clients. Usually it is one word, and the error's message
+	// follows. For some errors Miruvor copies the exact text that real Redis sends. The field then holds the whole
+	// reply.
 	Redis   string
 	Retry   Retrier
 	Meaning string
 	Remedy  string
 }
 
-// Name is the reason as people see it, without the prefix of the enum.
+// Name returns the reason's name without the prefix REASON_, such as "BUSY".
 func (r Row) Name() string { return strings.TrimPrefix(r.Reason.String(), "REASON_") }
 
 // RowOf returns the description of an error reason. A reason that this build does not know is treated as

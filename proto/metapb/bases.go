@@ -1,11 +1,12 @@
 package metapb
 
-// maxEarlierBases bounds Formation.Earlier. If a replica has missed more recoveries than this, its data is never
-// deleted automatically (R63).
+// maxEarlierBases limits Formation.Earlier, which lists the bases of a shard's past generations. A store needs these
+// bases to prove that an outdated replica's data is safe to delete. If the replica is older than all listed
+// generations, the data is kept (R63).
 const maxEarlierBases = 16
 
-// Bases lists the log positions at which the most recent generations began, oldest first and ending with this
-// generation. The next generation stores the result in Formation.Earlier.
+// Bases lists the log positions at which the shard's most recent generations began. The oldest comes first, and the
+// generation that f describes comes last. The list becomes Formation.Earlier of the next generation.
 func (f *Formation) Bases() []*Base {
 	if f == nil {
 		return nil

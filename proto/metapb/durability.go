@@ -7,14 +7,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Settled returns a copy in which each unspecified field has the value that the first release used.
+// Settled returns a copy of d with all unset fields filled in. They get the values that Miruvor's first release used.
+// A new cluster has different defaults (see pdpb.DefaultDurability).
 func (d *Durability) Settled() *Durability {
 	s := &Durability{RaftLog: RaftLog_RAFT_LOG_MEMORY, WalSync: WalSync_WAL_SYNC_INTERVAL, WalSyncIntervalMs: 200}
 	proto.Merge(s, d) // the fields that are set override these defaults
 	return s
 }
 
-// LogOnDisk reports whether raft.log is disk.
+// LogOnDisk reports whether the setting raft.log keeps the Raft log on disk, rather than in memory.
 func (d *Durability) LogOnDisk() bool { return d.GetRaftLog() == RaftLog_RAFT_LOG_DISK }
 
 // SurvivesPowerFailure reports whether all machines can lose power without losing an acknowledged write.
@@ -22,11 +23,12 @@ func (d *Durability) SurvivesPowerFailure() bool {
 	return d.LogOnDisk() || d.GetWalSync() == WalSync_WAL_SYNC_ALWAYS
 }
 
-// Weaker returns the durability that makes only the promises which both durabilities make.
+// Weaker combines two sets of durability settings. For each setting, it takes the less durable of the two values.
 func (d *Durability) Weaker(other *Durability) *Durability {
 	weaker, other := d.Settled(), other.Settled()
 	weaker.RaftLog = min(weaker.RaftLog, other.RaftLog)
-	// The enum is numbered from "always" to "never", so the higher value is the weaker.
+	// Take the maximum here, because a higher WalSync value is less durable. The values run from "always" up to
+	// "never".
 	weaker.WalSync = max(weaker.WalSync, other.WalSync)
 	weaker.WalSyncIntervalMs = max(weaker.WalSyncIntervalMs, other.WalSyncIntervalMs)
 	return weaker
@@ -42,19 +44,21 @@ func (d *Durability) Describe() string {
 	return text
 }
 
-// Word returns the value of the setting raft.log.
+// Word returns l as it is written in the setting raft.log, such as "disk".
 func (l RaftLog) Word() string { return strings.ToLower(strings.TrimPrefix(l.String(), "RAFT_LOG_")) }
 
-// Word returns the value of the setting wal.sync.
+// Word returns s as it is written in the setting wal.sync, such as "always".
 func (s WalSync) Word() string { return strings.ToLower(strings.TrimPrefix(s.String(), "WAL_SYNC_")) }
 
-// FirstPlan returns the plan of a cluster that still has the durability that it was created with.
+// FirstPlan returns the initial DurabilityPlan of a cluster that was created with the given settings. In that plan,
+// no change of the settings is under way.
 func FirstPlan(created *Durability) *DurabilityPlan {
 	d := created.Settled()
 	return &DurabilityPlan{Target: d, Assigned: d, Certain: d}
 }
 
-// IsChanging reports whether a change is under way, so that some stores may not use the target durability yet.
+// IsChanging reports whether the durability settings are being changed. If so, some stores may still use the old
+// settings.
 func (p *DurabilityPlan) IsChanging() bool {
 	return p.GetChange() != DurabilityChange_DURABILITY_CHANGE_UNSPECIFIED
 }

@@ -1,7 +1,7 @@
 package metapb
 
-// NewestLoss returns the newest generation that began with a possible loss of acknowledged writes. That may be the
-// current generation. It returns zero if there is none.
+// NewestLoss finds the shard's latest recovery that may have lost acknowledged writes. It returns the generation
+// created by that recovery, which can be the current generation. It returns zero if there was no such recovery.
 func (f *Formation) NewestLoss() uint32 {
 	if f.GetLoss() != "" {
 		return f.Generation

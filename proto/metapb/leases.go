@@ -1,7 +1,7 @@
 package metapb
 
-// LeaseStage returns the plan's stage of read leases. If the plan has none, the stage follows from whether the
-// cluster was created with leases.
+// LeaseStage returns the state of read leases: on, off, or being turned on or off. If the lease setting has not been
+// changed since the cluster was created, createdWithLeases decides between on and off.
 func (p *DurabilityPlan) LeaseStage(createdWithLeases bool) LeaseStage {
 	switch {
 	case p.GetLeases() != LeaseStage_LEASE_STAGE_UNSPECIFIED:
@@ -12,7 +12,8 @@ func (p *DurabilityPlan) LeaseStage(createdWithLeases bool) LeaseStage {
 	return LeaseStage_LEASE_STAGE_OFF
 }
 
-// Next returns the stage that follows once all stores have confirmed the current stage.
+// Next returns the next stage in turning read leases on or off. That stage begins once all stores have confirmed the
+// current one.
 func (s LeaseStage) Next() LeaseStage {
 	switch s {
 	case LeaseStage_LEASE_STAGE_STARTING:
@@ -30,5 +31,6 @@ func (s LeaseStage) IsChanging() bool { return s.Next() != s }
 // Used reports whether leaders serve reads under leases.
 func (s LeaseStage) Used() bool { return s == LeaseStage_LEASE_STAGE_ON }
 
-// Honoured reports whether voters assume that their leader has a lease.
+// Honoured reports whether voters must respect read leases, by electing no new leader while the old leader's lease
+// may last. It is true while leases are on, and while they are being turned on or off.
 func (s LeaseStage) Honoured() bool { return s.Used() || s.IsChanging() }

@@ -8,27 +8,27 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// DurabilityConsequence is the warning that an administrator must confirm before choosing settings with which a power
-// failure can lose writes.
+// DurabilityConsequence warns that new durability settings can lose writes in a power failure. An administrator must
+// confirm the warning to choose such settings.
 const DurabilityConsequence = "A power failure of most machines can then lose the writes that were acknowledged since the last sync."
 
-// The bounds of wal.sync-interval.
+// These are the lowest and highest values of the setting wal.sync-interval.
 const (
 	MinSyncInterval = 10 * time.Millisecond
 	MaxSyncInterval = 10 * time.Second
 )
 
-// DurabilitySetting describes one field of metapb.Durability, with its name in miructl config and its flag for the
-// placement driver.
+// DurabilitySetting describes one field of metapb.Durability. Name is what "miructl config" calls the setting, and
+// Flag is the placement driver's command-line flag for it.
 type DurabilitySetting struct {
 	Name, Flag, About string
-	// Value returns this setting's value in the given durability, as text.
+	// Value returns this setting's field of a metapb.Durability, as text.
 	Value func(*metapb.Durability) string
-	// Set parses a value, and stores it in the given durability. Its error lists the valid values.
+	// Set parses a value of this setting, and stores it in d. Its error lists the valid values.
 	Set func(d *metapb.Durability, value string) error
 }
 
-// DefaultDurability returns the durability that a new cluster has by default.
+// DefaultDurability returns the default durability settings of a new cluster.
 func DefaultDurability() *metapb.Durability {
 	return (&metapb.Durability{WalSync: metapb.WalSync_WAL_SYNC_ALWAYS}).Settled()
 }
@@ -63,8 +63,7 @@ func LookupDurabilitySetting(name string) (DurabilitySetting, bool) {
 	return DurabilitySetting{}, false
 }
 
-// With returns a copy of the durability in which this setting has the given value. An empty value selects the
-// default.
+// With returns a copy of d in which this setting has the given value. An empty value selects the default.
 func (s DurabilitySetting) With(d *metapb.Durability, value string) (*metapb.Durability, error) {
 	if value == "" {
 		value = s.Value(DefaultDurability())

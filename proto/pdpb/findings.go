@@ -1,6 +1,7 @@
 package pdpb
 
-// The kinds of Finding. docs/operations/monitoring.md explains each.
+// These are the kinds of Finding, which is an issue or a notice in the cluster's health report.
+// docs/operations/monitoring.md explains each.
 const (
 	FindingStoreLink         = "store_link"
 	FindingRouterLink        = "router_link"
@@ -17,14 +18,17 @@ const (
 
 	FindingDurabilityChanging = "durability_changing"
 	FindingLeasesChanging     = "leases_changing"
-	// FindingFlagIgnored is only a notice, unless the ignored flag promises that a power failure loses no writes.
+	// FindingFlagIgnored means that a placement driver's command-line flag has no effect. Usually the cluster still
+	// counts as healthy. It counts as unhealthy if the flag asks for writes to survive a power failure, but the
+	// actual settings do not guarantee that.
 	FindingFlagIgnored = "flag_ignored"
 
 	NoticeStoreAvoided = "store_avoided"
 	NoticeStopGranted  = "stop_granted"
 
 	FindingBackupLate = "backup_late"
-	// FindingBackupLacksBase is only a notice while the full backup that serves as the base is being written.
+	// FindingBackupLacksBase means that incremental backups are being taken, but there is no full backup to apply
+	// them to. If the full backup is already being written, the cluster still counts as healthy.
 	FindingBackupLacksBase = "backup_lacks_base"
 	NoticeBackupFailed     = "backup_failed"
 	NoticeBackupBroken     = "backup_chain_ended"
@@ -55,7 +59,7 @@ const (
 	NoticeSplitFailing      = "split_failing"
 )
 
-// SplitNotices lists the kinds of notices about shards that should split and do not.
+// SplitNotices lists the kinds of health notice that explain why a shard is not being split although it needs to be.
 func SplitNotices() []string {
 	return []string{NoticeSplitOff, NoticeSplitOneTag, NoticeSplitOneNamespace, NoticeSplitNeedsStores, NoticeSplitUnderScans, NoticeSplitFailing}
 }

@@ -1,9 +1,11 @@
 package pdpb
 
-// Two messages keep their released names on the wire. Go code uses these clearer aliases.
+// These aliases give two protobuf messages clearer names in Go. The messages cannot be renamed, because they are part
+// of a released protocol.
 type (
 	// AdminRequest is an administrator's request to change a shard.
 	AdminRequest = Wish
-	// SchedulerRecord holds the placement settings and the pending requests, in etcd.
+	// SchedulerRecord is the record in etcd that holds the placement settings and the pending requests of
+	// administrators.
 	SchedulerRecord = Steering
 )

@@ -22,7 +22,7 @@ const (
 	ProblemFailed        = "failed"
 )
 
-// ProblemKinds lists the kinds that this version reports.
+// ProblemKinds lists the kinds of StoreProblem that stores of this release report.
 func ProblemKinds() []string {
 	return []string{
 		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow, ProblemDiskHung, ProblemDiskSlow,

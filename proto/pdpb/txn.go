@@ -1,5 +1,5 @@
 package pdpb
 
-// TxnSyncConsequence is what an administrator confirms before turning txn.sync off.
+// TxnSyncConsequence is the warning that an administrator must confirm before turning off the setting txn.sync.
 const TxnSyncConsequence = "With txn.sync off, a power failure of several stores can leave half of a transaction: " +
 	"applied in one shard and missing in another."

@@ -2,7 +2,7 @@ package pdpb
 
 import "strings"
 
-// Word names a verdict in output and in metrics, such as "good".
+// Word returns the result of verifying a replica as one word, such as "good", for output and metrics.
 func (v VerifyVerdict) Word() string {
 	return strings.ToLower(strings.TrimPrefix(v.String(), "VERIFY_VERDICT_"))
 }

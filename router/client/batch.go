@@ -15,8 +15,8 @@ type Op struct {
 	mistakes mistakes
 }
 
-// copies copies a key and a value with one allocation. The copy is needed because a canceled call may still be in an
-// outgoing message while the caller reuses its buffers.
+// copies returns copies of a key and a value, made with one allocation. A canceled call can return while its request
+// is still being sent. Without the copies, the application could corrupt that request by reusing its buffers.
 func copies(key, value []byte) (k, v []byte) {
 	b := append(append(make([]byte, 0, len(key)+len(value)), key...), value...)
 	return b[:len(key):len(key)], b[len(key):]
@@ -90,15 +90,15 @@ type Outcome struct {
 	Err error
 }
 
-// BatchWrite applies ops, with one command per shard, and returns one outcome per op. Writes
-// to the same shard are applied in order. The batch is not atomic.
+// BatchWrite applies the given writes, and returns one outcome for each. Writes to the same shard are sent together
+// and applied in order. The batch is not atomic.
 func (c *Client) BatchWrite(ctx context.Context, ops ...Op) ([]Outcome, error) {
 	outcomes, _, err := c.batch(ctx, ops, false)
 	return outcomes, err
 }
 
-// Atomically applies all ops or none. If a condition or an increment fails, applied is false
-// and the outcomes say why. The keys may lie in any shards, as those of a [Txn].
+// Atomically applies all the given writes or none. If a condition or an increment fails, the result "applied" is
+// false, and the outcomes say why. The keys may be in different shards, as in a [Txn].
 func (c *Client) Atomically(ctx context.Context, ops ...Op) (outcomes []Outcome, applied bool, err error) {
 	return c.batch(ctx, ops, true)
 }
@@ -130,7 +130,7 @@ func (c *Client) batch(ctx context.Context, ops []Op, atomic bool) ([]Outcome, b
 	return outcomes, applied, err
 }
 
-// refusedForNow returns the temporarily refused writes and their indexes in the batch.
+// refusedForNow returns the writes of a batch that were refused but may be retried, and their indexes in the batch.
 func (c *Client) refusedForNow(ops []Op, outcomes []Outcome) (left []Op, places []int) {
 	for i := range outcomes {
 		var e *Error
@@ -186,8 +186,9 @@ func outcomesOf(got *kvpb.BatchWriteResponse) []Outcome {
 	return outcomes
 }
 
-// overrideRefusals turns the refusals in the answer to a retried batch into unknown outcomes, because an earlier
-// attempt may have applied these writes. The receiver is the error of that attempt.
+// overrideRefusals corrects the response to a retried batch. e is the "outcome unknown" error of an earlier attempt,
+// which may have applied the writes. A refusal in the retry would wrongly tell the caller that a write had no effect.
+// So each such refusal is replaced by e.
 func (e *Error) overrideRefusals(answer *kvpb.Response) {
 	for _, a := range answer.GetBatchWrite().GetAnswers() {
 		if d := a.GetError(); d.GetKind() == kvpb.Kind_KIND_REFUSED && !d.IsOutcome() {

@@ -32,31 +32,32 @@ type Options struct {
 	Timeout time.Duration
 	// MaxInflight bounds the calls in flight per router; further calls wait. Default 8,192.
 	MaxInflight int
-	// NoSession disables write deduplication, which costs a few dozen bytes per write. A write
-	// with an unknown outcome then returns ErrUnknown, and the client does not retry it.
+	// NoSession turns off the deduplication of retried writes, and so saves a few dozen bytes per write. A write with
+	// an unknown outcome then returns ErrUnknown, and the client does not retry it.
 	NoSession bool
-	// Credentials secure the connections. Nil means none: plain text.
+	// Credentials secure the connections, for example with TLS. If it is nil, they are not encrypted.
 	Credentials credentials.TransportCredentials
 	// User and Password, or else Token, authenticate the client. If none is set, the client's certificate is used.
 	// These secrets travel in plain text unless the field Credentials encrypts the connections.
 	User, Password, Token string
-	// TokenSource, such as a [TokenFile], replaces the field Token for a token that expires or is rotated. The client
-	// reopens its streams for each new token. If NoSession is set, the writes in flight at that moment return
-	// ErrUnknown.
+	// TokenSource supplies an authentication token that expires or is rotated, for example from a [TokenFile]. Use it
+	// instead of the field Token. For each new token the client reopens its streams, which interrupts the writes in
+	// flight. If NoSession is set, those writes cannot be retried, and return ErrUnknown.
 	TokenSource TokenSource
-	// Namespace and Database select the keys that a Redis client of that namespace and database sees. Calls and
-	// results then have keys without the namespace's prefix, and no range reaches beyond the selected keys. An empty
-	// Namespace means the namespace of the user or token, or else the root namespace.
+	// Namespace and Database make the client see the same keys as a Redis client of that namespace and database. The
+	// cluster stores these keys with a prefix, which the router adds and removes. Ranges cover only these keys. An
+	// empty Namespace means the namespace of the user or token, or else the root namespace.
 	//
-	// If both fields are zero, the client uses full keys, which include the prefix, and an open range covers all
-	// namespaces.
+	// If both fields are zero and PlainKeys is false, the client sees keys as they are stored, including their
+	// prefixes. A range without bounds then covers all namespaces.
 	Namespace string
 	Database  int
-	// PlainKeys makes the client select database 0 even if the fields Namespace and Database are both zero, which
-	// otherwise means full keys.
+	// PlainKeys matters only if the fields Namespace and Database are both zero. If it is true, the client sees the
+	// keys of database 0, as a Redis client does. If it is false, the client sees keys as they are stored, with the
+	// prefix of their namespace and database.
 	PlainKeys bool
-	// Log receives the cause of each outage once, and one warning for each kind of call that is
-	// probably a mistake, such as TTL(0). Nil disables logging.
+	// Log receives one message with the cause of each outage. It also gets one warning for each kind of call that is
+	// probably a mistake, such as TTL(0). If it is nil, nothing is logged.
 	Log *slog.Logger
 }
 
@@ -87,31 +88,31 @@ func (o Options) validate() error {
 
 func (o Options) authorization() string { return dial.Header(o.User, o.Password, o.Token) }
 
-// Client is a connection to a cluster. It is safe for concurrent use; one per
-// process is enough.
+// Client is a connection to a cluster. It is safe for concurrent use; one per process is enough.
 //
-// It keeps one stream to each router, and concurrent calls share its messages. A call goes to the
-// next reachable router in turn, and is retried on another if the failure is temporary. All writes
-// belong to one session, by which shards recognize a retry whichever router it comes through.
+// It keeps one stream to each router, and batches concurrent calls on that stream. Calls go to the reachable routers
+// in turn. After a temporary failure, a call is retried on another router. All writes belong to one session, so
+// shards recognize a retry even if it comes through a different router.
 type Client struct {
 	options Options
 	routers []*endpoint
 	tokens  *tokens
 	window  *budget.Window   // limits the bytes of large writes in flight
-	session *session.Session // nil if Options.NoSession is set
+	session *session.Session // lets shards recognize retried writes; nil if Options.NoSession is set
 	next    atomic.Uint64    // spreads calls over the routers
 	warned  sync.Map         // the warnings that were logged
-	hotKeys hotKeys          // queues the calls of Transact that conflict
+	hotKeys hotKeys          // makes calls of Transact take turns if they conflict on a key
 	closed  atomic.Bool
-	// selection is the namespace and database that the options have selected. It is nil if the client uses full keys.
+	// selection is the namespace and database chosen in the Options. If none was chosen, it is nil, and the client
+	// sees full keys, including their namespace and database prefix.
 	selection *selection
-	// metCollection is set once a scan has found a collection. Only then do scans ask for the keys' types by default.
-	// A router that is too old for collections refuses that option, but a cluster that has a collection has no such
-	// router.
+	// metCollection is set once a scan has found a key that holds a collection. From then on, all scans set the
+	// request option WithTypes, which lets them return such keys. The option is not sent earlier because old routers
+	// refuse it. A cluster that holds a collection has no such routers.
 	metCollection atomic.Bool
 }
 
-// maxRouters bounds the connections of one client.
+// maxRouters is the most routers that one client may connect to.
 const maxRouters = 32
 
 // Open connects to a comma-separated list of routers, and returns once a router responds. If ctx has no deadline,
@@ -172,8 +173,11 @@ func split(routers string) ([]string, error) {
 	return addrs, nil
 }
 
-// connect waits until a router answers, and checks the client's credentials, if any. Failures that concern neither
-// are left to the first call, which retries.
+// connect waits until a router answers, and then checks the client's credentials, if any. If the routers stay too
+// busy for that check, connect succeeds anyway. Wrong credentials then make the first call fail.
+//
+// A client that has selected a namespace or database cannot skip the check, because it must learn its key prefix from
+// a router.
 func (c *Client) connect(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.Timeout)
 	defer cancel()
@@ -201,8 +205,8 @@ func (c *Client) connect(ctx context.Context) error {
 	}
 }
 
-// leavesUnchecked reports whether an error leaves it open if the credentials are valid. That is the case if the
-// router has too many passwords to hash, is stopping, or has not answered.
+// leavesUnchecked reports whether an error means that the client's credentials may not have been checked. That
+// happens if the router is too busy to hash the password, is stopping, or has not answered.
 func leavesUnchecked(err error) bool {
 	d := kvpb.DetailOf(err)
 	if d == nil {

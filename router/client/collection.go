@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Type is what a key holds. All types but strings are collections. Their elements are reached through
-// the Redis protocol, and through [Client.GetCollection], [Client.Dump] and [Client.Load].
+// Type is the type of a key's value. Every type except the string is a collection. To access a collection's elements,
+// use the Redis protocol, or [Client.GetCollection], [Client.Dump] and [Client.Load].
 type Type uint8
 
 // The types of values that a key can hold.
@@ -31,10 +31,11 @@ func (t Type) String() string {
 }
 
 var (
-	// ErrWrongType matches the error of a call that needs a string but finds a collection, or the reverse.
+	// ErrWrongType means that a call needs a string but the key holds a collection, or the reverse. Test for it with
+	// errors.Is.
 	ErrWrongType = errors.New("wrong type")
-	// ErrChanged matches the error of a Dump whose collection was modified between the reads of two pieces. Dump the
-	// collection again from the start, or from a [Cut].
+	// ErrChanged means that a collection was modified while [Client.Dump] was reading it. Dump the collection again
+	// from the start, or read it from a consistent snapshot (see [Cut]).
 	ErrChanged = errors.New("the collection has changed")
 )
 
@@ -48,7 +49,7 @@ type Piece struct {
 	// Offset is the number of elements in all earlier pieces.
 	Offset   uint64
 	Elements []Element
-	// Last says that no piece follows.
+	// Last is true if this piece ends the collection.
 	Last bool
 
 	// Version and Expiry are the key's version and expiry time. Dump sets them, and Load ignores them.
@@ -56,26 +57,34 @@ type Piece struct {
 	Expiry  time.Time
 }
 
-// Element is one element of a collection, as a few byte strings with numbers in decimal. It holds the field and value
-// of a hash, the member of a set, the value of a list, or the member and score of a sorted set. An element of a
-// stream begins with a tag. A hash field that expires has its expiry time as a third string, in ms since 1970.
+// Element is one element of a collection, as a list of byte strings. Numbers are in decimal. The strings depend on
+// the collection's type:
+//
+//   - hash: the field, the value and, if the field expires, the expiry time in ms since 1970;
+//   - set: the member;
+//   - list: the value;
+//   - sorted set: the member and the score;
+//   - stream: a word for the kind of element, such as "entry", and then its data.
 type Element [][]byte
 
-// Source says which state [Client.Dump] reads. The zero value selects the current state.
+// Source says whether [Client.Dump] reads the current data, slightly stale data, or a snapshot. The zero value
+// selects the current data.
 type Source struct {
-	// Cut, if set, is the token of a [Cut] to read from. The dump fails with [ErrCutLost] if that cut no longer
-	// exists.
+	// Cut makes [Client.Dump] read from a consistent snapshot. Set it to the token from [Client.CreateCut]. If the
+	// snapshot no longer exists, Dump fails with [ErrCutLost].
 	Cut []byte
-	// StaleBy, if not zero, lets any replica answer whose data is at most this old. It cannot be combined with the
-	// field Cut.
+	// StaleBy, if not zero, lets any replica serve the dump, from data that is at most this old. It cannot be
+	// combined with the field Cut.
 	StaleBy time.Duration
-	// NoTouch keeps the dump from counting as a use of the key in a namespace that evicts keys.
+	// NoTouch keeps the dump from marking the key as recently used. This matters only in a namespace that evicts
+	// keys.
 	NoTouch bool
 }
 
-// Dump yields the pieces of a collection, all from the same version of the key. It yields nothing if the key is
-// absent or is still being loaded. An error ends the iteration. Unless the source is a [Cut], a write to the key
-// between two pieces causes [ErrChanged]. The cluster must be at feature level 7 or higher.
+// Dump reads a collection in pieces of consecutive elements, all from the same version of the key. It yields nothing
+// if the key is absent, or if [Client.Load] has not finished writing it. An error ends the iteration. A write to the
+// key during the dump causes [ErrChanged], unless [Source.Cut] selects a snapshot to read from. The cluster must be
+// at feature level 7 or higher.
 func (c *Client) Dump(ctx context.Context, key []byte, from Source) iter.Seq2[Piece, error] {
 	return func(yield func(Piece, error) bool) {
 		request := &kvpb.DumpRequest{Key: key, CutToken: from.Cut, NoTouch: from.NoTouch}
@@ -114,8 +123,8 @@ func pieceOf(got *kvpb.DumpResponse) Piece {
 	return p
 }
 
-// withPiece decodes the value of a collection into the record's Piece. If the value is malformed, the record gets no
-// Piece, and the caller must use Dump.
+// withPiece decodes a collection's elements from r.Value into r.Piece. If the value is malformed, r.Piece stays nil,
+// and the caller must read the collection with Dump.
 func withPiece(r Record) Record {
 	if r.Type == TypeString || len(r.Value) == 0 {
 		return r
@@ -130,8 +139,9 @@ func withPiece(r Record) Record {
 	return r
 }
 
-// BatchDump reads up to 1,024 keys with one call, and returns one answer per key. The answer for a string omits its
-// value. The answer for a small collection has its [Record.Piece], as in a scan with [Range.WithPieces].
+// BatchDump reads up to 1,024 keys with one call, and returns one answer per key. If a key holds a small collection,
+// its elements are in [Record.Piece]. Where that field is nil, as for a collection of more than about 4 KiB, use
+// [Client.Dump]. If a key holds a string, its answer omits the value.
 func (c *Client) BatchDump(ctx context.Context, keys [][]byte) ([]Answer, error) {
 	var got *kvpb.BatchGetResponse
 	err := c.callUnary(ctx, "batch_get", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
@@ -159,11 +169,13 @@ func miscounted(answers, keys int) *Error {
 	return failure(nil, kvpb.Reason_REASON_FAULT, "the router has sent %d answers for %d keys", answers, keys)
 }
 
-// Load stores one piece of a collection. The piece at offset 0 replaces the key, whatever it holds. Each later piece
-// must begin where the previous piece ended. Until the last piece, the key refuses commands on its elements.
+// Load writes a collection piece by piece, with one call for each [Piece] of consecutive elements. The piece at
+// offset 0 replaces whatever the key holds. Each later piece must begin where the previous piece ended. Commands on
+// the key's elements are refused until the last piece is written.
 //
-// The options are [IfAbsent], [IfPresent], [IfVersion], [TTL] and [ExpireAt]. Give an expiry with the last piece. To
-// keep out another loader, give each later piece IfVersion with the version that the previous Load returned.
+// The options are [IfAbsent], [IfPresent], [IfVersion], [TTL] and [ExpireAt]. If the key should expire, pass the
+// expiry with the last piece. To detect another client that loads the same key, pass IfVersion with the version that
+// the previous Load returned.
 //
 // After [ErrUnknown], load the key again from its first piece.
 func (c *Client) Load(ctx context.Context, key []byte, p Piece, options ...WriteOption) (Write, error) {
@@ -186,9 +198,9 @@ type LoadOp struct {
 	Options []WriteOption
 }
 
-// BatchLoad is [Client.Load] for up to 1,024 keys and 8 MiB, and returns one outcome for each key. It is not atomic,
-// applies the loads in any order, and does not retry a load that has failed. A router that is too old for this call
-// answers UNIMPLEMENTED.
+// BatchLoad writes chunks of many collections in one call, each as [Client.Load] would. It takes up to 1,024 keys and
+// 8 MiB, and returns one outcome for each key. It is not atomic, writes the chunks in any order, and does not retry a
+// chunk that has failed. A router that is too old for this call answers UNIMPLEMENTED.
 func (c *Client) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
 	request, err := c.batchLoadRequest(loads)
 	if err != nil {
@@ -246,8 +258,8 @@ func (c *Client) loadRequest(load LoadOp) (*kvpb.LoadRequest, error) {
 	return &kvpb.LoadRequest{Key: bytes.Clone(load.Key), Piece: piece, Expiry: o.expiry, Condition: o.condition}, nil
 }
 
-// callLoad makes a Load or BatchLoad call, and retries only if the call had no effect. Loads have no session, so
-// shards would not recognize a duplicate.
+// callLoad makes a Load or BatchLoad call, and retries only if the call certainly had no effect. Shards do not
+// deduplicate these calls, so any other retry could apply the call twice.
 func (c *Client) callLoad(ctx context.Context, operation string, call func(context.Context, kvpb.KVClient) error) error {
 	hadNoEffect := func(e *Error) bool { return e.Kind == kvpb.Kind_KIND_REFUSED && resumable(e) }
 	return c.callUnary(ctx, operation, hadNoEffect, func(ctx context.Context, router kvpb.KVClient) error {

@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// GetCollection reads all elements of a collection into one piece. Methods such as [Piece.Hash] convert that piece to
-// Go values. If the key is written during the read, the call starts over until the deadline, and then fails with
-// [ErrChanged]. If the key holds a string, the call fails with [ErrWrongType].
+// GetCollection reads all elements of a collection, and returns them as a single [Piece]. Methods such as
+// [Piece.Hash] convert the result to Go values. If the key is written during the read, the call starts over. If that
+// goes on until the deadline, it fails with [ErrChanged]. If the key holds a string, it fails with [ErrWrongType].
 //
-// [Client.Dump] reads a large collection piece by piece instead.
+// Use [Client.Dump] to read a large collection in parts.
 func (c *Client) GetCollection(ctx context.Context, key []byte) (whole Piece, found bool, err error) {
 	deadline, bounded := ctx.Deadline()
 	if !bounded {
@@ -53,8 +53,10 @@ type StreamEntry struct {
 	Fields map[string]string
 }
 
-// Hash returns the fields of a hash. Like the other conversions of a Piece, it fails with [ErrWrongType] for another
-// type. They all treat the zero Piece, which an absent key gives, as an empty collection.
+// Hash returns the fields and values of the hash in p.
+//
+// Like [Piece.List] and the other conversions, it fails with [ErrWrongType] if p holds another type. For a key that
+// does not exist, all conversions return an empty result.
 func (p Piece) Hash() (map[string]string, error) {
 	if err := p.expect(TypeHash); err != nil {
 		return nil, err
@@ -99,8 +101,8 @@ func (p Piece) SortedSet() ([]ScoredMember, error) {
 	return members, nil
 }
 
-// Stream returns the entries of a stream, oldest first. The stream's consumer groups are available only in the field
-// Elements.
+// Stream returns the entries of a Redis stream, oldest first. It leaves out the stream's consumer groups. To get
+// those, read p.Elements directly.
 func (p Piece) Stream() ([]StreamEntry, error) {
 	if err := p.expect(TypeStream); err != nil {
 		return nil, err

@@ -11,29 +11,31 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// ErrCutLost matches the error of a scan whose [Cut] no longer exists. The cut was released or has expired, or one of
-// its stores has restarted or is short of disk space. Create another cut and read it from the start.
+// ErrCutLost means that a [Cut], a consistent snapshot, no longer exists. The cut may have been released or have
+// expired. A store also drops its part of a cut when it restarts or runs short of disk space. Create another cut and
+// read it from the start.
 var ErrCutLost = errors.New("the cut is lost")
 
-// Cut is the state of all keys at one moment. It has every write that was acknowledged before
-// CreateCut was called, and each transaction whole or not at all.
+// Cut is a consistent snapshot of all keys. It includes every write that was acknowledged before CreateCut was
+// called, and never includes only part of a transaction.
 type Cut struct {
-	// Token identifies the cut in [Range.Cut], [Source.Cut] and [Client.ReleaseCut]. It is valid on every router, and
-	// grants no rights.
+	// Token identifies this snapshot in [Range.Cut], [Source.Cut] and [Client.ReleaseCut]. It is valid on every
+	// router. It is not a credential, and grants no permissions.
 	Token []byte
-	// Time is the moment that the cut captures, by the router's clock.
+	// Time is when this snapshot was taken, by the router's clock.
 	Time time.Time
-	// Pause is the longest time for which any shard held back writes while the cut was created.
+	// Pause is the longest time for which any shard held back writes while this snapshot was taken.
 	Pause time.Duration
-	// Positions says where the change history of each shard stood at the cut. Only [Client.CreateHeldCut] sets
-	// it.
+	// Positions marks how far each shard's history of changes had got when this snapshot was taken. Pass a position
+	// to [Client.CutChanges] to get that shard's later changes. Only [Client.CreateHeldCut] sets this field.
 	Positions []*kvpb.CutPosition
 }
 
-// CreateCut takes a consistent snapshot of all keys, from which scans can read. It pauses all writes briefly, and
-// therefore needs the admin permission on all keys. The router tries for 30 s, or until the deadline of ctx.
+// CreateCut takes a cut: a consistent snapshot of all keys, from which scans can read. It pauses all writes briefly,
+// and therefore needs the admin permission on all keys. The router gives up after 30 s or at the deadline of ctx,
+// whichever comes first.
 //
-// The cut takes disk space until [Client.ReleaseCut] is called, or until it has not been scanned for 2 minutes.
+// The cut uses disk space until [Client.ReleaseCut] is called. It expires if it is not scanned for 2 minutes.
 func (c *Client) CreateCut(ctx context.Context) (Cut, error) {
 	return c.createCut(ctx, &kvpb.CreateCutRequest{})
 }
@@ -51,7 +53,8 @@ func (c *Client) createCut(ctx context.Context, request *kvpb.CreateCutRequest) 
 	return Cut{Token: made.Token, Time: time.UnixMilli(int64(made.TimeMs)), Pause: pause, Positions: made.Positions}, nil
 }
 
-// ReleaseCut frees a [Cut]. It needs the admin permission on all keys, and succeeds even if the cut no longer exists.
+// ReleaseCut frees a snapshot that [Client.CreateCut] has taken. It needs the admin permission on all keys, and
+// succeeds even if the snapshot no longer exists.
 func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
 	return c.callUnary(ctx, "release_cut", resumable, func(ctx context.Context, router kvpb.KVClient) error {
 		_, err := router.ReleaseCut(ctx, &kvpb.ReleaseCutRequest{Token: token})
@@ -59,8 +62,8 @@ func (c *Client) ReleaseCut(ctx context.Context, token []byte) error {
 	})
 }
 
-// callUnary makes a unary gRPC call. If the callback mayRepeat accepts an error, the call is retried on other
-// routers, in the same way as a scan.
+// callUnary makes a unary gRPC call. It retries the call on other routers if the callback mayRepeat returns true for
+// the error, or if a router is too old to know the call.
 func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func(*Error) bool, call func(context.Context, kvpb.KVClient) error) error {
 	span := startSpan(ctx, operation)
 	defer span.end()

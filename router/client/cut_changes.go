@@ -6,20 +6,24 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// CreateHeldCut is [Client.CreateCut] for a continuous backup. The shards record their changes from then on,
-// and keep them for some hours, so that [Client.CutChanges] can compare a later cut with this one.
+// CreateHeldCut takes a consistent snapshot, like [Client.CreateCut]. In addition, it makes the shards hold on to
+// their later changes for some hours. Incremental backups need this: [Client.CutChanges] can then list what changed
+// between this snapshot and a later one.
 func (c *Client) CreateHeldCut(ctx context.Context) (Cut, error) {
 	cut, err := c.createCut(ctx, &kvpb.CreateCutRequest{HoldHistory: true})
 	if err == nil && len(cut.Positions) == 0 {
-		_ = c.ReleaseCut(ctx, cut.Token) // if this fails, the cut expires by itself
+		_ = c.ReleaseCut(ctx, cut.Token) // if this fails, the snapshot expires by itself
 		return Cut{}, failure(nil, kvpb.Reason_REASON_UNIMPLEMENTED, "the router is too old for a continuous backup: upgrade all routers")
 	}
 	return cut, err
 }
 
-// CutChanges returns a page of the records that were written between two cuts from [Client.CreateHeldCut]. The token
-// identifies the later cut, and the argument after is a position of the earlier cut. The call needs read permission
-// on all keys. It fails with the reason HISTORY_GONE if the changes are no longer known.
+// CutChanges returns a page of the records that were written between two cuts, which are consistent snapshots. Both
+// must come from [Client.CreateHeldCut]. The token identifies the later cut. For the first page, pass one of the
+// earlier cut's [Cut.Positions] as "after". For each later page, pass the position at which the previous page ended.
+//
+// The call needs read permission on all keys. It fails with the reason HISTORY_GONE if the changes are no longer
+// known.
 func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPosition) (page *kvpb.CutChangesResponse, err error) {
 	err = c.callUnary(ctx, "cut_changes", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		page, err = router.CutChanges(ctx, &kvpb.CutChangesRequest{Token: token, After: after})
@@ -28,9 +32,11 @@ func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPo
 	return page, err
 }
 
-// DumpAtCut reads a collection as it was at a [Cut], and returns the piece that begins at the given offset. The
-// optional argument stretches selects elements: its numbers say alternately how many elements to take and how many to
-// skip. Such a selection needs a cut from [Client.CreateHeldCut].
+// DumpAtCut reads a part of a collection, starting at the given element offset. It reads from the [Cut] (a consistent
+// snapshot) that the token identifies.
+//
+// The optional "stretches" select elements: 3, 5, 2 means read 3 elements, skip 5, and read 2. They work only if the
+// cut comes from [Client.CreateHeldCut].
 func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
 	p, err := c.dumpPiece(ctx, &kvpb.DumpRequest{Key: key, CutToken: token, Offset: offset, Stretches: stretches})
 	if err == nil && p.Type == TypeString {
@@ -39,8 +45,9 @@ func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64
 	return p, err
 }
 
-// DumpStretches is like [Client.DumpAtCut], but reads the current state. It returns the zero piece if the key is
-// absent.
+// DumpStretches reads selected runs of elements from a collection, starting at the given element offset. For example,
+// the stretches 3, 5, 2 mean: read 3 elements, skip 5, and read 2. If the key is absent, the result is the zero
+// Piece. To read from a snapshot instead, use [Client.DumpAtCut].
 func (c *Client) DumpStretches(ctx context.Context, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
 	return c.dumpPiece(ctx, &kvpb.DumpRequest{Key: key, Offset: offset, Stretches: stretches})
 }

@@ -86,7 +86,9 @@ func (c *Client) deleteInSteps(ctx context.Context, request *kvpb.DeleteRangeReq
 		}
 		failed := d.attemptFailed(ctx, err)
 		d.ambiguous = d.ambiguous || failed.Kind != kvpb.Kind_KIND_REFUSED || ctx.Err() != nil
-		// If a shard rejects the call as too old, continue with a new call. Deleting a key twice is harmless.
+		// Each attempt carries a timestamp, and a shard refuses it if the timestamp is too old or too far from the
+		// shard's clock. In that case, correct the clock and retry. The shard treats the retry as a new call, but
+		// deleting a key twice is harmless.
 		old := failed.Reason == kvpb.Reason_REASON_SESSION_EXPIRED || failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW
 		if failed.nowMs != 0 {
 			calls.SyncClock(failed.nowMs)
@@ -97,18 +99,18 @@ func (c *Client) deleteInSteps(ctx context.Context, request *kvpb.DeleteRangeReq
 	}
 }
 
-// deletion is the state of a range deletion.
+// deletion holds the progress of one range deletion across its retries.
 type deletion struct {
 	*watchdog
 
 	request   *kvpb.DeleteRangeRequest
 	progress  func(uint64)
 	deleted   uint64
-	ambiguous bool // set if keys may have been deleted that no router has reported
+	ambiguous bool // set if a failed attempt may have deleted keys without reporting them
 }
 
-// finalError returns the error for the caller. A refusal promises that nothing was deleted, so it becomes an unknown
-// outcome if an earlier step may have deleted keys.
+// finalError returns the error with which a range deletion ends. If keys may already have been deleted, it changes a
+// refusal into an unknown outcome. A refusal would wrongly tell the caller that nothing was deleted.
 func (d *deletion) finalError(failed *Error) *Error {
 	if failed.Kind == kvpb.Kind_KIND_REFUSED && (d.ambiguous || d.deleted > 0) {
 		failed.Kind = kvpb.Kind_KIND_UNKNOWN

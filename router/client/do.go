@@ -28,9 +28,11 @@ func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Res
 	return response, err
 }
 
-// tryRouters tries one router after another until it gets a response or a permanent error, or the deadline passes. A
-// write is retried in its session, so it takes effect once. If the outcome of any attempt is unknown, the call
-// reports an unknown outcome, unless a later attempt returns the write's result.
+// tryRouters sends a request to one router after another. It stops at a response, at a permanent error, or at the
+// deadline. All attempts at a write carry the same ID, so the shard applies the write only once.
+//
+// An attempt can end with an unknown outcome. Unless a later attempt brings the write's result, tryRouters returns
+// that "unknown outcome" error.
 func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Response, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -69,7 +71,9 @@ func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*
 		case failed.Kind == kvpb.Kind_KIND_UNKNOWN:
 			ambiguousErr = failed
 		case failed.Reason.IsOutcome(), failed.WrongType:
-			ambiguousErr = nil // this error is the write's own result, so the outcome is known now
+			// The shard has executed the write, and this error is the result. So forget any "unknown outcome" error
+			// from an earlier attempt.
+			ambiguousErr = nil
 		case failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW && sending != nil && ambiguousErr == nil:
 			sending.Restamp(failed.nowMs)
 		}
@@ -87,16 +91,17 @@ func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*
 	}
 }
 
-// syncClock sets the session's clock to the store's time, if the error reports that time. Otherwise a client whose
-// clock lags would have its later writes refused as expired too.
+// syncClock corrects the clock from which c.session takes the timestamps of writes. A store refuses a write whose
+// timestamp is too old, and puts its own time into the error. Without the correction, all writes of a client with a
+// slow clock would keep failing.
 func (c *Client) syncClock(e *Error) {
 	if e.nowMs != 0 && c.session != nil {
 		c.session.SyncClock(e.nowMs)
 	}
 }
 
-// retryable reports whether a retry is safe and may succeed. A retry is safe if the failed attempt had no effect, or
-// if a session filters out duplicates.
+// retryable reports whether a retry is safe and may succeed. A retry is safe if the failed attempt had no effect. It
+// is also safe if inSession is true, because the shard then recognizes a repeated write and applies it only once.
 func retryable(e *Error, write, inSession bool) bool {
 	if e.cause != nil && (errors.Is(e.cause, context.Canceled) || errors.Is(e.cause, context.DeadlineExceeded) ||
 		errors.Is(e.cause, callstream.ErrDeadline) || errors.Is(e.cause, callstream.ErrClosed)) {
@@ -160,7 +165,7 @@ func (e *endpoint) attempt(ctx context.Context, r *kvpb.Request, write bool, dea
 	case <-settled:
 	case <-ctx.Done():
 		if !e.stream.Abandon(call, ctx.Err()) {
-			<-settled // the call is completing right now
+			<-settled // It is too late to abandon the call, because it is just completing. Wait for its result.
 		}
 	}
 	return e.outcome(call, write)

@@ -26,8 +26,8 @@ type endpoint struct {
 	plain  bool // set if the connections use no TLS
 	conn   *hedge.Conn
 	stream *callstream.Stream
-	// streamChannel is the gRPC channel that carries the stream of calls. Only the stream's callbacks use this field,
-	// and they never run concurrently.
+	// streamChannel is the gRPC connection on which the stream above was opened. It needs no lock, because only that
+	// stream's callbacks use it, and they never run concurrently.
 	streamChannel *grpc.ClientConn
 	// streamToken is the authentication token with which the stream was last opened.
 	streamToken atomic.Pointer[token]
@@ -103,9 +103,9 @@ func (e *endpoint) ping(ctx context.Context) error {
 	}
 }
 
-// identify returns nil if the peer is a router. It asks the health service first, which needs no credentials. A proxy
-// may answer health checks in the router's place, so only a call to the KV service can prove that the peer lacks that
-// service.
+// identify checks that the server at this address is a router. It first sends a health check for the KV service,
+// which needs no credentials. But a proxy in front of a router may answer that check with "unknown service". After
+// such an answer, identify tries a real KV call to be sure.
 func (e *endpoint) identify(ctx context.Context) error {
 	_, err := healthpb.NewHealthClient(e.conn).Check(ctx, &healthpb.HealthCheckRequest{Service: kvpb.KV_ServiceDesc.ServiceName})
 	if code := status.Code(err); code != codes.NotFound && code != codes.Unimplemented {

@@ -16,12 +16,12 @@ var (
 	ErrRefused = errors.New("refused")
 	// ErrUnknown means that the write may or may not have taken effect.
 	ErrUnknown = errors.New("unknown outcome")
-	// ErrFault means that a store is damaged. A write may have taken effect.
+	// ErrFault means that a store had a disk error or an internal error. A write may have taken effect.
 	ErrFault = errors.New("fault")
 )
 
-// ErrTemporary matches the errors of the kind [ErrRefused] after which the same call may succeed, such as BUSY or
-// NO_QUORUM. It is safe to repeat the call, after [Error.RetryAfter] or another pause.
+// ErrTemporary means that a call had no effect and may succeed later, as after BUSY or NO_QUORUM. Such an error also
+// matches [ErrRefused]. It is safe to repeat the call, after [Error.RetryAfter] or another pause.
 var ErrTemporary = errors.New("temporarily refused")
 
 // Error describes a failed call. docs/reference/errors.md lists the reasons.
@@ -33,21 +33,23 @@ type Error struct {
 	Shard, Store, Term uint64
 	// RetryAfter is the suggested delay after BUSY.
 	RetryAfter time.Duration
-	// WrongType is set with INVALID_ARGUMENT if the key holds another type than the call needs.
+	// WrongType is true if the key holds a different type than the call needs. The field Reason is then
+	// INVALID_ARGUMENT.
 	WrongType bool
 
 	nowMs uint64 // the store's time; set if the reason is CLOCK_SKEW or SESSION_EXPIRED
 	cause error  // the underlying error, such as context.Canceled
 
-	tokenReplaced bool // set if the token was refused, and a retry would send a new token
+	tokenReplaced bool // set if the authentication token was refused, and a retry would send a new one
 }
 
-// Error writes the kind, the reason and the message.
+// Error returns the kind, the reason and the message as one string.
 func (e *Error) Error() string {
 	return fmt.Sprintf("%s %s: %s", e.Kind.Word(), kvpb.RowOf(e.Reason).Name(), e.Message)
 }
 
-// Is makes errors.Is work with the three kinds, ErrTemporary, ErrHistoryGone, ErrCutLost and ErrWrongType.
+// Is lets errors.Is match e against ErrRefused, ErrUnknown, ErrFault, ErrTemporary, ErrHistoryGone, ErrCutLost and
+// ErrWrongType.
 func (e *Error) Is(target error) bool {
 	switch e.Kind {
 	case kvpb.Kind_KIND_REFUSED:

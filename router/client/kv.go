@@ -21,21 +21,23 @@ type Record struct {
 	Version uint64
 	// Expiry is when the record expires; zero if never.
 	Expiry time.Time
-	// ValueOmitted is set if the record lacks its value. In Write.Previous, that happens if the response was too
-	// large or the router was short of memory.
+	// ValueOmitted is set if the value was left out of the response. For example, the router omits the value of
+	// [Write.Previous] if the response would be too large, or if the router is short of memory.
 	ValueOmitted bool
-	// Type is what the key holds. A collection has a nil Value: read it with [Client.GetCollection].
+	// Type is the type of the key's value. For a collection, Value is nil, and [Client.GetCollection] reads the
+	// elements.
 	Type Type
-	// Piece has all elements of a small collection. Only [Range.WithPieces] and [Client.BatchDump] set it.
+	// Piece holds all elements if the key is a small collection. Only [Client.BatchDump] and scans with
+	// [Range.WithPieces] set it.
 	Piece *Piece
 }
 
-// Write is the outcome of a write.
+// Write is the result of a call that writes a key, such as Put or Delete.
 type Write struct {
 	// Applied is false if a condition did not hold; then nothing changed.
 	Applied bool
-	// Version is the version that a Put created. In the result of a transaction over several shards it can be 0, if
-	// the shard did not confirm the write in time or the call was retried.
+	// Version is the key's new version after a Put. In a transaction over several shards it can be 0, meaning
+	// unknown. That happens if the key's shard did not confirm the write in time, or if the call was retried.
 	Version uint64
 	// Existed says whether a Delete or an Expire found the key.
 	Existed bool
@@ -68,8 +70,10 @@ type readOptions struct {
 	withTypes bool
 }
 
-// Stale lets any replica serve the read, from data that is at most the given age. Clock skew between stores can add
-// to that age. The read may return writes that a shard has lost in a disaster recovery.
+// Stale lets any replica serve the read, from data that is at most maxAge old. Clock skew between stores can add to
+// that age.
+//
+// A disaster recovery can discard a shard's latest writes. A stale read may still return those discarded writes.
 func Stale(maxAge time.Duration) ReadOption {
 	return func(o *readOptions) { o.stale = staleBy(maxAge) }
 }
@@ -81,9 +85,9 @@ func staleBy(maxAge time.Duration) *kvpb.Stale {
 // OmitValue reads only a key's existence, type, version and expiry.
 func OmitValue() ReadOption { return func(o *readOptions) { o.omitValue = true } }
 
-// OneMoment makes [Client.BatchGet] read all keys at the same moment, so that the batch never sees only a part of a
-// transaction. The batch then runs as a [Txn] of gets. It has the limits of a Txn, and cannot be stale. Any error but
-// [ErrWrongType] fails the whole batch.
+// OneMoment makes [Client.BatchGet] read all keys at the same moment, so that the batch never sees half of a
+// transaction. The batch then runs as a [Txn] of gets, and has the limits of a Txn. Any error except [ErrWrongType]
+// fails the whole batch. This option cannot be combined with [Stale].
 func OneMoment() ReadOption { return func(o *readOptions) { o.oneMoment = true } }
 
 // Get reads a key. Unless Stale is given, it sees every write acknowledged before the call.
@@ -109,11 +113,11 @@ func foundRecord(key []byte, got *kvpb.GetResponse) Record {
 // batchWidth bounds the keys of one BatchGet that are in flight at once.
 const batchWidth = 256
 
-// BatchGet returns one answer per key, in order. Each read is linearizable, but together they
-// are a snapshot only with [OneMoment].
+// BatchGet returns one answer per key, in order. Each read is linearizable, but the reads form a consistent snapshot
+// only with the option [OneMoment].
 //
-// The answer for a collection is [ErrWrongType]. With [WithTypes], or if the client has selected a
-// namespace or a database, a collection is found with its [Record.Type] and a nil Value.
+// By default, a key that holds a collection gets the error [ErrWrongType]. With [WithTypes], or if the client has
+// selected a namespace or a database, it instead gets a record with its [Record.Type] and a nil Value.
 func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOption) []Answer {
 	var o readOptions
 	for _, option := range options {

@@ -8,15 +8,17 @@ import (
 )
 
 const (
-	// writeWindowBytes bounds the bytes of large writes in flight for each router. Without the bound they could reach
-	// the 64 MiB at which a router stops reading a stream, and small calls would have to wait too.
+	// writeWindowBytes is how many bytes of large writes the client may have in flight for each of its routers. At 64
+	// MiB, a router would stop reading the client's stream, which would block small calls too. This limit stays well
+	// below that.
 	writeWindowBytes = 16 << 20
-	// largePauseFactor multiplies the backoff after a router has answered a large write with BUSY. Such retries are
-	// expensive, because each attempt sends the whole write again.
+	// largePauseFactor makes the pause before a retry this many times longer, if a large write has failed with BUSY.
+	// Such retries should be rare, because each one sends the whole write again.
 	largePauseFactor = 32
 )
 
-// enterWindow waits until a large write may be sent.
+// enterWindow waits until a large write may be sent. The window is the client's limit on the total size of large
+// writes in flight. Call the returned function when the write has ended.
 func (c *Client) enterWindow(ctx context.Context, bytes int, deadline time.Time) (leave func(), _ *Error) {
 	leave = c.window.Enter(ctx, int64(bytes), len(c.routers), deadline)
 	if leave != nil {

@@ -2,8 +2,8 @@ package client
 
 import "github.com/miruvor/miruvor/proto/kvpb"
 
-// warning describes a call that is valid but probably loses data by mistake. Such calls cannot be
-// refused, because programs may rely on their documented effect.
+// warning is a log message about a call that is valid, but probably loses data by mistake. The client still runs such
+// a call, because programs may rely on its documented effect.
 type warning string
 
 const (
@@ -13,7 +13,8 @@ const (
 	warnPrevious warning = "only Put, Delete and Expire obey ReturnPrevious; other writes ignore it"
 )
 
-// refusal describes a write that would give a wrong result, because it cannot obey a condition or a TTL.
+// refusal is the error message for a write that was given an unsupported option, such as a condition or a TTL. The
+// write is refused because ignoring the option would give a wrong result.
 type refusal string
 
 const (
@@ -48,15 +49,17 @@ func (c *Client) warn(w warning) {
 	}
 }
 
-// op wraps a write in an Op, and notes any of these options that the write cannot obey.
+// op wraps a write in an Op. If this kind of write does not support one of the options in o, the Op carries a warning
+// or an error.
 func (o writeOptions) op(w *kvpb.Write) Op {
 	setsExpiry := w.GetPut() != nil || w.GetExpire() != nil
 	dropsExpiry := !setsExpiry && o.expiry != nil && !o.expiry.GetKeep()
 	switch {
 	case o.when != 0 && w.GetExpire() == nil:
 		o.refusal = refuseOnlyWhen
-	// A warning is enough here. Ignoring the expiry of a delete, or the option Never, cannot make a key live too
-	// long.
+	// dropsExpiry means that the caller gave an expiry to a kind of write that cannot set one. Normally, refuse the
+	// write, because the key could live longer than intended. If the write is a delete or the expiry is Never, there
+	// is no such risk, so only warn.
 	case dropsExpiry && (w.GetDelete() != nil || o.expiry.GetNever()):
 		o.warning = warnExpiry
 	case dropsExpiry:

@@ -23,24 +23,26 @@ type Range struct {
 	Reverse bool
 	// KeysOnly leaves the values out.
 	KeysOnly bool
-	// WithTypes is not needed: every scan yields collections, each with its Type and a nil Value.
+	// WithTypes tells the router from the start that the range may hold collections. It does not change the results:
+	// a collection is always yielded with its Type and a nil Value. Without the option, the client turns it on at the
+	// first collection, which costs one retry. Old routers refuse the option.
 	WithTypes bool
-	// WithPieces fills in [Record.Piece] for small collections. A collection gets no piece if it is larger than about
-	// 4 KiB or is being loaded, or if the cluster is too old for the option. Read such a collection with
-	// [Client.Dump].
+	// WithPieces makes the scan return the elements of small collections in [Record.Piece]. That field stays nil if
+	// the collection is larger than about 4 KiB, if [Client.Load] is still writing it, or if the cluster is too old
+	// for this option. Read such a collection with [Client.Dump].
 	WithPieces bool
-	// StaleBy, if not zero, lets any replica answer, as the option Stale does.
+	// StaleBy, if not zero, lets any replica serve the scan, from data that is at most this old (see [Stale]).
 	StaleBy time.Duration
-	// Cut, if set, is the token of a [Cut]. The scan then yields the keys as they were at that moment,
-	// or fails with [ErrCutLost]. It cannot be combined with StaleBy.
+	// Cut, if set, is the token of a consistent snapshot to read from (see [Client.CreateCut]). The scan fails with
+	// [ErrCutLost] if that snapshot no longer exists. This field cannot be combined with StaleBy.
 	Cut []byte
 }
 
-// Scan yields the records of all shards in key order. Without Range.Cut it is not a snapshot, but a
-// key that exists throughout is yielded exactly once. If a router fails, the scan resumes on another.
-// An error ends the iteration. Check [Record.Type] if the range may hold collections.
+// Scan yields the records of all shards in key order. The records form a consistent snapshot only if [Range.Cut] is
+// set. In any case, a key that exists during the whole scan is yielded exactly once. If a router fails, the scan
+// resumes on another. An error ends the iteration. Check [Record.Type] if the range may hold collections.
 //
-// ctx bounds the whole scan. Without a deadline, it runs as long as it makes progress.
+// ctx bounds the whole scan. Without a deadline, the scan runs as long as it makes progress.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		span := startSpan(ctx, "scan")
@@ -82,7 +84,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	}
 }
 
-// scan is the state of a Scan.
+// scan holds the progress of one call of Client.Scan, so that the call can resume on another router.
 type scan struct {
 	*watchdog
 
@@ -111,7 +113,9 @@ func (s *scan) run(ctx context.Context, router kvpb.KVClient, yield func(Record,
 				return nil
 			}
 		}
-		s.progressed() // the time spent in the caller's loop must not count as a stall
+		// Restart the scan's timeout. Do this after yielding the records, so that the time spent in the caller's loop
+		// does not count.
+		s.progressed()
 	}
 }
 
@@ -136,7 +140,8 @@ func (s *scan) skipPast(key []byte) (done bool) {
 	} else {
 		s.request.Start = append(bytes.Clone(key), 0)
 	}
-	// No key precedes the empty key. A key is empty if the stored key consists only of its database's prefix.
+	// A reverse scan is complete at the empty key, because no key sorts before it. Stored keys are never empty. But
+	// the router strips the database's prefix from each key, and that can leave nothing.
 	if s.request.Reverse && len(key) == 0 {
 		return true
 	}

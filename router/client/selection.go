@@ -16,11 +16,12 @@ import (
 )
 
 // selection is the namespace and the database that a client has selected. Both are sent with each call, and the
-// router adds their prefix to the keys. A client whose keys already include the prefix has no selection.
+// router adds their prefix to the keys. A nil selection means that the router adds no prefix.
 type selection struct {
-	pairs []string // the keys and values of the gRPC metadata
-	// confirmed identifies the key prefix of the selected namespace and database, as a router first reported it. All
-	// later calls send this value back.
+	pairs []string // the gRPC metadata that names the namespace and database, as alternating keys and values
+	// confirmed is the key prefix of the selected namespace and database, as a router first reported it. Every later
+	// call carries this prefix, and the router refuses the call if it would use a different one. So the client never
+	// switches to other keys unnoticed.
 	confirmed atomic.Pointer[string]
 }
 
@@ -67,9 +68,10 @@ func (s *selection) interceptStream(ctx context.Context, desc *grpc.StreamDesc, 
 	return open(ctx, desc, conn, method, options...)
 }
 
-// redirect adds the selected namespace and database to a call of the KV service, and sends the call to that service's
-// alias. A router that is too old for such a selection does not know the alias, so it refuses the call instead of
-// using the wrong keys.
+// redirect makes a KV call use the selected namespace and database, by adding them to the gRPC metadata.
+//
+// An old router would ignore the metadata and use the wrong keys. So the returned method name belongs to an alias of
+// the KV service. Old routers do not know the alias, and refuse the call.
 func (s *selection) redirect(ctx context.Context, method string) (context.Context, string) {
 	method, isKV := plainkeys.PlainMethod(method)
 	if !isKV {
@@ -82,9 +84,9 @@ func (s *selection) redirect(ctx context.Context, method string) (context.Contex
 	return ctx, method
 }
 
-// checkRouter fails if a router is too old for the selection of a namespace or database. No stream is then opened to
-// that router, and calls go to other routers. The old router would just end the stream, which would leave the outcome
-// of the stream's writes unknown.
+// checkRouter fails if a router is too old to let clients select a namespace or database. The client then opens no
+// stream to that router, and uses other routers. Without this check, the old router would close the stream, and the
+// writes already sent on it would have an unknown outcome.
 func (s *selection) checkRouter(ctx context.Context, router kvpb.KVClient) error {
 	if s == nil {
 		return nil
@@ -97,8 +99,9 @@ func (s *selection) checkRouter(ctx context.Context, router kvpb.KVClient) error
 	return nil
 }
 
-// skipOldRouter returns the error of a failed attempt. Once any router has confirmed the selection of namespace and
-// database, a router that is too old for selections counts as unreachable. The call then waits for the other routers.
+// skipOldRouter handles a router that is too old to let clients select a namespace or database. It turns that
+// router's error into a temporary one, so that the call moves on to another router. It does so only after some router
+// has accepted the selection. Until then, all routers may be too old.
 func (s *selection) skipOldRouter(failed *Error, router *endpoint) *Error {
 	if s == nil || s.confirmed.Load() == nil || !isOldRouter(failed.cause) {
 		return failed

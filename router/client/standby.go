@@ -6,11 +6,14 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// SetMode changes the cluster's mode, such as read-only or standby. A shard takes the given mode only if its current
-// mode has a lower epoch. With a nil mode, nothing changes. The result lists the distinct modes of all shards.
+// SetMode changes the cluster's mode, for example to read-only or standby. Changes of the mode are numbered by
+// mode.Epoch. A shard accepts the change only if this number is higher than any it has seen. From then on, every
+// write to that shard gets a version above versionFloor.
 //
-// The call is for miructl's standby commands, and needs the role admin. After an error some shards may have the new
-// mode; the call can be repeated.
+// SetMode returns the shards' resulting modes, without duplicates. Pass a nil mode to read them without a change.
+//
+// The call is for miructl's standby commands, and needs the admin role. After an error, some shards may have the new
+// mode. The call can be repeated.
 func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint64) ([]*kvpb.Mode, error) {
 	var got *kvpb.SetModeResponse
 	err := c.callUnary(ctx, "set_mode", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
@@ -20,18 +23,24 @@ func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint
 	return got.GetModes(), err
 }
 
-// StandbyWriter writes to a standby cluster. The writer's epoch must equal the epoch that [Client.SetMode] has set
-// there. No session filters out duplicates, so the writer never retries a write whose outcome is unknown.
+// StandbyWriter writes to a standby cluster, which refuses ordinary writes. Each write carries the sequence number
+// (Mode.Epoch) of the [Client.SetMode] call that last made the cluster a standby. Shards refuse writes with any other
+// number.
+//
+// The writer never retries a write whose outcome is unknown. Shards do not deduplicate these writes, so a retry could
+// apply the write twice.
 type StandbyWriter struct {
 	client *Client
 	epoch  uint64
 }
 
-// StandbyWriter returns a writer for a standby cluster. The epoch must be that of the mode which [Client.SetMode] has
-// set.
+// StandbyWriter returns a writer for a standby cluster. Each change of the cluster's mode has a number, called its
+// epoch (see [Client.SetMode]). Pass the epoch of the change that last made the cluster a standby. Shards refuse
+// writes with any other epoch.
 func (c *Client) StandbyWriter(epoch uint64) StandbyWriter { return StandbyWriter{c, epoch} }
 
-// BatchWrite is like [Client.BatchWrite].
+// BatchWrite applies a batch of writes to the standby cluster, and returns one outcome for each. As with
+// [Client.BatchWrite], the batch is not atomic.
 func (w StandbyWriter) BatchWrite(ctx context.Context, ops ...Op) ([]Outcome, error) {
 	batch, err := w.client.batchRequest(ops)
 	if err != nil {
@@ -44,7 +53,8 @@ func (w StandbyWriter) BatchWrite(ctx context.Context, ops ...Op) ([]Outcome, er
 	return outcomesOf(got.GetBatchWrite()), nil
 }
 
-// Load is like [Client.Load].
+// Load writes one chunk of a collection's elements to the standby cluster. It takes the same arguments as
+// [Client.Load].
 func (w StandbyWriter) Load(ctx context.Context, key []byte, p Piece, options ...WriteOption) (Write, error) {
 	load, err := w.client.loadRequest(LoadOp{Key: key, Piece: p, Options: options})
 	if err != nil {
@@ -54,7 +64,8 @@ func (w StandbyWriter) Load(ctx context.Context, key []byte, p Piece, options ..
 	return Write{Applied: got.GetLoad().GetApplied(), Version: got.GetLoad().GetVersion()}, err
 }
 
-// BatchLoad is like [Client.BatchLoad].
+// BatchLoad writes chunks of several collections to the standby cluster, and returns one outcome for each. It takes
+// the same arguments as [Client.BatchLoad].
 func (w StandbyWriter) BatchLoad(ctx context.Context, loads ...LoadOp) ([]Outcome, error) {
 	batch, err := w.client.batchLoadRequest(loads)
 	if err != nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// TLSFiles returns a value for Options.Credentials that reads the given PEM files for each new connection, so renewed
-// files need no restart. If the argument ca is empty, the system's authorities are trusted. If the arguments cert and
-// key are empty, no client certificate is sent.
+// TLSFiles returns a value for Options.Credentials, given the paths of PEM files. The files are read again for each
+// new connection, so renewed certificates need no restart. If "ca" is empty, the system's certificate authorities are
+// trusted. If "cert" and "key" are empty, no client certificate is sent.
 func TLSFiles(ca, cert, key string) (credentials.TransportCredentials, error) {
 	files := tlsconfig.Files{CA: ca, Cert: cert, Key: key}
 	if !files.Enabled() {
@@ -36,11 +36,13 @@ func (e filesError) Error() string {
 
 func (e filesError) Unwrap() error { return e.cause }
 
-// tlsRefusal matches the errors of a handshake that would fail again.
+// tlsRefusal matches the TLS handshake errors that a retry cannot fix, such as a bad certificate.
 var tlsRefusal = regexp.MustCompile(`x509: |tls: [a-z ]*certificate|does not look like a TLS handshake`)
 
-// speaksTLS reports whether the server at the address answers a TLS handshake. That distinguishes a server that
-// requires TLS from a proxy whose server is still starting. Both close a plain connection without an answer.
+// speaksTLS reports whether the server at the address answers a TLS handshake. The client asks this when its
+// unencrypted connection was closed without an answer. There are two likely causes:
+//   - The server requires TLS, so retrying is useless.
+//   - The address belongs to a proxy, and the router behind it is still starting.
 func speaksTLS(ctx context.Context, addr string) bool {
 	conn, err := new(tls.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {

@@ -15,11 +15,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// TokenSource supplies a token that can change while a client runs. The client asks for a token in [Open], and again
-// whenever a router refuses the current token. If the new token differs, calls, scans and watches continue with it. A
-// client never calls its source concurrently, and at most ten times a second.
+// TokenSource supplies an authentication token that can change while a client runs. The client asks for a token in
+// [Open], and again whenever a router refuses the current token. If the new token differs, calls, scans and watches
+// continue with it. A client makes one call to its source at a time, and at most ten calls a second.
 type TokenSource interface {
-	// Token must return when ctx ends. White space around the token is ignored.
+	// Token returns the current authentication token. It must give up when ctx ends. White space around the token is
+	// ignored.
 	Token(ctx context.Context) (string, error)
 }
 
@@ -38,23 +39,24 @@ type TokenFunc func(ctx context.Context) (string, error)
 // Token calls the function.
 func (f TokenFunc) Token(ctx context.Context) (string, error) { return f(ctx) }
 
-// tokenReadPause is the minimum time between two reads of a TokenSource. It protects the source from a client whose
-// calls are all refused.
+// tokenReadPause is the minimum time between two reads of a TokenSource. The client asks for a new token whenever a
+// router refuses the current one. Without the pause, a bad token would make the client flood the source.
 const tokenReadPause = 100 * time.Millisecond
 
-// tokens holds the token of Options.TokenSource that new gRPC calls send. Without a source that token is empty and
-// never replaced.
+// tokens holds the current authentication token from Options.TokenSource. If that option is not set, the token is
+// empty and never changes.
 //
-// Each attempt of a call notes the current token before it starts, and sends either that token or a later one. A
-// refused attempt is repeated only if the noted token has been replaced. A stream sends its token only when it opens,
-// so the stream is ended when that token is replaced.
+// When a router refuses the token, the client asks the source again. If it gets a different token, it retries the
+// refused call. It also reopens its gRPC streams, because a stream sends its token only when it opens.
 type tokens struct {
 	source  TokenSource
-	timeout time.Duration // the time limit for one read of the source
+	timeout time.Duration // the time limit for getting one token from the TokenSource
 	current atomic.Pointer[token]
 
-	reads    singleflight.Group
-	nextRead time.Time // the earliest start of the next read; only the running read uses it
+	reads singleflight.Group
+	// nextRead is the earliest time at which the TokenSource may be asked again. It needs no lock, because only one
+	// goroutine at a time asks the TokenSource.
+	nextRead time.Time
 }
 
 // token is one authentication token that a TokenSource has returned.
@@ -69,7 +71,7 @@ func newToken(text string) *token {
 	return &token{text: text, inUse: inUse, retire: retire}
 }
 
-// openTokens reads the first token.
+// openTokens gets the first authentication token from Options.TokenSource, if that option is set.
 func openTokens(ctx context.Context, o Options) (*tokens, error) {
 	t := &tokens{source: o.TokenSource, timeout: o.Timeout}
 	t.current.Store(newToken(""))
@@ -82,8 +84,9 @@ func openTokens(ctx context.Context, o Options) (*tokens, error) {
 	return t, nil
 }
 
-// replaceRefused reads the source again if a router has refused the token that an attempt sent. It then records in
-// the attempt's error that a retry would send another token, or why no new token is available.
+// replaceRefused asks the TokenSource for a new token if a router has refused the token that was sent. If it gets a
+// different token, it marks the error so that the call is retried. If the TokenSource fails, it adds the cause to the
+// error's message.
 func (t *tokens) replaceRefused(ctx context.Context, failed *Error, sent *token, deadline time.Time) {
 	if t.source == nil || failed.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 		return
@@ -97,8 +100,9 @@ func (t *tokens) replaceRefused(ctx context.Context, failed *Error, sent *token,
 	failed.tokenReplaced = t.current.Load() != sent
 }
 
-// awaitRead waits until the TokenSource has been read again. Concurrent callers share one read, so the read continues
-// even if one caller's context ends.
+// awaitRead waits for the TokenSource to supply a replacement for "sent", a token that a router has refused. It
+// returns at once if that token has already been replaced. Concurrent callers share one read of the source. The read
+// continues even if a caller's context ends.
 func (t *tokens) awaitRead(ctx context.Context, sent *token) error {
 	if t.current.Load() != sent {
 		return nil
@@ -118,7 +122,7 @@ func (t *tokens) awaitRead(ctx context.Context, sent *token) error {
 }
 
 func (t *tokens) read(ctx context.Context) error {
-	time.Sleep(time.Until(t.nextRead)) // limits the rate of reads
+	time.Sleep(time.Until(t.nextRead)) // limits how often the TokenSource is asked
 	t.nextRead = time.Now().Add(tokenReadPause)
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
@@ -137,7 +141,8 @@ func (t *tokens) read(ctx context.Context) error {
 	return nil
 }
 
-// GetRequestMetadata implements credentials.PerRPCCredentials.
+// GetRequestMetadata returns the header with the current authentication token, which gRPC adds to each call. It
+// implements credentials.PerRPCCredentials.
 func (t *tokens) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{"authorization": dial.Header("", "", t.current.Load().text)}, nil
 }
@@ -145,7 +150,8 @@ func (t *tokens) GetRequestMetadata(context.Context, ...string) (map[string]stri
 // RequireTransportSecurity is false, because a service mesh or a tunnel may do the encrypting.
 func (*tokens) RequireTransportSecurity() bool { return false }
 
-// bind returns the context of a stream, which ends with ctx or when the token is replaced.
+// bind returns a child of ctx that is canceled when this authentication token is replaced. Streams run under such a
+// context, so that no stream keeps using an old token.
 func (t *token) bind(ctx context.Context) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(t.inUse, cancel)
@@ -153,8 +159,8 @@ func (t *token) bind(ctx context.Context) context.Context {
 	return ctx
 }
 
-// explainEnd returns a clearer error for a stream that ended because its token was replaced (see bind). gRPC reports
-// only a cancellation.
+// explainEnd improves the error of a stream that was opened with authentication token t. The client closes such a
+// stream when t is replaced. gRPC reports that only as a cancellation, so explainEnd names the real cause.
 func (t *token) explainEnd(err error) error {
 	if err != nil && t.inUse.Err() != nil {
 		return errors.New("the token was replaced")
@@ -162,14 +168,15 @@ func (t *token) explainEnd(err error) error {
 	return err
 }
 
-// tokenWire is the gRPC stream of calls, together with the authentication token with which the stream was opened.
+// tokenWire wraps a gRPC stream to a router. It remembers which authentication token was used to open the stream.
 type tokenWire struct {
 	kvpb.KV_StreamClient
 
 	token *token
 }
 
-// Recv implements callstream.Wire.
+// Recv receives the next message. If the stream has ended because its authentication token was replaced, the error
+// says so.
 func (w tokenWire) Recv() (*kvpb.Responses, error) {
 	responses, err := w.KV_StreamClient.Recv()
 	return responses, w.token.explainEnd(err)

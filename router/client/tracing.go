@@ -20,9 +20,9 @@ type span struct {
 	traceparent string     // the W3C traceparent header; empty unless the span is sampled
 }
 
-// hasProvider reports whether the application has set a tracer provider. Until then OpenTelemetry returns a
-// placeholder, which is worth avoiding because it allocates for each span. The placeholder can be recognized only by
-// its type.
+// hasProvider reports whether the application has set an OpenTelemetry tracer provider. If not, the client skips
+// tracing, because even OpenTelemetry's placeholder provider allocates memory for each span. The placeholder can be
+// recognized only by its type name.
 func hasProvider() bool {
 	return reflect.TypeOf(otel.GetTracerProvider()).String() != "*global.tracerProvider"
 }
@@ -66,7 +66,8 @@ func (s span) outgoing(ctx context.Context) context.Context {
 	return metadata.NewOutgoingContext(ctx, md)
 }
 
-// fail records the reason of an error, which may be nil. It leaves out the message, which may quote a key.
+// fail marks the span as failed, with the error's reason. It does nothing for a nil error. It leaves out the error's
+// message, because that may quote a key.
 func (s span) fail(err error) {
 	if s.recording == nil {
 		return

@@ -15,12 +15,13 @@ import (
 
 // Transact runs the given function, and commits the function's writes atomically if no key that it read has changed.
 // After a conflict Transact runs the function again, until the deadline, so the function should have no other
-// effects. The keys may lie in any shards, as those of a [Txn].
+// effects. The keys may be in different shards, as in a [Txn].
 //
 // Calls of one Client that conflict on a key take turns, in the order of their arrival.
 //
-// A run that will conflict may see keys from different moments, and may fail because of that. Transact therefore
-// returns the function's error only after checking that the keys read are unchanged. Nothing is written in that case.
+// If the function returns an error, nothing is written. The error may be due to inconsistent reads, because other
+// writers can change keys between two reads. Transact therefore returns the error only if the keys that were read are
+// unchanged, and otherwise runs the function again.
 func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -40,7 +41,9 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 		}
 		attempt := conflicts
 		if len(turns.held) > 0 {
-			attempt = 0 // keep the pause short, or other processes would keep winning while our queued calls starve
+			// Use the shortest backoff, because this client's other Transact calls on the same keys are queued behind
+			// this call. A long pause would stall all of them, and let other processes keep winning the conflicts.
+			attempt = 0
 		}
 		if !backOff(ctx, attempt, deadline) {
 			return failure(cmp.Or(ctx.Err(), context.DeadlineExceeded), kvpb.Reason_REASON_DEADLINE,
@@ -49,17 +52,19 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 	}
 }
 
-// Tx is one run of the function given to [Client.Transact]. It is not safe for concurrent use, and
-// is valid only until that function returns. After that Get fails. Put and Delete panic once the commit
-// has begun, because their writes would be missing from the transaction.
+// Tx is one attempt at a transaction, and is passed to the callback of [Client.Transact]. It is not safe for
+// concurrent use, and is valid only until the callback returns. After that, Get fails. Put and Delete panic once the
+// commit has begun, because their writes would otherwise be silently lost.
 type Tx struct {
 	client *Client
 	ctx    context.Context
-	known  map[string]knownKey // what the run has read or written
+	known  map[string]knownKey // the keys that this attempt at the transaction has read or written
 	commit Txn
-	err    error // if set, prevents the commit, even if the caller's function ignores the error
+	// err is the error of a failed Get or an invalid Put. It prevents the commit, even if the application has ignored
+	// the error.
+	err error
 
-	conflicts int // how many earlier runs have conflicted
+	conflicts int // how many earlier attempts of this Transact call ended in a conflict
 
 	// These fields detect a goroutine that still uses the Tx after the function given to Transact has returned.
 	pendingReads      atomic.Int32
@@ -92,11 +97,11 @@ func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 		tx.commit.Then = nil
 	}
 	if len(tx.commit.Then) == 0 && len(tx.commit.If) <= 1 {
-		return false, err // a single read is consistent by itself, so it needs no check
+		return false, err // Skip the commit. There is nothing to write, and a single read cannot be inconsistent.
 	}
 	if err == nil && tx.conflicts == 0 && tx.client.hotKeys.anyOf(tx.rewritten()) {
-		// Report a conflict, so that this call joins the calls that queue for the key. Committing now would make a
-		// queued call conflict.
+		// Other Transact calls of this client are queued for one of these keys, and committing now would invalidate
+		// their reads. Report a conflict instead, which makes this call join the queue.
 		return true, nil
 	}
 	result, failed := tx.client.Txn(tx.ctx, tx.commit)
@@ -106,8 +111,8 @@ func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 	return !result.Succeeded, err
 }
 
-// withConflicts adds the number of earlier conflicts to the error of a call that ran out of time. The conflicts
-// have used up that time, so the server that got the last request is probably not at fault.
+// withConflicts adds the number of conflicts to the error of a Transact call that timed out. The bare error would
+// blame the server that got the last request. But the likely cause of the timeout is the retries after conflicts.
 func (tx *Tx) withConflicts(err error) error {
 	var failed *Error
 	if tx.conflicts == 0 || !errors.As(err, &failed) {
@@ -122,7 +127,7 @@ func (tx *Tx) withConflicts(err error) error {
 	return &told
 }
 
-// rewritten returns the keys that the run has read and then written, in order.
+// rewritten returns the keys that this transaction has read and then written, sorted.
 func (tx *Tx) rewritten() []string {
 	var keys []string
 	for _, read := range tx.commit.If {

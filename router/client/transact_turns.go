@@ -7,24 +7,29 @@ import (
 	"time"
 )
 
-// hotKeys lets the calls of Transact that conflict on a key run one at a time, first come first served. Otherwise the
-// calls keep invalidating each other's reads, and the calls that have failed most back off longest.
+// hotKeys queues a client's Transact calls that conflict on a key, so that they run one at a time, in order of
+// arrival. Without the queue, the calls would keep invalidating each other's reads, and those that had failed most
+// would back off longest.
 //
-// A call joins a key's queue after its first conflict. If the key already has a queue, the call joins it instead of
-// trying its first commit. The queue decides only which call runs: the commit still compares all that was read. A
-// call waits only for a part of its timeout and then runs out of turn, so a stuck or nested call cannot block it for
-// good.
+// A call joins a key's queue after its first conflict. If the key already has a queue, the call joins it without
+// trying to commit first.
+//
+// Correctness does not depend on the queue, because each commit still checks that its reads are unchanged. A call
+// waits for at most three quarters of the time until its deadline, and then runs anyway. So a stuck or nested call
+// cannot block the others forever.
 type hotKeys struct {
 	mu   sync.Mutex
-	keys map[string]*hotKey // the keys on which a call has its turn, or waits for it
+	keys map[string]*hotKey // the keys that currently have a queue of Transact calls
 }
 
 type hotKey struct {
 	key string
-	// turn is a lock that holds an element while a call has its turn. It is fair, because Go wakes blocked senders in
-	// order.
-	turn  chan struct{}
-	calls int // how many calls have or await a turn; guarded by hotKeys.mu
+	// turn is the lock that lets one Transact call at a time work on the key. A call locks it by sending to the
+	// channel. The lock is fair, because Go wakes blocked senders in order.
+	turn chan struct{}
+	// This counts the Transact calls that are working on the key or waiting for their turn. It is guarded by
+	// hotKeys.mu.
+	calls int
 }
 
 func (h *hotKeys) anyOf(keys []string) bool {
@@ -57,14 +62,16 @@ func (h *hotKeys) leave(k *hotKey) {
 	}
 }
 
-// turns holds the hot keys on which one call of Transact currently has its turn.
+// A client's Transact calls take turns on a contended key, by means of an in-memory lock for that key. The type turns
+// lists the locks that one call holds. These locks do not affect other clients.
 type turns struct {
 	keys *hotKeys
 	held []*hotKey
 }
 
-// await waits until it is this call's turn on each of the keys, and reports whether that happened in time. It returns
-// false if there are no keys. The keys must be sorted, so that two calls cannot deadlock.
+// await takes the in-memory lock of each key, so that this client's other Transact calls on those keys must wait. It
+// returns false if the given time runs out, or if there are no keys. The keys must be sorted, so that two calls
+// cannot deadlock.
 func (t *turns) await(ctx context.Context, keys []string, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

@@ -9,11 +9,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Txn is a transaction. If all comparisons in the field If hold, the operations in the field Then run. Otherwise the
-// operations in the field Else run. Each operation sees the effects of the earlier operations.
+// Txn is a transaction. If all comparisons in Txn.If hold, the operations in Txn.Then run. Otherwise those in
+// Txn.Else run. Each operation sees the effects of the earlier operations.
 //
-// The keys may lie in any shards. Keys with the same {tag} share a shard, which makes a transaction several times
-// cheaper. Below feature level 6, different tags fail with CROSS_SHARD.
+// The keys may lie in any shards. Keys with the same hash {tag} share a shard, which makes a transaction several
+// times cheaper. If the cluster's feature level is below 6, a transaction over keys with different tags fails with
+// CROSS_SHARD.
 type Txn struct {
 	If         []Comparison
 	Then, Else []Op
@@ -29,7 +30,7 @@ func Compare(key []byte, condition WriteOption) Comparison {
 	return Comparison{&kvpb.Compare{Key: bytes.Clone(key), Condition: o.condition}}
 }
 
-// GetOp is [Client.Get] for a [Txn]. It cannot be stale.
+// GetOp returns an operation that reads a key within a [Txn], like [Client.Get]. It does not support stale reads.
 func GetOp(key []byte, options ...ReadOption) Op {
 	var o readOptions
 	for _, option := range options {
@@ -43,8 +44,9 @@ func GetOp(key []byte, options ...ReadOption) Op {
 type TxnResult struct {
 	// Succeeded says that all comparisons held.
 	Succeeded bool
-	// Applied is false if the write at index FailedOp was refused or not applied. The whole branch
-	// was then rolled back, and its reads show the unchanged records.
+	// Applied is false if any write of the chosen branch, Txn.Then or Txn.Else, was refused or not applied. FailedOp
+	// is then the index of that write. In that case none of the branch's writes take effect, and its reads return the
+	// records as they were before the transaction.
 	Applied  bool
 	FailedOp int
 	// Outcomes has one element for each operation of the branch that ran, Txn.Then or Txn.Else.

@@ -16,15 +16,16 @@ type Watch struct {
 	Key, Prefix []byte
 	// Start is inclusive and End exclusive; empty means unbounded.
 	Start, End []byte
-	// WithState yields the present records first, between [EventReset] and [EventReady]. It does so
-	// again whenever the watch cannot resume, instead of failing with [ErrHistoryGone].
+	// WithState makes the watch begin with the current records of all watched keys, between [EventReset] and
+	// [EventReady]. If the watch later cannot resume, it yields all current records again, instead of failing with
+	// [ErrHistoryGone].
 	WithState bool
 	// ResumeToken continues an earlier watch of the same keys, after the event that carried this token.
 	ResumeToken []byte
 	// KeysOnly leaves the values out.
 	KeysOnly bool
-	// ReportOutages adds [EventInterrupted] and [EventCaughtUp], which tell when the events so far may
-	// be out of date.
+	// ReportOutages makes the watch also yield [EventInterrupted] and [EventCaughtUp]. Between these two events, the
+	// caller's view of the keys may be out of date.
 	ReportOutages bool
 }
 
@@ -32,20 +33,23 @@ type Watch struct {
 type EventKind int
 
 const (
-	// EventPut has the key's new record. If Record.ValueOmitted is set, a later event of the key follows.
+	// EventPut reports a write, and carries the key's new record. If the value is left out (Record.ValueOmitted),
+	// another event for the same key follows later.
 	EventPut EventKind = iota + 1
-	// EventDelete and EventExpire have the key and the version of its removal.
+	// EventDelete and EventExpire report that a key was deleted or has expired. They carry the key, and the version
+	// at which it was removed.
 	EventDelete
 	EventExpire
-	// EventReset precedes the current records of the watched keys. The caller must forget the records that it has.
+	// EventReset announces that the watch will now yield the current record of every watched key. The caller must
+	// discard any records that it has kept from earlier events.
 	EventReset
-	// EventReady says that the watch is established, and that all initial records, if requested, have been yielded.
-	// No write after this event is missed.
+	// EventReady says that the watch is established. From here on, the watch reports every write. If Watch.WithState
+	// is set, the keys' current records come before this event.
 	EventReady
 	// EventProgress only carries a new ResumeToken. No such event comes during an outage.
 	EventProgress
-	// EventInterrupted reports that an outage has begun, and Event.Cause says why. Changes may be missing until
-	// [EventCaughtUp], although the changes of available shards can still arrive. This event is yielded only if
+	// EventInterrupted reports that an outage has begun, and Event.Cause says why. Until [EventCaughtUp], some
+	// changes may be missing. Changes from available shards can still arrive. This event is yielded only if
 	// Watch.ReportOutages is set.
 	EventInterrupted
 	// EventCaughtUp reports that the watch is up to date after an outage, or after a start from a ResumeToken. All
@@ -66,18 +70,18 @@ func (k EventKind) String() string {
 type Event struct {
 	Kind EventKind
 	Record
-	// Command names the change of a collection as Redis's keyspace events do, such as "hset". The event
-	// has no elements: read them with [Client.Dump].
+	// Command says how a collection has changed, with the name that Redis's keyspace notifications use, such as
+	// "hset". The event does not carry the collection's elements: read them with [Client.Dump].
 	Command string
-	// ResumeToken, if not nil, resumes a watch exactly after this event. An event with a token comes within a second
-	// of each change.
+	// ResumeToken lets a new watch resume exactly after this event. It is nil in some events. After a change without
+	// a token, another event brings a token within a second.
 	ResumeToken []byte
 	// Cause is the error that has interrupted the watch, in an [EventInterrupted].
 	Cause error
 }
 
-// ErrHistoryGone matches the error of a watch that cannot go on without a gap. Start a new watch that has WithState
-// set and no ResumeToken.
+// ErrHistoryGone means that a watch cannot continue without missing changes, because the cluster no longer has them.
+// Start a new watch that has WithState set and no ResumeToken.
 var ErrHistoryGone = errors.New("history gone")
 
 // Watch yields every change of the selected keys once, until ctx ends or the caller leaves its loop. The changes of
@@ -115,7 +119,7 @@ func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[Event, error] {
 	}
 }
 
-// watcher is the state of a Watch.
+// watcher holds the state of one call of Client.Watch, across its reconnects.
 type watcher struct {
 	client  *Client
 	yield   func(Event, error) bool
@@ -126,15 +130,16 @@ type watcher struct {
 
 	reportOutages bool
 	interrupted   time.Time // when the current outage began; zero if there is no outage
-	behind        bool      // set from an outage, or a start from a resume token, until the watch has caught up
+	behind        bool      // true while the watch has yet to catch up after an outage, or after resuming from a token
 
 	established bool // set once a router has answered
 	ready       bool // set if EventReady has been yielded since the last EventReset
 	attempts    int  // failed attempts since the watch was last up to date
 
-	// A new stream sends the changes after the last resume token again, and these maps filter out the duplicates. The
-	// map recent has the newest version of each key that the current stream has sent since that token. The map
-	// repeats has the versions after the token that earlier streams have already yielded.
+	// These maps filter out duplicate events. After a reconnect, the router resends all changes since the last resume
+	// token. Each map goes from a changed key to the newest version received since that token:
+	//   - "recent" holds the changes received on the current stream.
+	//   - "repeats" holds the changes received on earlier streams, which must not be yielded again.
 	recent, repeats map[string]uint64
 }
 
@@ -171,7 +176,8 @@ func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
 		}
 	}
 	hasToken := len(m.ResumeToken) > 0
-	var last Event // yielded only after the loop, so that it can carry the resume token
+	// The message's last event is held back until after the loop, so that the resume token can be attached to it.
+	var last Event
 	for _, c := range m.Changes {
 		if s.isRepeat(c, hasToken) {
 			continue
@@ -193,10 +199,15 @@ func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
 		s.ready = true
 		last = Event{Kind: EventReady}
 	}
-	if len(s.repeats) > 0 { // resuming from this token would repeat events that were already yielded
+	// After a reconnect, the router resends changes that the caller has already seen. If some of those are still to
+	// come, yield the event without the resume token. A new watch that started from this token would yield those
+	// changes again.
+	if len(s.repeats) > 0 {
 		return last.Kind == 0 || s.yield(last, nil)
 	}
-	// Report no progress while the watch is catching up, because the shards may not have answered.
+	// If there is no event, the code below yields an EventProgress to carry the resume token. Skip that while the
+	// watch is catching up. Some shards may still be unavailable then, and EventProgress must not come during an
+	// outage.
 	if last.Kind == 0 && m.CatchingUp {
 		return true
 	}
@@ -207,8 +218,8 @@ func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
 	return s.yield(last, nil)
 }
 
-// isRepeat reports whether the change was already yielded from an earlier stream. It also remembers the change, in
-// case a later stream sends it again.
+// isRepeat reports whether the change was already yielded before the watch reconnected. It also remembers the change,
+// in case a router sends it again after the next reconnect.
 func (s *watcher) isRepeat(c *kvpb.Change, hasToken bool) bool {
 	if !hasToken && len(s.request.ResumeToken) > 0 {
 		if s.recent == nil {

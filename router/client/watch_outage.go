@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// explainWatch converts the error that has ended the stream of a watch. Such a stream never ends normally, and
-// proxies end streams with all sorts of codes. So any error that is not a known refusal counts as a lost
-// connection.
+// explainWatch converts the error that has ended a watch's stream to an *Error. Any error that is not a known refusal
+// counts as a lost connection, whatever its gRPC code. That is because a watch has no normal end, and proxies use all
+// sorts of codes when they close a stream.
 func explainWatch(ctx context.Context, err error) *Error {
 	switch code := status.Code(err); {
 	case kvpb.DetailOf(err) != nil, ctx.Err() != nil:
@@ -29,7 +29,7 @@ func explainWatch(ctx context.Context, err error) *Error {
 	return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())
 }
 
-// mayRetry reports whether another stream can continue the watch.
+// mayRetry reports whether the watch should reconnect after the given error.
 func (s *watcher) mayRetry(ctx context.Context, failed *Error) bool {
 	switch {
 	case ctx.Err() != nil:
@@ -42,8 +42,8 @@ func (s *watcher) mayRetry(ctx context.Context, failed *Error) bool {
 	return s.established || time.Since(s.since) <= s.client.options.Timeout
 }
 
-// beginOutage logs that an established watch is interrupted, and yields EventInterrupted if the caller wants it.
-// It does so only once for each outage. It returns false if the caller has left its loop.
+// beginOutage logs that an established watch is interrupted, and yields EventInterrupted if Watch.ReportOutages is
+// set. It does so only once for each outage. It returns false if the caller of Watch has stopped iterating.
 func (s *watcher) beginOutage(failed *Error) bool {
 	if !s.established || !s.interrupted.IsZero() {
 		return true
@@ -53,8 +53,8 @@ func (s *watcher) beginOutage(failed *Error) bool {
 	return !s.reportOutages || s.yield(Event{Kind: EventInterrupted, Cause: failed}, nil)
 }
 
-// endOutage is called after each message that brings the watch up to date. If the watch was behind, it yields
-// EventCaughtUp to a caller that wants it. It returns false if the caller has left its loop.
+// endOutage is called after each message that brings the watch up to date. It yields EventCaughtUp if the watch was
+// behind and Watch.ReportOutages is set. It returns false if the caller of Watch has stopped iterating.
 func (s *watcher) endOutage() bool {
 	s.attempts = 0
 	if !s.behind {
@@ -67,11 +67,11 @@ func (s *watcher) endOutage() bool {
 	return !s.reportOutages || s.yield(Event{Kind: EventCaughtUp}, nil)
 }
 
-// watchPauseFactor lengthens the backoff of watches, up to one second. Thousands of watches can fail together, and
-// then all retry.
+// watchPauseFactor makes a watch wait this many times longer before a retry than other calls do, up to one second.
+// The longer pauses spread the retries when thousands of watches fail together.
 const watchPauseFactor = 10
 
-// prepareRetry waits before the next stream. It returns false if ctx has ended.
+// prepareRetry prepares the watch to reconnect, and waits for the backoff. It returns false if ctx has ended.
 func (s *watcher) prepareRetry(ctx context.Context, failed *Error) bool {
 	if errors.Is(failed, ErrHistoryGone) {
 		s.request.ResumeToken = nil

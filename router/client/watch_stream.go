@@ -15,8 +15,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// If gRPC refused a message for its size, all watches of the stream would end. So the client limits the size
-// itself: no valid request exceeds maxWatchRequestBytes, and maxControls such requests fit in one message.
+// These limits keep messages within gRPC's size limit. Several watches share one stream, and an oversized message
+// would end them all.
+//   - maxWatchRequestBytes bounds one watch request, and is enough for any valid request.
+//   - maxControls bounds the number of requests in one message.
 const (
 	maxWatchRequestBytes = 128 << 10
 	maxControls          = 32
@@ -43,16 +45,16 @@ type watchStream struct {
 	token  *token // the authentication token with which the stream was opened
 	cancel context.CancelFunc
 	heard  atomic.Bool   // set if a message has arrived since the last health check
-	due    chan struct{} // tells the sending goroutine that control messages are queued
+	due    chan struct{} // wakes the sending goroutine when messages for the router are queued
 
 	lastID        uint64
 	subscriptions map[uint64]*subscription
 	controls      []*kvpb.WatchControl
 }
 
-// subscription is one watch on a stream. The router sends at most kvpb.WatchWindowBytes that the subscription has not
-// acknowledged. The field inbox can therefore buffer all messages that arrive, and a slow watch never holds up the
-// stream.
+// subscription is one watch on a shared stream. It buffers every message that arrives for it, so a slow watch never
+// holds up the other watches. The buffer is bounded, because the router sends a watch at most kvpb.WatchWindowBytes
+// of unacknowledged data.
 type subscription struct {
 	stream  *watchStream
 	id      uint64
@@ -110,7 +112,8 @@ func (p *watchStreams) close() {
 	}
 }
 
-// enqueue queues a control message for the sending goroutine. The caller must hold s.owner.mu.
+// enqueue queues a message for the router. Such a message starts a watch, cancels it, or acknowledges its events. The
+// caller must hold s.owner.mu.
 func (s *watchStream) enqueue(c *kvpb.WatchControl) {
 	s.controls = append(s.controls, c)
 	notify(s.due)
@@ -146,8 +149,7 @@ func (s *watchStream) receive(ctx context.Context) error {
 	}
 }
 
-// checkHealth ends the stream when its router is unresponsive, which gRPC's keepalive would notice
-// only after 13 s.
+// checkHealth ends the stream when its router becomes unresponsive. gRPC's keepalive would take 13 s to notice that.
 func (s *watchStream) checkHealth(ctx context.Context, channel *grpc.ClientConn) {
 	err := callstream.WatchHealth(ctx, healthCheck(s.conn, channel), &s.heard, func() bool { return true })
 	if errors.Is(err, callstream.ErrStill) {
@@ -155,8 +157,8 @@ func (s *watchStream) checkHealth(ctx context.Context, channel *grpc.ClientConn)
 	}
 }
 
-// send writes the queued control messages to the stream. It ignores errors, because gRPC reports their cause to the
-// goroutine that reads the stream.
+// send writes the queued messages to the router, such as requests to start or cancel a watch. After an error it just
+// returns, because gRPC reports the cause to the goroutine that reads the stream.
 func (s *watchStream) send(ctx context.Context, wire watchWire) {
 	for {
 		select {

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// watchdog tracks a scan or range deletion, which has no time limit as long as it makes
-// progress.
+// watchdog decides when a scan or range deletion is retried, and when it gives up. Such a call has no time limit as
+// long as it makes progress.
 type watchdog struct {
 	client *Client
 	since  time.Time   // when the call last made progress
@@ -39,8 +39,8 @@ func (p *watchdog) deadline(ctx context.Context) time.Time {
 	return until
 }
 
-// try makes an attempt, preferably at another router than the last attempt used. It cancels the attempt if the router
-// becomes unresponsive, because gRPC would detect that too late.
+// try runs the call once, preferably on a different router than last time. It cancels the call if the router becomes
+// unresponsive, because gRPC would take too long to detect that.
 func (p *watchdog) try(ctx context.Context, call func(context.Context, kvpb.KVClient) error) error {
 	e := p.client.pick(p.router)
 	p.router = e
@@ -60,16 +60,16 @@ func (p *watchdog) try(ctx context.Context, call func(context.Context, kvpb.KVCl
 	return err
 }
 
-// attemptFailed converts the error of the last attempt. If the router has refused the authentication token, it also
-// fetches a new token.
+// attemptFailed converts the gRPC error of the last attempt to an *Error. If the router has refused the
+// authentication token, it also fetches a new token.
 func (p *watchdog) attemptFailed(ctx context.Context, err error) *Error {
 	failed := p.client.selection.skipOldRouter(explain(ctx, err), p.router)
 	p.client.tokens.replaceRefused(ctx, failed, p.token, p.deadline(ctx))
 	return failed
 }
 
-// mayResume reports whether a failed call may be tried again, and backs off first. If the router was too old for the
-// call, the other routers are tried without a pause.
+// mayResume reports whether a failed call may be tried again. Before returning true, it sleeps for the backoff. If
+// the call failed because the router is too old, it does not sleep, so that another router is tried at once.
 func (p *watchdog) mayResume(ctx context.Context, failed *Error, attempt int) bool {
 	if isOldRouter(failed.cause) {
 		return attempt < 2*(len(p.client.routers)-1)
@@ -93,8 +93,8 @@ func explain(ctx context.Context, err error) *Error {
 	return failure(err, kvpb.Reason_REASON_UNSPECIFIED, "the stream broke: %s", status.Convert(err).Message())
 }
 
-// closedClient returns the error for an attempt after Client.Close. It is a refusal, whereas gRPC's own error would
-// look like an unknown outcome.
+// closedClient returns the error for a call made after Client.Close. This error says that the call had no effect.
+// gRPC's own error would suggest that the outcome is unknown.
 func closedClient() *Error {
 	return failure(callstream.ErrClosed, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed")
 }

@@ -70,7 +70,7 @@ func writeOf(a *kvpb.WriteAnswer) Write {
 	return Write{}
 }
 
-// written has the getters that the responses to most kinds of write share.
+// written is the common interface of most write responses.
 type written interface {
 	GetApplied() bool
 	GetVersion() uint64

@@ -22,11 +22,13 @@ type writeOptions struct {
 	mistakes
 }
 
-// TTL makes the record expire when the given time has passed after the write is applied. The minimum is 1 ms, so 0
+// TTL makes the record expire after the given time, counted from when the write is applied. The minimum is 1 ms, so 0
 // does not mean "no expiry". Use [Never] for that.
 func TTL(d time.Duration) WriteOption {
 	return func(o *writeOptions) {
-		if d == 0 || d == math.MinInt64 { // time.Until returns the minimum for the zero time
+		// Warn if the caller probably forgot to set the TTL. An unset duration is 0, and time.Until of an unset
+		// time.Time is math.MinInt64.
+		if d == 0 || d == math.MinInt64 {
 			o.warning = warnUnsetTTL
 		}
 		o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(max(1, d.Milliseconds()))}}
@@ -49,7 +51,7 @@ func KeepTTL() WriteOption {
 	return func(o *writeOptions) { o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Keep{Keep: true}} }
 }
 
-// Never removes a record's expiry. It is the default for Expire.
+// Never is an option that makes a record never expire. [Client.Expire] uses it if no other expiry is given.
 func Never() WriteOption {
 	return func(o *writeOptions) { o.expiry = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}} }
 }
@@ -58,7 +60,12 @@ func Never() WriteOption {
 // any time.
 type ExpireWhen = kvpb.ExpireWhen
 
-// Conditions for OnlyWhen. In Redis they are NX, XX, GT, LT, and XX with LT.
+// These are the conditions that [OnlyWhen] can put on an Expire, with the matching options of Redis's EXPIRE:
+//   - WhenNone: the key has no expiry (NX).
+//   - WhenAny: the key has an expiry (XX).
+//   - WhenLater: the new expiry is later than the current one (GT).
+//   - WhenSooner: the new expiry is sooner than the current one (LT).
+//   - WhenCutShort: the key has an expiry, and the new one is sooner (XX LT).
 const (
 	WhenNone     ExpireWhen = kvpb.ExpireWhen_EXPIRE_WHEN_HAS_NONE
 	WhenAny      ExpireWhen = kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE
@@ -67,7 +74,8 @@ const (
 	WhenCutShort ExpireWhen = kvpb.ExpireWhen_EXPIRE_WHEN_CUT_SHORT
 )
 
-// OnlyWhen makes an Expire conditional. Other calls refuse it.
+// OnlyWhen makes an Expire depend on the key's current expiry. Any other kind of write fails if it is given this
+// option.
 func OnlyWhen(w ExpireWhen) WriteOption { return func(o *writeOptions) { o.when = w } }
 
 // IfAbsent applies the write only if the key does not exist.
@@ -127,7 +135,7 @@ func (c *Client) Delete(ctx context.Context, key []byte, options ...WriteOption)
 	return c.write(ctx, DeleteOp(key, options...))
 }
 
-// Expire changes a record's expiry. Applied is false if the key does not exist or a condition
+// Expire changes a record's expiry. In the result, Write.Applied is false if the key does not exist or a condition
 // fails.
 func (c *Client) Expire(ctx context.Context, key []byte, options ...WriteOption) (Write, error) {
 	return c.write(ctx, ExpireOp(key, options...))

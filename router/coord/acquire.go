@@ -16,19 +16,20 @@ var ErrHeld = errors.New("coord: the key is held")
 
 var errNoKey = errors.New("coord: the key is empty: name one")
 
-// contender tries to take a lock, by creating the lock's key with a value that no other process uses. It takes the
-// lock at most once.
+// contender holds the state of one call that tries to take a lock. It takes the lock by creating the lock's key with
+// a unique value. After a success, the contender must not be used again.
 type contender struct {
 	claim *Claim
-	// uncertain is set after a write with an unknown outcome. The key may then have this contender's value, although
-	// the contender does not hold the lock yet.
+	// uncertain is set if an attempt to write the lock's key had an unknown outcome. The key may then exist with this
+	// contender's value, even though the attempt counts as failed.
 	uncertain bool
-	// seen is the version that the key had when the last attempt found it held by another process.
+	// seen is the version of the lock's key at the last attempt, when another process held the lock. While waiting,
+	// the contender ignores deletions of the key with a lower version.
 	seen uint64
 }
 
-// contend takes an exclusive claim on a key. If the key is held, it waits, or returns ErrHeld if the argument wait is
-// false.
+// contend locks a key, and returns the claim on it. If another claim holds the key, the last argument says whether to
+// wait or to return ErrHeld.
 func contend(ctx context.Context, kv *client.Client, key string, owner []byte, o Options, wait bool) (*Claim, error) {
 	c := &contender{claim: &Claim{kv: kv, key: []byte(key), options: o, owner: owner}}
 	err := c.try(ctx)
@@ -42,8 +43,8 @@ func contend(ctx context.Context, kv *client.Client, key string, owner []byte, o
 	return c.claim, nil
 }
 
-// waitAndTry continues after a failed attempt, given that attempt's error. If the key is held, it tries again after
-// each removal of the key. Otherwise it pauses and tries once.
+// waitAndTry tries to take the lock again, after an attempt has failed with the given error. If that error is
+// ErrHeld, it retries each time the lock's key is removed. After any other error it pauses and retries once.
 func (c *contender) waitAndTry(ctx context.Context, last error) error {
 	if !errors.Is(last, ErrHeld) {
 		if !pause(ctx, retryPause()) {
@@ -51,8 +52,8 @@ func (c *contender) waitAndTry(ctx context.Context, last error) error {
 		}
 		return c.try(ctx)
 	}
-	// One watch serves all attempts. It first reports the key's current state, so a release before the watch began is
-	// not missed.
+	// Watch the lock's key, and retry each time it is removed. The watch first reports the key's current state, so a
+	// release before the watch began is not missed.
 	holder := awaited{kv: c.claim.kv, key: c.claim.key, ttl: c.claim.options.TTL}
 	for removal, err := range holder.removals(ctx) {
 		if err != nil {
@@ -68,12 +69,13 @@ func (c *contender) waitAndTry(ctx context.Context, last error) error {
 	return ctx.Err()
 }
 
-// try makes one attempt to take the key. It returns nil if the claim has begun.
+// try makes one attempt to take the lock. It returns nil on success, and ErrHeld if the lock already has another
+// holder.
 func (c *contender) try(ctx context.Context) error {
 	w, err := c.put(ctx, client.IfAbsent())
 	if err == nil && !w.Applied && w.Previous != nil && bytes.Equal(w.Previous.Value, c.claim.owner) {
-		// An earlier attempt has created the key, and it is not known when its TTL began. Write the key again to
-		// restart the TTL.
+		// The key already holds this contender's value, so an earlier attempt has succeeded unnoticed. Write the key
+		// again to restart its TTL, because the contender does not know how much time is left.
 		w, err = c.put(ctx, client.IfValue(c.claim.owner))
 	}
 	if err != nil || w.Applied {
@@ -86,10 +88,12 @@ func (c *contender) try(ctx context.Context) error {
 	return ErrHeld
 }
 
-// put writes the key, and begins the claim if that succeeds in time.
+// put writes the lock's key under the given condition. If the write is applied, the lock is taken, and a background
+// goroutine starts renewing the key's TTL.
 func (c *contender) put(ctx context.Context, condition client.WriteOption) (client.Write, error) {
 	claim, sent := c.claim, time.Now()
-	// Allow the write only half of the claim's validity, so that the other half remains for the first renewal.
+	// Unless it is renewed, the lock is valid for a limited time, counted from when this write is sent. Limit the
+	// write to half of that time, so that the other half remains for the first renewal.
 	writing, cancel := context.WithTimeout(ctx, claim.options.validity()/2)
 	defer cancel()
 	w, err := claim.kv.Put(writing, claim.key, claim.owner, client.TTL(claim.options.TTL), condition)
@@ -102,8 +106,8 @@ func (c *contender) put(ctx context.Context, condition client.WriteOption) (clie
 	return w, err
 }
 
-// withdraw removes the key that a failed attempt may have created, so that other processes need not wait until the
-// key expires.
+// withdraw cleans up after the contender has given up. A write with an unknown outcome may have created the lock's
+// key after all. withdraw deletes that key, so that other processes need not wait for it to expire.
 func (c *contender) withdraw(ctx context.Context) {
 	if !c.uncertain {
 		return
@@ -113,13 +117,13 @@ func (c *contender) withdraw(ctx context.Context) {
 	_, _ = c.claim.kv.Delete(ctx, c.claim.key, client.IfValue(c.claim.owner)) // if this fails, the key expires by itself
 }
 
-// mayPass reports whether another attempt can succeed after the given error.
+// mayPass reports whether an error may be temporary, so that a retry can succeed.
 func mayPass(err error) bool {
 	return errors.Is(err, client.ErrTemporary) || errors.Is(err, client.ErrUnknown)
 }
 
-// gaveUp returns the error for a wait whose context has ended. It quotes the last failure without wrapping it,
-// so that errors.Is does not report the final error as temporary.
+// gaveUp returns the error for a wait whose context has ended. It wraps the context's error, and only quotes the last
+// failure. If it wrapped that failure too, the result could match client.ErrTemporary, and invite a useless retry.
 func gaveUp(ctx context.Context, last error) error {
 	return fmt.Errorf("%w, after: %s", ctx.Err(), last.Error())
 }

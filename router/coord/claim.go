@@ -13,7 +13,8 @@ import (
 )
 
 var (
-	// ErrLost matches the error of a claim whose key is gone or may soon be.
+	// ErrLost means that a claim has ended because its key was removed or overwritten, or could not be renewed in
+	// time. Test for it with errors.Is.
 	ErrLost = errors.New("coord: the claim is lost")
 	// ErrReleased is the error of a claim after Release.
 	ErrReleased = errors.New("coord: the claim is released")
@@ -22,16 +23,17 @@ var (
 	errReplaced = fmt.Errorf("%w: another process has written its key", ErrLost)
 )
 
-// Claim is a process's hold on a key, from Lock, Campaign or Register until it is released or
-// lost. It is safe for concurrent use. A claim that has ended never becomes valid again.
+// Claim is a process's hold on a key. The key has a TTL, which the claim renews in the background. Lock, Campaign and
+// Register each return a claim. It lasts until it is released or lost, and never becomes valid again. It is safe for
+// concurrent use.
 //
-// A store counts the TTL from when it receives a write, and the claim counts from before it sent
-// that write. So the claim ends at least Options.Margin before the key expires, however long the
-// write or its response took, and without comparing the clocks of two machines. A renewal whose
-// outcome is unknown does not count.
+// If renewals fail, the claim ends at least Options.Margin before its key expires. Network delays cannot break this
+// guarantee. The claim's timer starts when a write is sent, and the key's TTL starts later, when the store receives
+// the write. No clocks of different machines are compared. A renewal with an unknown outcome does not extend the
+// claim.
 //
-// Every write after the first has a condition that only the claim's own record meets. So a late
-// renewal or release cannot touch the key of a successor.
+// Renewals and the release apply only if the key still belongs to this claim. If they arrive late, they cannot affect
+// the key's next holder.
 type Claim struct {
 	kv      *client.Client
 	key     []byte
@@ -40,19 +42,21 @@ type Claim struct {
 
 	ctx     context.Context
 	end     context.CancelCauseFunc
-	renewed atomic.Pointer[time.Time] // when the last successful write was sent
+	renewed atomic.Pointer[time.Time] // renewed is when the last successful write or renewal of the key was sent.
 	failure atomic.Pointer[error]     // the error of the last renewal, or nil if it succeeded
 
-	// owner is the key's value if that value is unique to this claim. Otherwise it is nil, and the claim recognizes
-	// its record by the field version. Until the channel stopped is closed, only the goroutine that renews the key
-	// may use that field.
+	// Each renewal checks that the key still belongs to this claim, in one of two ways:
+	//   - For a lock or an election, the key must hold the unique value in c.owner.
+	//   - For a claim from Register, c.owner is nil, and the key's version must equal c.version.
+	//
+	// The renewing goroutine closes c.stopped when it exits. Until then, no other goroutine may use c.version.
 	owner   []byte
 	version uint64
 	stopped chan struct{}
 }
 
-// begin starts to renew the key. Its arguments say when the first write of the key was sent, and which version that
-// write created.
+// begin activates the claim after its key was first written, and starts the goroutine that renews the key's TTL.
+// "sent" is when that write was sent, and "version" is the version that it created.
 func (c *Claim) begin(ctx context.Context, sent time.Time, version uint64) {
 	c.ctx, c.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.fence, c.version = version, version
@@ -62,11 +66,13 @@ func (c *Claim) begin(ctx context.Context, sent time.Time, version uint64) {
 }
 
 // Context returns a context that ends when the claim does, with [Claim.Err] as its cause. Pass it to the work that
-// the claim protects. It inherits the values, but not the deadline, of the context with which the claim was taken.
+// the claim protects. It inherits the values of the context given to Lock, Campaign or Register, but not that
+// context's deadline.
 func (c *Claim) Context() context.Context { return c.ctx }
 
 // Err returns nil while the claim is valid, and afterwards an error that matches [ErrLost] or [ErrReleased]. Err
-// reads the clock. After the process was paused, it therefore notices the loss sooner than [Claim.Context] does.
+// checks the clock on each call, whereas [Claim.Context] waits for a timer. So Err notices a loss sooner when the
+// process resumes from a pause.
 func (c *Claim) Err() error {
 	if c.ctx.Err() == nil && c.remaining() <= 0 {
 		c.lapse()
@@ -83,31 +89,38 @@ func (c *Claim) lapse() {
 	c.end(cause)
 }
 
-// remaining is the time until the claim is lost. It uses whichever of two clocks has advanced more, because the
-// monotonic clock stops while a machine is suspended, and the wall clock can be set back.
+// remaining returns how long the claim stays valid without another renewal. It measures the elapsed time on both the
+// monotonic clock and the wall clock, and takes the larger result. Neither is safe alone: the monotonic clock stops
+// while a machine is suspended, and the wall clock can be set back.
 func (c *Claim) remaining() time.Duration {
 	renewed, now := *c.renewed.Load(), time.Now()
 	return c.options.validity() - max(now.Sub(renewed), now.Round(0).Sub(renewed.Round(0)))
 }
 
-// Fence returns the claim's fencing number. The number is higher than that of every earlier claim on the key, and
-// stays the same while the claim lasts. Send it with each request to a protected resource, which must refuse a lower
-// number than it has seen.
+// Fence returns the claim's fencing number. Each new claim on a key gets a higher number, and keeps it for as long as
+// the claim lasts.
+//
+// Send the number with each request to the resource that the lock protects. The resource must remember the highest
+// number so far, and refuse requests with a lower one.
 func (c *Claim) Fence() uint64 { return c.fence }
 
-// Held returns a transaction condition that is true only while the key belongs to this claim. The condition depends
-// on no clock. The transaction may use any keys, but keys with the {tag} of the claim's key are the cheapest. The
-// condition is never true for a claim of [Register], which is not exclusive.
+// Held returns a condition that makes a transaction succeed only while this claim still holds its key. The condition
+// does not rely on clocks. It is always false for a claim from [Register], because such a claim is not exclusive.
+//
+// The transaction may use any keys. It is cheapest if they have the same hash {tag} as the claim's key, and so are in
+// the same shard.
 func (c *Claim) Held() client.Comparison {
 	if c.owner == nil {
-		return client.Compare(c.key, client.IfVersion(1)) // never true: every record has a higher version
+		// This claim comes from Register. Any process may overwrite its key, so it must not be used as a lock. Return
+		// a condition that is always false: no record ever has version 1.
+		return client.Compare(c.key, client.IfVersion(1))
 	}
 	return client.Compare(c.key, client.IfValue(c.owner))
 }
 
-// Release ends the claim and then removes the key, unless the key now belongs to another claim. Release keeps trying
-// for up to a second after ctx has ended, so it can be deferred with the context of the work. After an error the key
-// expires by itself. Release may be called again, and on a lost claim.
+// Release ends the claim and then removes the key, unless the key now belongs to another claim. It keeps trying for
+// up to a second after ctx has ended, so "defer claim.Release(ctx)" works even if ctx is cancelled. If Release fails,
+// the key expires by itself. It is safe to call Release twice, or on a lost claim.
 func (c *Claim) Release(ctx context.Context) error {
 	ctx, cancel := forCleanup(ctx)
 	defer cancel()
@@ -123,11 +136,11 @@ func (c *Claim) Release(ctx context.Context) error {
 	return nil
 }
 
-// cleanupTimeout bounds the removal of a key after the caller's context has ended.
+// cleanupTimeout is the extra time allowed for deleting a claim's key after the caller's context has ended.
 const cleanupTimeout = time.Second
 
-// forCleanup returns a context that ends cleanupTimeout after the given context does. If the given context has
-// already ended, that time counts from now.
+// forCleanup returns a context that outlives ctx by cleanupTimeout. If ctx has already ended, the timeout counts from
+// now.
 func forCleanup(ctx context.Context) (context.Context, context.CancelFunc) {
 	longer, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
@@ -172,13 +185,15 @@ func (c *Claim) keep() {
 	}
 }
 
-// renew extends the key's life. The client retries until the claim's time is up.
+// renew restarts the TTL of the claim's key. The KV client retries that write for as long as the claim is still
+// valid.
 func (c *Claim) renew() error {
 	// Drop the span from the context. Otherwise all renewals would be added to the trace of the call that took the
 	// claim.
 	ctx := trace.ContextWithSpanContext(c.ctx, trace.SpanContext{})
 	if c.owner == nil {
-		// Let the write finish even if the claim ends, because Release needs the version that this write creates.
+		// This claim comes from Register, so Release needs the key's latest version in order to delete the key. Each
+		// renewal changes that version. So wait for the renewal's response, even if the claim ends meanwhile.
 		ctx = context.WithoutCancel(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.remaining())

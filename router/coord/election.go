@@ -10,10 +10,10 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Election chooses one leader among the processes that campaign on one key, and lets any process
-// see the leader. It is safe for concurrent use.
+// Election chooses one leader among the processes that campaign on one key, and lets any process see the leader. It
+// is safe for concurrent use.
 //
-// The key's value is the ID of the leader's claim, a space, and the leader's value.
+// The key holds "<ID> <value>": the random ID of the leader's claim, and the value that the leader gave to Campaign.
 type Election struct {
 	kv      *client.Client
 	key     string
@@ -22,7 +22,7 @@ type Election struct {
 
 // Leader is the winner of an election. The zero value means that there is none.
 type Leader struct {
-	// ID differs for each term, even if the same process wins again.
+	// ID identifies one period of leadership. It changes with each election, even if the same process wins again.
 	ID string
 	// Value is what the leader gave to Campaign, such as its address.
 	Value string
@@ -33,8 +33,8 @@ func NewElection(kv *client.Client, key string, o Options) *Election {
 	return &Election{kv: kv, key: key, options: o}
 }
 
-// Campaign waits until this process leads, also through outages, or until ctx ends. The process
-// leads while the claim lasts, and resigns with [Claim.Release].
+// Campaign waits until this process is the leader, or until ctx ends. It keeps waiting during outages of the cluster.
+// The process leads while the returned claim lasts, and resigns with [Claim.Release].
 func (e *Election) Campaign(ctx context.Context, value string) (*Claim, error) {
 	return NewMutex(e.kv, e.key, e.options).acquire(ctx, rand.Text()+" "+value, true)
 }
@@ -48,15 +48,15 @@ func (e *Election) Leader(ctx context.Context) (Leader, error) {
 	return leaderOf(record.Value), nil
 }
 
-// Observe yields the present leader and then each change, until ctx ends. Between two leaders it may yield the zero
-// value. It continues through outages without reporting them, and may skip a leader whose term ended before the watch
-// caught up. An error ends the iteration.
+// Observe yields the current leader, and then each new leader, until ctx ends. While there is no leader, it may yield
+// the zero Leader. It may miss a leader that was quickly replaced. Outages of the cluster are not reported, and do
+// not end the iteration. If Observe yields an error, the iteration ends.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[Leader, error] {
 	return valuesOf(e.views(ctx, false))
 }
 
-// Follow is like [Election.Observe], for a process that must know when it is cut off from the cluster. It also yields
-// a [View] at the beginning and at the end of each outage.
+// Follow yields the current leader and then each change, like [Election.Observe]. It also yields at the beginning and
+// at the end of each outage, so that a process knows when it is cut off from the cluster.
 func (e *Election) Follow(ctx context.Context) iter.Seq2[View[Leader], error] {
 	return e.views(ctx, true)
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// events calls Client.Watch with WithState set, so the current records come first, and come again if the change
-// history is lost. Unlike Client.Watch, it waits for a cluster that is down at the start.
+// events runs a watch. It yields the keys' current records first, and then their changes. If the watch falls too far
+// behind to resume, it starts over with the current records. Unlike Client.Watch, this function keeps retrying if the
+// cluster is down at the start.
 func events(ctx context.Context, kv *client.Client, w client.Watch) iter.Seq2[client.Event, error] {
 	w.WithState = true
 	return func(yield func(client.Event, error) bool) {
@@ -32,7 +33,8 @@ func events(ctx context.Context, kv *client.Client, w client.Watch) iter.Seq2[cl
 	}
 }
 
-// follower passes the events of a watch to a function, on a goroutine of its own.
+// follower runs a watch on a separate goroutine, and passes its events to a callback. It has nothing to do with Raft
+// followers.
 type follower struct {
 	cancel context.CancelFunc
 	ended  chan struct{}

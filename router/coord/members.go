@@ -10,17 +10,19 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// pausePerMember, multiplied by the number of members, is the pause between two maps that Members yields. Copying a
-// member takes about 0.1 µs and each map is copied twice, so the pause limits copying to a tenth of a core. With
-// 10,000 members the pause is 20 ms.
+// pausePerMember limits the CPU time that [Members] spends on copying its map of watched keys. After yielding a map,
+// Members pauses this long per key, which makes 20 ms for 10,000 keys. Each yield needs two copies at about 0.1 µs
+// per key each, so copying uses at most a tenth of a core.
 const pausePerMember = 2 * time.Microsecond
 
-// Members yields a map of the keys with a prefix and their values, at first and after changes, until ctx ends. One
-// map may combine several changes, so a key that comes and goes quickly may never appear. A renewal does not count as
-// a change. The caller owns each map, but must not modify its values.
+// Members watches the keys that have the given prefix, until ctx ends. It yields a map from these keys to their
+// values, once at the start and again after changes. One map may combine several changes, so a short-lived key may
+// never appear. Renewing a key's TTL does not count as a change. The caller may modify each map, but not the byte
+// slices in it. An error ends the iteration.
 //
-// Members continues through outages without reporting them, and the last map stays the newest. While it catches up, a
-// new value of more than 32 bytes may appear only when its key is next renewed. An error ends the iteration.
+// Outages of the cluster are not reported, so the last map may be out of date. After an outage, Members replays the
+// changes that it has missed. The replay may omit values longer than 32 bytes. Such a value appears when its key's
+// TTL is next renewed.
 func Members(ctx context.Context, kv *client.Client, prefix string) iter.Seq2[map[string][]byte, error] {
 	return valuesOf(memberViews(ctx, kv, client.Watch{Prefix: []byte(prefix)}))
 }
@@ -59,10 +61,10 @@ func memberViews(ctx context.Context, kv *client.Client, w client.Watch) iter.Se
 	}
 }
 
-// roster is the local copy of the members. A background goroutine keeps updating it while the caller of Members is
-// busy.
+// roster is the local copy of the keys and values that Members watches. A background goroutine keeps it current, even
+// while the caller of Members is busy.
 type roster struct {
-	changed chan struct{} // signals that the copy has changed; buffers one signal
+	changed chan struct{} // signals that the watched keys have changed; buffers one signal
 
 	mu     sync.Mutex
 	mirror mirror

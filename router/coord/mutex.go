@@ -20,18 +20,17 @@ type Mutex struct {
 	fair    bool
 }
 
-// NewMutex returns a lock that uses only the given key. It does not contact the cluster. At each release all waiters
-// try to take the lock and any of them may win, so this lock suits only a few contenders.
+// NewMutex returns a lock on the given key, without contacting the cluster. The lock has no queue. At each release,
+// all waiters try to take it and any of them may win. If many processes compete, use [NewFairMutex] instead.
 func NewMutex(kv *client.Client, key string, o Options) *Mutex {
 	return &Mutex{kv: kv, key: key, options: o}
 }
 
-// NewFairMutex returns a lock whose waiters get it in the order of their arrival. It does not contact the cluster.
-// Each waiter has a key with the prefix key + "/waiters/", so the user needs read and write permission on that prefix
-// too.
+// NewFairMutex returns a lock that waiters get in the order of their arrival. It does not contact the cluster. Each
+// waiter writes a key under "<key>/waiters/", so the user needs read and write permission on that prefix too.
 //
-// A fair mutex and a mutex of [NewMutex] on the same key exclude each other and share their fencing numbers. But the
-// mutex of [NewMutex] does not wait for its turn.
+// A fair mutex and a plain one from [NewMutex] may use the same key. They then exclude each other and share one
+// sequence of fencing numbers, but the plain mutex jumps the queue.
 func NewFairMutex(kv *client.Client, key string, o Options) *Mutex {
 	return &Mutex{kv: kv, key: key, options: o, fair: true}
 }
@@ -48,7 +47,7 @@ func (m *Mutex) TryLock(ctx context.Context) (*Claim, error) {
 	return m.acquire(ctx, rand.Text(), false)
 }
 
-// acquire claims the key with a value that no other claim has.
+// acquire takes the lock by writing the owner's ID to the lock's key. Each call must use a different ID.
 func (m *Mutex) acquire(ctx context.Context, owner string, wait bool) (claim *Claim, err error) {
 	o := m.options.withDefaults()
 	if err := o.validate(); err != nil {

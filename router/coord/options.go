@@ -8,21 +8,22 @@ import (
 
 // Options configures a claim. The zero value selects the defaults.
 type Options struct {
-	// TTL is how long the key outlives its last renewal. It is therefore the longest that others wait after a holder
-	// dies. The default of 10 s lets a claim outlast a Raft election and a switch to another router.
+	// TTL is the lifetime of a claim's key, and each renewal restarts it. If the holder dies, other processes wait at
+	// most this long. The default of 10 s lets a claim outlast a Raft election and a switch to another router.
 	TTL time.Duration
-	// Margin applies when a claim cannot be renewed: the claim ends this long before its key expires. The margin
-	// covers the difference between the clocks of stores, and the time that the holder needs to stop. The default is
-	// one second plus a tenth of the TTL.
+	// Margin is a safety gap between two holders of a key. If renewals fail, the holder's claim ends this long before
+	// the key expires. The margin must cover the clock skew between stores, and the time that the holder needs to
+	// stop its work. The default is one second plus a tenth of the TTL.
 	Margin time.Duration
 }
 
-// clockSkew is how far a shard's time can jump when its leader changes. The clocks of the old and the new leader
-// may each differ from the cluster's median by the default of --max-clock-skew.
+// clockSkew is how far a shard's time can jump when its leader changes. It is twice the default of --max-clock-skew,
+// because the clocks of the old and the new leader may be off in opposite directions.
 const clockSkew = time.Second
 
-// minValidity is the least that the TTL minus the margin may be. It leaves time for a write, and keeps renewals from
-// running in a tight loop.
+// minValidity is the lowest allowed value of Options.TTL - Options.Margin. That difference is how long a claim lasts
+// without a renewal. With a lower value, renewals would run in a tight loop, and might not finish before the claim
+// ends.
 const minValidity = 100 * time.Millisecond
 
 func (o Options) withDefaults() Options {
@@ -38,9 +39,9 @@ func (o Options) validate() error {
 	return nil
 }
 
-// validity returns how long a claim lasts, counted from the moment when its last successful write was sent.
+// validity returns how long a holder may rely on its claim after sending a successful write or renewal of the key.
 func (o Options) validity() time.Duration { return o.TTL - o.Margin }
 
-// renewAfter returns the time between two renewals of a claim. It leaves three quarters of the claim's validity for a
-// renewal and its retries.
+// renewAfter returns the time between two renewals of a claim's key. It is a quarter of the time for which the claim
+// stays valid, so the other three quarters remain for the renewal and its retries.
 func (o Options) renewAfter() time.Duration { return o.validity() / 4 }

@@ -12,51 +12,57 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// queue puts the waiters of a lock in order, as in Lamport's bakery algorithm.
+// queue puts the waiters of a lock in order, as in Lamport's bakery algorithm. Each waiter has a slot, which is a key
+// with a TTL. The slot holds the waiter's ticket, a number that gives its place in the queue.
 //
-//  1. A waiter reads the queue, and takes a ticket above all that it has seen.
-//  2. It claims a free slot, which is a key with a TTL, and writes the ticket there.
-//  3. While the queue has a lower ticket, the waiter waits for the removal of the nearest lower ticket.
-//  4. It claims the lock's key, as a waiter without a queue does, and releases its slot.
+//  1. A new waiter scans the slots, and picks a ticket higher than all that it sees.
+//  2. It writes that ticket to a free slot.
+//  3. While any slot has a lower ticket, it waits for the waiter just ahead of it to leave.
+//  4. It takes the lock's key, as a plain mutex does, and releases its slot.
 //
-// The queue decides only which waiter tries next. Exclusion and fencing numbers come from the lock's key alone. They
-// therefore hold even against processes that ignore the queue. They also hold if two waiters take their tickets at
-// the same time, and both think that they are first.
+// The queue decides only which waiter tries next. Mutual exclusion and fencing numbers depend on the lock's key
+// alone. So the lock is safe even if a process ignores the queue, or if two waiters both think that they are first.
 //
-// A scan is no snapshot, but it yields each key that exists throughout. A new waiter thus sees every waiter that
-// already had a slot, and takes a higher ticket.
+// The scan in step 1 is not a snapshot, but it returns every key that exists from its start to its end. A new waiter
+// thus sees every waiter that already had a slot.
 //
-// The ticket is the slot's value and not its name, because a scan steps over every deleted key until a compaction.
-// Slots reuse a few names, so the cost of a scan does not grow with the number of past waiters.
+// Slots reuse a few key names, instead of being named after their tickets. A scan must skip each deleted key until
+// RocksDB compacts it, so unique names would make scans slower with every past waiter.
 type queue struct {
 	kv      *client.Client
 	lock    string
 	options Options
 }
 
-// waiter is one process in a lock's queue: the key that it occupies (its slot), and its ticket.
+// waiter is one process in a lock's queue. Its slot is the key that it has written to join the queue.
 type waiter struct {
 	slot []byte
-	// ticket is a number and a random ID, which breaks ties. Tickets are ordered as strings.
+	// ticket gives the waiter's place in the queue. It is a number, followed by a random ID to break ties. Tickets
+	// are compared as strings.
 	ticket string
 }
 
 const (
-	// A ticket has 32 bytes in all, because the events of a watch may omit a longer value.
+	// These are the lengths of the two parts of a ticket: a hexadecimal number and a random ID. A ticket gives a
+	// waiter's place in the lock's queue. It must fit in 32 bytes, because waiters read each other's tickets from
+	// watch events, which may omit longer values.
 	ticketDigits, ticketIDBytes = 12, 20
-	// A waiter picks its slot among slotsPerWaiter times as many slots as there are waiters, but among at least
-	// minSlots. The chosen slot is therefore usually free.
+	// To join a lock's queue, a waiter picks one of a limited number of keys, called slots. It chooses among
+	// slotsPerWaiter times as many slots as there are waiters, and among at least minSlots. So the chosen slot is
+	// usually free.
 	minSlots, slotsPerWaiter = 64, 4
 )
 
-// prefix returns the prefix of the slots' keys. Its {tag} puts all slots into the lock's shard, so a scan of them
-// reads only that shard.
+// prefix returns the common prefix of the waiters' keys. Its hash {tag} puts all these keys into the lock's shard, so
+// a scan of them reads only that shard.
 func (q queue) prefix() string { return q.lock + "/waiters/{" + q.lock + "}/" }
 
-// acquire joins the queue, and takes the lock when it is this waiter's turn. If the argument wait is false, it does
-// not join, and returns ErrHeld if the lock has a holder or a waiter.
+// acquire joins the queue, and takes the lock when it is this waiter's turn. If told not to wait, it does not join,
+// and returns ErrHeld if the lock has a holder or a waiter.
 func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, error) {
-	var ticket string // kept when a slot is lost in an outage, so that the waiter keeps its place
+	// The ticket is this waiter's place in the queue. It is chosen once, outside the retries. If an outage makes the
+	// waiter's queue entry expire, the waiter thus rejoins at the same place.
+	var ticket string
 	for {
 		var claim *Claim
 		waiters, err := q.read(ctx)
@@ -71,7 +77,9 @@ func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, er
 			claim, err = q.waitInSlot(ctx, q.pickSlot(len(waiters)), ticket, owner)
 		}
 		switch {
-		case errors.Is(err, ErrHeld): // another waiter has the slot
+		// Here ErrHeld means that another waiter already has the slot (the key in the queue) that pickSlot chose.
+		// Pick again at once.
+		case errors.Is(err, ErrHeld):
 		case !errors.Is(err, ErrLost) && !mayPass(err):
 			return claim, err
 		case !pause(ctx, retryPause()):
@@ -80,7 +88,8 @@ func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, er
 	}
 }
 
-// read returns the waiters in no order. It leaves out keys that hold no ticket.
+// read returns the waiters in the lock's queue, unsorted. It skips any key whose value is not a ticket (a place in
+// the queue).
 func (q queue) read(ctx context.Context) ([]waiter, error) {
 	var waiters []waiter
 	for record, err := range q.kv.Scan(ctx, client.Range{Prefix: []byte(q.prefix()), WithTypes: true}) {
@@ -111,7 +120,8 @@ func ticketAfter(waiters []waiter) string {
 	return fmt.Sprintf("%0*x%s", ticketDigits, highest+1, rand.Text()[:ticketIDBytes])
 }
 
-// numberOf returns the number in a ticket, or zero if the string is not a ticket.
+// numberOf returns the number at the start of a ticket, which gives a waiter's place in the queue. It returns zero if
+// the string is not a ticket.
 func numberOf(ticket string) uint64 {
 	if len(ticket) != ticketDigits+ticketIDBytes {
 		return 0
@@ -124,8 +134,11 @@ func (q queue) pickSlot(waiters int) string {
 	return q.prefix() + strconv.Itoa(mathrand.N(max(minSlots, slotsPerWaiter*waiters)))
 }
 
-// waitInSlot joins the queue by writing the ticket to the given key (the slot), waits for its turn, and takes the
-// lock. It returns ErrHeld if another waiter has the slot, and ErrLost if it loses the slot while waiting.
+// waitInSlot joins the lock's queue, waits until it is first, and takes the lock. Each waiter occupies one key,
+// called a slot. The slot's value is the waiter's ticket, and tickets decide the order of the queue.
+//
+// The error is ErrHeld if another waiter occupies the given key. It is ErrLost if the slot is lost during the wait,
+// for example by expiring.
 func (q queue) waitInSlot(ctx context.Context, key, ticket string, owner []byte) (*Claim, error) {
 	slot, err := contend(ctx, q.kv, key, []byte(ticket), q.options, false)
 	if err != nil {
@@ -146,7 +159,7 @@ func (q queue) waitInSlot(ctx context.Context, key, ticket string, owner []byte)
 	return claim, err
 }
 
-// awaitTurn returns once no waiter has a lower ticket.
+// awaitTurn waits until this waiter is first in the lock's queue. The waiter with the lowest ticket is first.
 func (q queue) awaitTurn(ctx context.Context, ticket string) error {
 	for {
 		waiters, err := q.read(ctx)

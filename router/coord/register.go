@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Register writes a key that lives as long as the returned claim. If the process dies, the key expires within one
-// TTL. The value is stored unchanged, for readers in any language.
+// Register writes a key with a TTL, and renews it until the returned claim ends. If the process dies, the key expires
+// within one TTL. The value is stored without any encoding, so clients in any language can read it.
 //
-// The claim is not exclusive. Register overwrites an existing key, so that a restarted process need not wait for its
-// old key to expire. The earlier claim is lost at its next renewal.
+// Unlike a lock, Register overwrites an existing key, so that a restarted process need not wait for its old key to
+// expire. The key's previous holder loses its claim when it next tries to renew the key.
 func Register(ctx context.Context, kv *client.Client, key string, value []byte, o Options) (*Claim, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {
@@ -31,11 +31,12 @@ func Register(ctx context.Context, kv *client.Client, key string, value []byte, 
 	return claim, nil
 }
 
-// StayRegistered keeps a key registered until ctx ends, and then removes it. Whenever the claim is lost, it calls the
-// callback, unless that is nil, and registers again as soon as it can. If another process has overwritten the key,
-// StayRegistered waits until the key is gone.
+// StayRegistered keeps a key registered until ctx ends, and then removes it. Whenever the registration is lost, it
+// calls the optional callback and registers again as soon as it can. If another process has overwritten the key,
+// StayRegistered first waits until the key is gone.
 //
-// It returns the result of the removal, or a permanent refusal such as PERMISSION_DENIED.
+// It returns the error of the final removal, if any. It returns early on a permanent refusal such as
+// PERMISSION_DENIED.
 func StayRegistered(ctx context.Context, kv *client.Client, key string, value []byte, o Options, lost func(error)) error {
 	for {
 		claim, err := Register(ctx, kv, key, value, o)

@@ -11,28 +11,32 @@ import (
 )
 
 const (
-	// anyVersion is used as the version of a key's removal if the real version is unknown, because no watch event has
-	// reported it.
+	// anyVersion is a placeholder for "the key is gone, but the version of its deletion is unknown". A process that
+	// waits for a lock ignores deletions with an outdated version. The placeholder is the highest possible version,
+	// so that it is never ignored.
 	anyVersion = math.MaxUint64
-	// minReadPause is the minimum time between two reads of a record that is about to expire.
+	// A waiting process polls a key, such as a lock's, around the time when the key should expire. minReadPause is
+	// the shortest pause between two of those reads.
 	minReadPause = 20 * time.Millisecond
 )
 
-// awaited is a record whose removal a process waits for.
+// awaited lets a process wait until a key is deleted or expires. An example is the key of a lock that another process
+// holds.
 //
-// The process watches the key. The event of an expiry comes only when the store removes the record, which takes
-// seconds if many keys expire together. A read shows the expiry at once, so the process also reads the key at the
-// record's expiry time.
+// The process watches the key. But a watch reports an expiry only when the store removes the record, which takes
+// seconds if many keys expire together. A read shows the expiry at once, so the process also reads the key at its
+// expiry time.
 type awaited struct {
 	kv  *client.Client
 	key []byte
-	// value, if not nil, identifies the awaited record. If the key has another value, the record counts as removed.
+	// value is optional. If it is set, the key also counts as removed once it holds any other value.
 	value []byte
-	// ttl is the longest time between two reads of a record that has an expiry and is not renewed.
+	// ttl is the TTL that the record is expected to have. It caps the pause between two reads that check whether the
+	// record has expired.
 	ttl time.Duration
 }
 
-// awaitRemoval returns once the record is gone.
+// awaitRemoval waits until the record under a.key is deleted or expires.
 func (a awaited) awaitRemoval(ctx context.Context) error {
 	for _, err := range a.removals(ctx) {
 		return err
@@ -40,8 +44,8 @@ func (a awaited) awaitRemoval(ctx context.Context) error {
 	return nil
 }
 
-// removals yields the version of each removal of the record, or anyVersion if that version is unknown. It may report
-// a removal twice.
+// removals yields a version whenever a.key is deleted or expires. This is the version of that change, or anyVersion
+// if it is unknown. The same removal may be reported twice.
 func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
 	return func(yield func(uint64, error) bool) {
 		sightings := make(chan sighting)
@@ -61,7 +65,9 @@ func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
 			}
 			switch {
 			case err != nil:
-				due = time.After(time.Second) // Read again later. If the failure is permanent, the watch reports it.
+				// The read has failed, so try again in a second. The error need not be reported here. If its cause is
+				// permanent, the watch on the key fails too, and the select above yields that error.
+				due = time.After(time.Second)
 			case !seen.expiry.IsZero():
 				due = time.After(a.readPause(seen.expiry))
 			default:
@@ -74,14 +80,16 @@ func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
 	}
 }
 
-// sighting is the state of the awaited record, as a watch event or a read has shown it.
+// sighting is one observation of a key, made while waiting for the key to disappear. It comes from a watch event or a
+// read. It says either that the key is gone, or when the key will expire.
 type sighting struct {
-	removal uint64    // the version of the removal; zero if the record exists
+	removal uint64    // the version at which the record was deleted or expired; zero if it still exists
 	expiry  time.Time // when the record expires, if it exists
 }
 
-// report returns a handler of watch events. The handler sends the record's state to the channel, at first and after
-// each change.
+// report returns a callback that turns the watch events of a.key into sightings, and sends them to the channel. A
+// sighting says either that the key is gone, or when it will expire. The callback sends one when the watch is
+// established, and another after each change.
 func (a awaited) report(sightings chan<- sighting) func(context.Context, client.Event) {
 	var ready bool
 	var last sighting
@@ -126,9 +134,11 @@ func (a awaited) sightingOf(r client.Record) sighting {
 	return sighting{expiry: r.Expiry}
 }
 
-// readPause returns how long to wait before reading the record again: until its expiry by this machine's clock. That
-// clock may be wrong. If the clock is ahead, the pause is as long as the record seems overdue, and so doubles with
-// each read. If the clock is behind, the TTL bounds the pause.
+// readPause returns how long to wait before checking again whether the record has expired. Normally that is the time
+// until its expiry, but this machine's clock may be wrong:
+//   - If the clock is ahead, the record seems overdue. A record that is 1 s overdue is checked again after 1 s, then
+//     after 2 s, and so on.
+//   - If the clock is behind, the expiry seems too far away. So the pause is capped at the TTL.
 func (a awaited) readPause(expiry time.Time) time.Duration {
 	return max(minReadPause, min(time.Until(expiry).Abs(), a.ttl))
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// View is what a process knows of some keys.
+// View is a process's local copy of watched state, such as an election's leader. It also says whether that copy may
+// be out of date.
 type View[T any] struct {
 	Value T
 	// Stale is nil while the process is in touch with the cluster. Otherwise it is the cause of the outage, and the
@@ -27,14 +28,16 @@ func valuesOf[T any](views iter.Seq2[View[T], error]) iter.Seq2[T, error] {
 	}
 }
 
-// mirror holds the values of the watched keys. The zero value has seen no event.
+// mirror is a local copy of the watched keys and their values, built from a watch's events. The zero value is ready
+// to use.
 type mirror struct {
 	values  map[string][]byte // nil until the watch has delivered all initial records
 	loading map[string][]byte // collects the new values between EventReset and EventReady
 	stale   error
 }
 
-// apply applies an event, and reports whether m.values or m.stale has changed. The renewal of a key changes neither.
+// apply updates the local copy of the watched keys with an event. It returns true if a key or a value has changed. It
+// also returns true at the beginning and the end of an outage. Renewing a key's TTL does not count as a change.
 func (m *mirror) apply(event client.Event) bool {
 	switch event.Kind {
 	case client.EventReset:
@@ -63,7 +66,9 @@ func applyChange(values map[string][]byte, event client.Event) (changed bool) {
 	case event.Kind != client.EventPut:
 		delete(values, key)
 		return present
-	case event.ValueOmitted: // skip the event, because a later event of this key follows
+	// Skip an event whose value was omitted. That is safe, because such an event is always followed by another one
+	// for the same key.
+	case event.ValueOmitted:
 		return false
 	}
 	values[key] = event.Value

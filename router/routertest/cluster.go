@@ -15,13 +15,12 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Script lets a test respond in place of a store. If the Script returns false, the shard handles the request
-// normally. If it returns true, its response is sent, or nothing if the response is nil. The Script may call its
-// argument apply to execute the request regardless of leadership.
+// Script is a test's hook that intercepts the requests to a fake store. If it returns false, the shard handles the
+// request normally. If it returns true, the store sends the hook's response, or nothing if that is nil. The hook may
+// call "apply" to execute the request, even on a store that is not the leader.
 type Script func(store ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool)
 
-// Cluster is a set of stores and shards, and the placement driver that knows
-// them.
+// Cluster is a fake cluster for tests of a router. It has stores, shards and a placement driver.
 type Cluster struct {
 	Stores []*Store // store n is Stores[n-1]
 
@@ -30,16 +29,17 @@ type Cluster struct {
 	lastID ident.ShardID
 	script Script
 	hints  bool
-	// oneHashOnly makes the shards refuse transactions over several hashes, as they do below feature level 6.
+	// oneHashOnly makes the shards refuse any transaction whose keys have different hashes, as real shards do below
+	// feature level 6.
 	oneHashOnly bool
 	// requests counts the requests that each store has received.
 	requests map[ident.StoreID]int
-	// waits holds a cancel function for each Wait request that a store holds, by the ID of the Wait.
+	// waits holds a cancel function for each request that is waiting for a key to change, by the wait's ID.
 	waits map[uint64]context.CancelFunc
 	// messages counts the messages that all stores have received.
 	messages atomic.Int64
 
-	// changed is closed and replaced when the placement driver has routes to send.
+	// changed is closed and replaced to make the fake placement driver send the routes to the routers.
 	changed chan struct{}
 	pdTerm  uint64
 	version uint64
@@ -60,8 +60,8 @@ type shard struct {
 	children []*shard
 }
 
-// New starts the stores, divides the hash space into shards and publishes the routes. The stores take turns in
-// leading the shards.
+// New starts the fake stores, divides the hash space into shards and publishes the routes. The shards' leaders are
+// assigned to the stores round-robin.
 func New(t testing.TB, stores, shards int) *Cluster {
 	t.Helper()
 	return newCluster(stores, shards, func(c *Cluster, id ident.StoreID) *Store { return newStore(t, c, id) })
@@ -109,7 +109,8 @@ func (c *Cluster) Reshape(id ident.ShardID, generation uint32, version uint64) {
 	s.epoch.Generation, s.epoch.Version = generation, version
 }
 
-// Hints sets whether a store that does not lead a shard names the leader in its refusal.
+// Hints turns leader hints on or off. With hints on, a follower that refuses a request tells the router which store
+// is the leader.
 func (c *Cluster) Hints(on bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -228,7 +229,7 @@ func (p Placement) AttachRouter(ctx context.Context, _ *pdpb.RouterReport) error
 	return ctx.Err()
 }
 
-// Trouble is always nil.
+// Trouble returns nil, because this fake placement driver is always reachable.
 func (p Placement) Trouble() error { return nil }
 
 func (p Placement) update() (*pdpb.RouteUpdate, chan struct{}) {
@@ -244,22 +245,22 @@ func (p Placement) update() (*pdpb.RouteUpdate, chan struct{}) {
 	return u, p.changed
 }
 
-// Unreachable is a placement driver that is down.
+// Unreachable is a fake placement driver that behaves as if it were down.
 type Unreachable struct{}
 
-// WatchRoutes waits for ctx.
+// WatchRoutes sends no routes, and blocks until ctx ends.
 func (Unreachable) WatchRoutes(ctx context.Context, _ func(*pdpb.RouteUpdate)) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-// AttachRouter waits for ctx.
+// AttachRouter does nothing, and blocks until ctx ends.
 func (Unreachable) AttachRouter(ctx context.Context, _ *pdpb.RouterReport) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
 
-// Trouble always returns an error.
+// Trouble returns an error which says that the placement driver cannot be reached.
 func (Unreachable) Trouble() error {
 	return errors.New("placement driver unreachable: connection refused")
 }

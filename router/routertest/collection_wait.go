@@ -7,14 +7,15 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Waits counts the Waits that the stores hold.
+// Waits returns how many Wait requests are open at the stores. A Wait asks a store to answer once a key has changed.
 func (c *Cluster) Waits() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.waits)
 }
 
-// beginWait registers a Wait request. The returned context ends when the stream ends, or when endWait is called.
+// A Wait request blocks in the store until a key changes. beginWait registers such a request, so that endWait can
+// cancel it by its ID. The returned context ends on that cancellation, or when the stream ends.
 func (c *Cluster) beginWait(stream context.Context, id uint64) context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -32,7 +33,8 @@ func (c *Cluster) endWait(id uint64) {
 	}
 }
 
-// serveWait answers a Wait when its key has changed, its shard refuses it, or it has timed out or been cancelled.
+// serveWait serves a request that waits for a key to change. It responds once the key has changed, the shard refuses
+// the request, or the request times out or is cancelled.
 func (s *Store) serveWait(ctx context.Context, r *kvpb.Request, send func(*kvpb.Responses) error) {
 	until := time.Now().Add(time.Duration(min(r.GetWait().WaitMs, r.TimeoutMs/2)) * time.Millisecond)
 	answer := s.cluster.Answer(s.ID, r)

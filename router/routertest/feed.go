@@ -14,8 +14,8 @@ func (s *Store) servePage(ctx context.Context, r *kvpb.Request, send func(*kvpb.
 	}
 }
 
-// awaitPage answers a request for a page of changes once the shard's position has advanced or the request's wait has
-// timed out. It returns nil if there is no response.
+// awaitPage answers a long poll for a shard's changes. It waits until the shard's version exceeds the version in the
+// request, or until the poll times out. It returns nil if the store must not respond.
 func (c *Cluster) awaitPage(ctx context.Context, s *Store, r *kvpb.Request) *kvpb.Response {
 	ask := r.GetFeedPage()
 	until := time.Now().Add(time.Duration(min(ask.WaitMs, r.TimeoutMs/2)) * time.Millisecond)
@@ -29,7 +29,8 @@ func (c *Cluster) awaitPage(ctx context.Context, s *Store, r *kvpb.Request) *kvp
 	return nil
 }
 
-// ForgetHistory makes the shard of a key lose the changes that it has recorded, and writes the key.
+// ForgetHistory erases the history of changes in the shard that owns the key. It then writes the given value to the
+// key.
 func (c *Cluster) ForgetHistory(key, value string) {
 	id := c.ShardOf(key)
 	c.mu.Lock()

@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Inspect executes a request on the data of a shard, even if that has no leader or has split.
+// Inspect executes a request directly on a shard's data, even if the shard has no leader or has split.
 func (c *Cluster) Inspect(id ident.ShardID, r *kvpb.Request) *kvpb.Response {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -35,7 +35,8 @@ func (c *Cluster) Answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	if refusal := c.unavailable(store, s, r); refusal != nil {
 		return Refuse(refusal)
 	}
-	// A snapshot that is pinned for a cut stays readable after its shard's leader or epoch has changed.
+	// Serve the requests that belong to a cut before checking the leader and the epoch. A store's snapshot for a cut
+	// stays readable after the shard's leader or epoch has changed.
 	if answer := s.data.Cut(store, r); answer != nil {
 		return answer
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// mergedPage serves a page of the target and of those other shards that the store leads.
+// mergedPage serves one scan page with the records of several shards, in key order. It reads the target shard and the
+// other shards that the request lists. It leaves out any shard that the store cannot serve.
 func (c *Cluster) mergedPage(store ident.StoreID, target *shard, r *kvpb.Request) *kvpb.Response {
 	ask := r.GetScanPage()
 	page := &kvpb.ScanPageResponse{Merged: true}

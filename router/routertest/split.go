@@ -20,8 +20,8 @@ func (c *Cluster) Split(id ident.ShardID) (first, second ident.ShardID) {
 	return c.split(c.shards[id])
 }
 
-// TrySplit is like Split, but never waits, so a Script may call it. It does nothing and returns false while the shard
-// has a prepared transaction.
+// TrySplit splits a shard, unless the shard has a prepared transaction. In that case it returns false, whereas Split
+// would wait. TrySplit is therefore safe to call from a test's callback that intercepts requests.
 func (c *Cluster) TrySplit(id ident.ShardID) (first, second ident.ShardID, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,9 +46,9 @@ func (c *Cluster) split(parent *shard) (first, second ident.ShardID) {
 	return c.lastID - 1, c.lastID
 }
 
-// Return undoes a split, as a recovery of the parent during its split does. The parent serves again with the data
-// that it had at the split, and the children vanish with all that they have written. The children must not have split
-// in turn. The placement driver reports the change only after Publish.
+// Return undoes a split. In a real cluster, that happens if the parent shard is recovered in the middle of its split.
+// The parent serves again with the data that it had at the split. The children and their writes are discarded. Do not
+// call Return after a child has split again. The placement driver reports the change only after Publish.
 func (c *Cluster) Return(id ident.ShardID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,8 +57,9 @@ func (c *Cluster) Return(id ident.ShardID) {
 	parent.epoch.Version += 2
 }
 
-// ReturnAfterRebuild undoes a split like Return. It simulates a placement driver that was rebuilt from records in
-// which the split was not ready yet. The parent's range version therefore stays below that of the children.
+// ReturnAfterRebuild undoes a split, imitating a placement driver whose records were lost and rebuilt. Return gives
+// the restored parent a higher range version than its children, so that the parent's route replaces theirs.
+// ReturnAfterRebuild omits that step, because the rebuilt driver does not know that the children were ready to serve.
 func (c *Cluster) ReturnAfterRebuild(id ident.ShardID) {
 	c.mu.Lock()
 	c.dropChildren(id).epoch.Generation++
@@ -67,8 +68,8 @@ func (c *Cluster) ReturnAfterRebuild(id ident.ShardID) {
 	c.Rebuild()
 }
 
-// Rebuild sends the last routes again, as Republish does, but as from a placement driver that was rebuilt from the
-// stores.
+// Rebuild simulates a placement driver whose records were rebuilt from the stores. It sends the last published routes
+// again, with a much higher term.
 func (c *Cluster) Rebuild() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,21 +86,22 @@ func (c *Cluster) dropChildren(id ident.ShardID) *shard {
 	return parent
 }
 
-// Republish lets the placement driver send its last full table again, however outdated.
+// Republish makes the fake placement driver send its last route table again, even if that table is outdated.
 func (c *Cluster) Republish() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.announce()
 }
 
-// Shards lists the shards that have not split, by ID.
+// Shards returns the sorted IDs of the shards that have not split.
 func (c *Cluster) Shards() []ident.ShardID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.shards)), func(id ident.ShardID) bool { return c.shards[id].children != nil })
 }
 
-// unavailable refuses a request to a shard that does not run yet, or no longer.
+// unavailable returns the refusal for a request to a shard that does not exist, has not started yet, or has split. It
+// returns nil for a running shard.
 func (c *Cluster) unavailable(store ident.StoreID, s *shard, r *kvpb.Request) *kvpb.ErrorDetail {
 	if s == nil || s.term == 0 {
 		return kvpb.Detail(kvpb.Reason_REASON_NO_SHARD, "store %d does not host shard %d", store, r.Target.Shard)

@@ -27,13 +27,15 @@ type Store struct {
 	server   *grpc.Server // nil while the store is dead
 	hops     *hop.Server
 	listener net.Listener
-	// streams holds the sender of each open stream.
+	// streams holds the send function of each open stream from a router.
 	streams map[*func(*kvpb.Responses) error]bool
 }
 
 func newStore(t testing.TB, c *Cluster, id ident.StoreID) *Store {
 	t.Helper()
-	ports, err := listen.FreePorts(1) // this port stays free while the store is dead
+	// Choose a port below the ephemeral range. Otherwise an outgoing connection could take the port while the store
+	// is down, and the store could not restart.
+	ports, err := listen.FreePorts(1)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,12 +74,14 @@ func (s *Store) Kill() {
 	}
 }
 
-// fullMessageBytes is the size at which a message of responses is full. The responses to many gets of large values
-// could otherwise exceed the size limit of a message, which would break the stream at each retry.
+// fullMessageBytes is the size at which the store stops adding responses to a message and begins another. Without
+// this limit, many large values could make one message too large to send. That would break the stream again at each
+// retry.
 const fullMessageBytes = 1 << 20
 
-// Serve answers each message with one message, or with several if the responses are large. It leaves out the
-// responses that the test's Script withholds.
+// Serve handles a router's stream. Each incoming message holds a batch of requests. Their responses go back in one
+// message, or in several if they are large. Requests that wait for changes are answered separately. A request gets no
+// response if the test has intercepted and dropped it.
 func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	var sending sync.Mutex
 	send := func(answers *kvpb.Responses) error {

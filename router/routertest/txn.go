@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// WithoutTransactions makes all shards refuse the requests of feature level 6, as older stores do.
+// WithoutTransactions makes all shards refuse the requests of cross-shard transactions, as shards below feature level
+// 6 do.
 func (c *Cluster) WithoutTransactions() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -21,8 +22,8 @@ func needsTransactions(r *kvpb.Request) bool {
 	return kind == request.LargeTxn || kind == request.Fetch || request.NeedsSync(r) || request.Resolves(r)
 }
 
-// OpenTxns counts the prepared parts of transactions in all shards, and the commits whose decisions the shards still
-// store.
+// OpenTxns counts the transaction state that the shards still hold. The first result is the number of prepared
+// transactions, summed over all shards. The second is the number of stored commit decisions.
 func (c *Cluster) OpenTxns() (parts, commits int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -36,7 +37,8 @@ func (c *Cluster) OpenTxns() (parts, commits int) {
 	return parts, commits
 }
 
-// ListAbandoned lets each leader tell its routers of all open transactions, whatever their age (X9).
+// ListAbandoned makes each leader report all its open transactions to the routers as abandoned, however young they
+// are (X9).
 func (c *Cluster) ListAbandoned() {
 	for _, id := range c.Shards() {
 		c.mu.Lock()
@@ -62,7 +64,8 @@ func (c *Cluster) drain(s *shard) {
 	s.draining = false
 }
 
-// track registers a stream, so that s.notify sends on it until the returned function is called.
+// track adds a router's stream to those that get the store's unsolicited responses (see s.notify). The returned
+// function removes the stream again.
 func (s *Store) track(send *func(*kvpb.Responses) error) (end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

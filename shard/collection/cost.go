@@ -4,8 +4,8 @@ package collection
 // only a few root-to-leaf paths of the B+tree for each argument, or removes whole subtrees.
 func IsOpenEnded(encoded []byte) bool { return isOpenEnded(CodeOf(encoded), firstInt(encoded)) }
 
-// isOpenEnded is like IsOpenEnded, but takes an op's code and its first integer. For a pop, that integer is the
-// count.
+// isOpenEnded reports whether an op's cost can grow with the size of its collection, however small the op itself is.
+// "count" matters only for a pop, and is the number of elements to pop.
 func isOpenEnded(code Code, count int64) bool {
 	switch code {
 	case HSet, HSetNX, HDel, HIncrBy, HIncrByFloat, HGet, HMGet, HExists, HStrLen, HLen,
@@ -34,14 +34,16 @@ func (op *Op) MayExceedLimits() bool {
 	}
 }
 
-// An op with at most fewArgs arguments stays within MaxNodes and MaxWork, even if each argument costs 64 node reads
-// and 128 KiB of work.
+// An op with at most fewArgs arguments is unlikely to exceed the cost limits MaxNodes and MaxWork. For each argument,
+// such an op can afford 64 reads of B+tree nodes and 128 KiB of work.
 const fewArgs = MaxNodes / 64
 
-// fewElements is the most elements that a pop may remove without counting as open-ended (see IsOpenEnded).
+// fewElements is the largest count for which a pop is treated as cheap. A larger pop is treated like an op whose cost
+// grows with the size of the collection (see IsOpenEnded).
 const fewElements = 16
 
-// LeastReplyBytes is a lower bound on the reply of an encoded op that does not fail, whatever its key holds.
+// LeastReplyBytes returns the minimum size of the reply if the encoded op succeeds. The bound does not depend on what
+// the key holds.
 func LeastReplyBytes(encoded []byte) int {
 	const nullBytes, intBytes = 1, 2
 	switch CodeOf(encoded) {

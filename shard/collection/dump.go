@@ -9,14 +9,14 @@ import (
 
 // The ops that work on a collection of any type.
 const (
-	// Dump returns an encoded Piece with the elements from the offset Ints[0] on, as a bulk string. It returns null
-	// if the key is absent.
+	// Dump reads a chunk of the collection's elements, starting at the offset Ints[0]. The reply is an encoded Piece
+	// in a bulk string, or null if the key is absent.
 	Dump Code = 1
 	// Load adds the elements of the encoded Piece in Args[0]. The piece at offset 0 replaces whatever the key holds.
 	// Until the last piece is loaded, other ops are refused, except Size and the ops that replace the key.
 	Load Code = 2
-	// DumpStretches is like Dump, but returns only some stretches of elements. The further Ints alternate between a
-	// number of elements to take and a number to skip.
+	// DumpStretches is like Dump, but returns only selected ranges of elements. Ints[0] is the offset at which to
+	// start. The remaining Ints are counts: how many elements to take, how many to skip, how many to take, and so on.
 	DumpStretches Code = 5
 )
 
@@ -26,7 +26,9 @@ var dumpOps = []spec{
 	{code: DumpStretches, name: "dump|stretches", does: reads, ints: 2, valid: validStretches, run: dumpPiece},
 }
 
-// DumpOp returns the op that reads the piece at an offset.
+// DumpOp returns the op that reads a chunk of a collection's elements, starting at the given offset. The optional
+// "stretches" select only some elements: the first number says how many to take, the second how many to skip, and so
+// on.
 func DumpOp(offset uint64, stretches ...uint64) Op {
 	op := Op{Code: Dump, Ints: []int64{int64(offset)}}
 	for _, n := range stretches {
@@ -35,14 +37,15 @@ func DumpOp(offset uint64, stretches ...uint64) Op {
 	return op
 }
 
-// MaxStretches bounds the numbers to take or skip in one DumpStretches op. That many are enough to fill a piece.
+// MaxStretches bounds the number of stretches in a DumpStretches op. A stretch is a count of consecutive elements to
+// dump or to skip. The bound is high enough to fill one reply even if no two dumped elements are adjacent.
 const MaxStretches = 2 * maxPieceElements
 
-// maxStretch bounds each number of elements that a DumpStretches op takes or skips, so that their sum cannot
-// overflow.
+// A DumpStretches op selects elements of a collection by a list of counts, such as "take 5, skip 100, take 2".
+// maxStretch bounds each count, so that their sum cannot overflow.
 const maxStretch = 1 << 40
 
-// LoadOp returns the op that adds an encoded piece.
+// LoadOp returns the op that adds the elements of an encoded Piece to a collection, as a restore or an import does.
 func LoadOp(piece []byte) Op { return Op{Code: Load, Args: [][]byte{piece}} }
 
 func validDump(op *Op) error {
@@ -77,7 +80,8 @@ func dumpPiece(c *call, op *Op) error {
 	return nil
 }
 
-// dumpStretch adds up to the given number of elements to a piece. It clears p.Last if an element does not fit.
+// dumpStretch appends up to count elements of the collection to p, starting at the given position. If p gets full
+// before that, it clears p.Last to show that more elements follow.
 func (c *call) dumpStretch(p *Piece, from uint64, count int64) {
 	if count == 0 {
 		return
@@ -89,8 +93,9 @@ func (c *call) dumpStretch(p *Piece, from uint64, count int64) {
 	})
 }
 
-// PieceInHead returns all elements of a collection that is stored entirely in its head, the record under the
-// collection's key (C2). It returns false if the collection has separate nodes, or if Dump would refuse the head.
+// PieceInHead dumps all elements of a small collection without reading any further records. "body" comes from the
+// collection's head, the record under its key (C2). The result is false if the collection does not fit entirely into
+// the head, or if the dump is refused.
 func PieceInHead(t Type, body []byte) (Piece, bool) {
 	op := DumpOp(0)
 	result, err := Run(&op, Stored{Exists: true, Type: t, Body: body, Nodes: noNodes{}})

@@ -17,7 +17,8 @@ func appendWords(b []byte, words [][]byte) []byte {
 	return b
 }
 
-// decoder reads ops, replies, heads and pieces. It returns zero values once it has failed.
+// decoder reads the binary encodings of this package, such as ops and replies. After its first failure, all its reads
+// return zero values.
 type decoder struct {
 	rest   []byte
 	failed bool
@@ -67,7 +68,8 @@ func (d *decoder) signed() int64 {
 	return int64(v>>1) ^ -int64(v&1)
 }
 
-// count reads the length of a list. Each item takes at least one byte, so a length above the remaining bytes fails.
+// count reads the number of items in a list. It fails if that number exceeds the remaining bytes, because each item
+// takes at least one byte.
 func (d *decoder) count() int {
 	n := d.number()
 	if n > uint64(len(d.rest)) {

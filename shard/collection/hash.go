@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/number"
 )
 
-// The ops of a hash. Each replies as the Redis command of its name.
+// These are the ops on a hash. Each gives the same reply as the Redis command of the same name.
 const (
 	HSet         Code = 16 // Args: field, value, ...
 	HSetNX       Code = 17 // Args: field, value
@@ -73,7 +73,7 @@ func validFields(op *Op) error {
 	return checkValues(op.Args...)
 }
 
-// field is a field of a hash that has been looked up.
+// field is the result of looking up a field in a hash.
 type field struct {
 	key    []byte
 	entry  tree.Entry

@@ -10,26 +10,29 @@ import (
 	"github.com/miruvor/miruvor/shard/number"
 )
 
-// A field that expires has two more entries, which follow all fields in the tree (C29):
+// The expiry of a hash field is stored apart from the field, so fields without an expiry need no extra bytes. Each
+// expiry takes two entries in the hash's B+tree, which sort after all fields (C29):
 //
-//	byExpiry, the time, the field's key    no value
-//	byField, the field's key               the time
+//	key                                    value
+//	byExpiry + expiry time + field's key   none
+//	byField + field's key                  expiry time
 //
-// A hash without such fields thus has the bytes that it had before fields could expire. No op but HReap
-// looks at whether a field has expired. The caller runs HReap first, as a write of its own.
+// Only the op HReap checks whether fields have expired, and it removes them. The caller runs HReap as a separate
+// write before other ops.
 
-// The ops on the expiry of fields. The first four reply as the Redis commands of their names.
+// These are the ops on the expiry times of hash fields. All but HReap give the same reply as the corresponding Redis
+// command.
 const (
-	HExpire     Code = 31 // Args: fields. Ints: ms. Flags: ExpireAt and at most one condition
+	HExpire     Code = 31 // Args: fields. Ints: time in ms. Flags: ExpireAt, and at most one of NX, XX, GT, LT
 	HPersist    Code = 32 // Args: fields
 	HPTTL       Code = 33 // Args: fields
 	HPExpiresAt Code = 34 // Args: fields
-	HReap       Code = 35 // removes expired fields, and replies 1 if some remain
+	HReap       Code = 35 // removes a batch of expired fields, and replies 1 if more expired fields remain
 )
 
 // The flags of HExpire.
 const (
-	ExpireAt = 1 << iota // the time counts from 1970
+	ExpireAt = 1 << iota // the expiry is a Unix time, not a duration
 	ExpireNX
 	ExpireXX
 	ExpireGT
@@ -40,22 +43,25 @@ const (
 const MaxFieldExpiry = 1<<46 - 1
 
 const (
-	// These prefixes sort after the keys of all fields. A field's key begins with a hash of only nameHashBits bits,
-	// padded with zeros, so the key cannot begin with seven 0xff bytes.
+	// byExpiry and byField are the key prefixes under which a Redis hash stores the expiry times of its fields in its
+	// B+tree. Their seven 0xff bytes make them sort after the keys of all fields. No field's key can begin that way,
+	// because it begins with a 52-bit hash code and four zero bits.
 	byExpiry    = "\xff\xff\xff\xff\xff\xff\xff\x00"
 	byField     = "\xff\xff\xff\xff\xff\xff\xff\x01"
 	expiryBytes = 8
-	// reapWork bounds the work of one HReap, to about a thousand fields of a large hash.
+	// reapWork limits roughly how many bytes one HReap op reads while it removes expired fields (see Tree.Work). The
+	// limit is enough for about a thousand fields of a large hash.
 	reapWork = 4 << 20
 )
 
-// These are the indexes of a hash's further counters in header.counters.
+// A collection's header has an array of counters. For a hash, counters[expiringFields] is the number of fields with
+// an expiry, and counters[firstExpiry] is the earliest expiry time.
 const (
 	expiringFields = nextInsertion + 1 + iota
 	firstExpiry
 )
 
-// NoSuchField is what the ops reply for a field that does not exist.
+// NoSuchField is the reply of HEXPIRE, HPTTL and related ops for a hash field that does not exist.
 const NoSuchField = -2
 
 // The replies of the expiry ops for a field that exists.
@@ -79,12 +85,13 @@ func FirstFieldExpiry(body []byte) uint64 {
 	return d.number()
 }
 
-// ExpiresFields reports whether an encoded op needs level.FieldExpiry.
+// ExpiresFields reports whether an encoded op uses the expiry times of hash fields. For such an op, the feature level
+// must be at least level.FieldExpiry.
 func ExpiresFields(encoded []byte) bool {
 	if code := CodeOf(encoded); code != Load {
 		return code >= HExpire && code <= HReap
 	}
-	op, _ := ParseOp(encoded) // a malformed op changes nothing
+	op, _ := ParseOp(encoded) // The error can be ignored, because a malformed op is refused when it runs.
 	d := decoder{rest: op.Arg(0)}
 	if parsePieceHeader(&d).Type != Hash {
 		return false
@@ -99,8 +106,8 @@ func ExpiresFields(encoded []byte) bool {
 	return false
 }
 
-// expiryEntries returns how many entries of the tree store the expiry times of fields. Those entries follow all
-// fields.
+// expiryEntries returns how many entries of a hash's B+tree store expiry times. There are two for each field with an
+// expiry, and they sort after all fields.
 func (c *call) expiryEntries() uint64 {
 	if c.typ != Hash {
 		return 0
@@ -159,7 +166,8 @@ func (c *call) clearExpiry(key []byte) bool {
 	return true
 }
 
-// replyPerField replies with a number for each field that the op names.
+// replyPerField replies with an array that has one number for each field in op.Args. The callback supplies the number
+// for an existing field. A missing field gets NoSuchField.
 func (c *call) replyPerField(op *Op, ofExisting func(key []byte) int64) error {
 	c.reply.Begin(KindArray)
 	for _, name := range op.Args {
@@ -223,7 +231,8 @@ func hashExpiries(c *call, op *Op) error {
 		case at == 0:
 			return neverExpires
 		case op.Code == HPTTL:
-			// Report at least 1 ms. A router may be running the op on a hash that it read before the field expired.
+			// The expiry time may have passed, if a router runs the op on a copy of the hash that it read earlier.
+			// The field still exists in that copy, so report at least 1 ms.
 			return max(at-int64(c.now), 1)
 		default:
 			return at
@@ -234,7 +243,10 @@ func hashExpiries(c *call, op *Op) error {
 func hashReap(c *call, _ *Op) error {
 	due := func() bool { return c.expiryEntries() > 0 && c.counters[firstExpiry] <= c.now }
 	if afterExpired, _ := c.tree.Rank(expiryKey(c.now+1, nil)); afterExpired == 2*c.members() {
-		c.tree.Remove(0, c.tree.Len()) // all fields have expired, so their nodes need not be read
+		// The tree holds the fields first, and then their expiry entries in time order. So a rank of twice the number
+		// of fields means that every field has expired. Clear the tree in one call, which avoids reading the nodes
+		// that store the fields.
+		c.tree.Remove(0, c.tree.Len())
 		c.header = header{}
 	}
 	for first := true; due() && (first || c.tree.Work() < reapWork); first = false {
@@ -246,7 +258,7 @@ func hashReap(c *call, _ *Op) error {
 	return nil
 }
 
-// withExpiry adds the field's expiry, if it has one, to its element in a dump.
+// withExpiry takes a dumped hash field, and appends the field's expiry time if it has one.
 func (c *call) withExpiry(e Element, key []byte) Element {
 	if at := c.expiryOf(key); at != 0 {
 		return append(e, strconv.AppendUint(nil, at, 10))
@@ -254,7 +266,8 @@ func (c *call) withExpiry(e Element, key []byte) Element {
 	return e
 }
 
-// FieldExpiry returns the expiry time in an element of a hash, or zero if the element has no valid expiry.
+// FieldExpiry returns when a dumped hash field expires. Such an Element consists of a name, a value and optionally an
+// expiry time. The result is zero if that time is missing or invalid.
 func (e Element) FieldExpiry() uint64 {
 	if len(e) != 3 {
 		return 0
@@ -266,8 +279,8 @@ func (e Element) FieldExpiry() uint64 {
 	return uint64(at)
 }
 
-// loadExpiry sets the expiry of a field that is being loaded. If that time has already passed, the field is removed
-// only after the hash's last piece is loaded.
+// loadExpiry sets the expiry of a field that is being restored or imported. If that time has already passed, the
+// field is removed only after the whole hash is loaded.
 func (c *call) loadExpiry(e Element) error {
 	at := e.FieldExpiry()
 	if at == 0 {

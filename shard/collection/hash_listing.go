@@ -12,7 +12,8 @@ import (
 // This file builds the replies that list several elements of a hash or set: all elements, one step of a scan, or
 // random elements.
 
-// memberWriter adds the values of one element to a reply.
+// memberWriter adds one hash field or set member to a reply. Depending on the command, it writes the name, the value
+// or both.
 type memberWriter func(*Builder, tree.Entry)
 
 func writeName(b *Builder, e tree.Entry) { b.Bulk(memberName(e)) }
@@ -24,7 +25,8 @@ func listMembers(kind Kind, write memberWriter) func(*call, *Op) error {
 	}
 }
 
-// scanMembers replies with the next cursor and an array of the step's elements.
+// scanMembers returns the function that runs HSCAN or SSCAN. As in Redis, each reply holds the next cursor and one
+// page of elements.
 func scanMembers(write memberWriter) func(*call, *Op) error {
 	return func(c *call, op *Op) error {
 		var step []tree.Entry
@@ -37,9 +39,9 @@ func scanMembers(write memberWriter) func(*call, *Op) error {
 	}
 }
 
-// replyMembers adds the entries to the reply as an aggregate, sorted by listingOrder. It encodes the elements before
-// it sorts them. Encoded elements take far less memory than tree entries, and the op can fail as soon as the reply is
-// too large.
+// replyMembers adds the entries to the reply as one array, set or map, sorted by listingOrder. It encodes each entry
+// as soon as it is read, and sorts afterwards. That takes far less memory than collecting the tree entries, and lets
+// the op fail as soon as the reply is too large.
 func (c *call) replyMembers(kind Kind, entries iter.Seq[tree.Entry], write memberWriter) {
 	unsorted, starts := Builder{bounded: true}, []int{0}
 	order := c.listingOrder(func(yield func(tree.Entry) bool) {
@@ -62,7 +64,8 @@ func (c *call) replyMembers(kind Kind, entries iter.Seq[tree.Entry], write membe
 	c.reply.End()
 }
 
-// listed is an entry's index in a sequence, with the numbers by which it may be sorted.
+// listed holds what is needed to sort one element of a hash or set for a reply. "index" is its position before
+// sorting, "insertion" is its place in the order of insertion, and "integer" is its value if that is an integer.
 type listed struct {
 	index     int
 	insertion uint64

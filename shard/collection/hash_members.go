@@ -10,27 +10,33 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// Hashes and sets have the same layout (C3). The key of an entry is the nameKey of a field or member. The entry's
-// value is an insertion number as a varint. In a hash, the field's value follows that number.
+// Hashes and sets are stored in the same way, in a B+tree with one entry for each field or member (C3). The function
+// nameKey builds the entry's key. The entry's value begins with an insertion number, a varint that grows with each
+// element added. For a field, the field's value follows that number.
 //
-// The tree is ordered by the hash of each name, which serves scan cursors and the choice of random members. The
-// insertion numbers reproduce the order in which Redis lists a small collection. Many programs rely on that order.
+// The tree is ordered by a hash code of each name. That order is used for scan cursors and for picking random
+// members. Replies are sorted by insertion number instead, because Redis lists a small collection in order of
+// insertion, and many programs rely on that.
 
-// nextInsertion is the index of the counter that holds the next insertion number.
+// nextInsertion is an index into header.counters. That counter numbers the fields or members in the order in which
+// they are added.
 const nextInsertion = 0
 
-// maxOrderedDump is the number of elements up to which a dump keeps the order of insertion. Copies and backups are
-// made from dumps. By default, Redis keeps that order up to 128 elements.
+// maxOrderedDump is the size, in elements, up to which Dump lists a hash or set in order of insertion. Copies and
+// backups use Dump, so they preserve the order up to this size. Redis itself preserves it only up to 128 elements by
+// default.
 const maxOrderedDump = 1024
 
 func memberKey(name []byte) []byte { return nameKey("", name) }
 
 func memberName(e tree.Entry) []byte { return nameOf("", e.Key) }
 
-// insertionOf returns the insertion number of an entry, and the length of its encoding. It reads no node.
+// insertionOf returns the insertion number of a field or member, which records the order in which the elements were
+// added. The second result is the length of the number's encoding. The function never needs to read from storage.
 func insertionOf(e tree.Entry) (insertion uint64, length int) { return binary.Uvarint(e.Prefix()) }
 
-// insertMember adds a field or a member that does not exist.
+// insertMember adds a new field to a hash, or a new member to a set. The caller must have checked that it is not
+// there yet.
 func (c *call) insertMember(key, value []byte) {
 	c.putMember(key, c.counters[nextInsertion], value)
 	c.counters[nextInsertion]++
@@ -41,7 +47,8 @@ func (c *call) putMember(key []byte, insertion uint64, value []byte) {
 	c.tree.Put(key, slices.Concat(binary.AppendUvarint(digits[:0], insertion), value))
 }
 
-// members is the number of fields or members. They are the first entries of the tree.
+// members returns the number of fields in a hash, or of members in a set. They are the first entries of the
+// collection's B+tree. Any further entries store expiry times.
 func (c *call) members() uint64 { return c.tree.Len() - c.expiryEntries() }
 
 func countMembers(c *call, _ *Op) error {

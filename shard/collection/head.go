@@ -11,13 +11,14 @@ import (
 // ErrCorrupt is the error for stored bytes that no op can have written.
 var ErrCorrupt = tree.ErrCorrupt
 
-// header is the first part of the body of a head, the record under a collection's key. The state of the tree follows
-// the header (C1). The header is encoded as uvarints: the field loadedSoFar, the number of counters without trailing
-// zeros, and those counters.
+// header is a collection's metadata. The record under the collection's key holds the header, followed by the root of
+// the B+tree that stores the elements (C1). The header is encoded as uvarints: loadedSoFar, the number of counters,
+// and the counters. Trailing counters that are zero are left out.
 type header struct {
-	// loadedSoFar is the offset of the next piece while the key is being loaded, otherwise zero.
+	// loadedSoFar is the number of elements that an unfinished restore or import of the key has loaded. It is zero
+	// for a complete collection.
 	loadedSoFar uint64
-	// counters have a different meaning for each type of collection.
+	// counters holds numbers whose meaning depends on the collection's type, such as the length of a stream.
 	counters [8]uint64
 }
 
@@ -47,15 +48,15 @@ func parseHeader(body []byte) (h header, treeState []byte, err error) {
 	return h, d.rest, nil
 }
 
-// IsLoading reports whether a collection is being restored or imported, and has not received its last piece yet
-// (C22).
+// IsLoading reports whether a collection is incomplete, because it is still being restored or imported (C22).
 func IsLoading(body []byte) bool {
 	d := decoder{rest: body}
 	return d.number() != 0
 }
 
-// Children returns the numbers of the nodes to which a head points. These nodes become garbage when the head is
-// replaced (C8).
+// Children returns the node IDs of the root's children in a collection's B+tree. "body" comes from the record under
+// the collection's key. When that key is deleted or overwritten, the shard needs these IDs to delete the rest of the
+// tree later (C8).
 func Children(body []byte) ([]uint64, error) {
 	var c call
 	if err := c.open(body, nil, &treeLimits); err != nil {
@@ -75,7 +76,7 @@ func Len(t Type, body []byte) (uint64, error) {
 	return c.size(), nil
 }
 
-// Check reads a whole collection, passes the number of each node to the callback, and tests all invariants.
+// Check reads a whole collection and tests all its invariants. It calls visit with the ID of each tree node.
 func Check(s Stored, visit func(number uint64)) error {
 	c, err := inspect(s)
 	if err != nil {
@@ -97,7 +98,7 @@ func Check(s Stored, visit func(number uint64)) error {
 	})
 }
 
-// inspect opens a collection without limits on reads.
+// inspect opens a stored collection for examination outside an op. The limits on an op's reads and work do not apply.
 func inspect(s Stored) (*call, error) {
 	if !s.Type.IsCollection() {
 		return nil, fmt.Errorf("%w: %s is no collection", ErrCorrupt, s.Type)

@@ -2,18 +2,19 @@ package collection
 
 import "github.com/miruvor/miruvor/shard/collection/tree"
 
-// The limits of one op (C11). They decide outcomes, so changing one needs a feature level.
+// The limits of one op (C11). They decide whether an op succeeds, and all replicas must agree on that. So changing a
+// limit needs a new feature level.
 const (
 	// MaxName bounds the length of a hash's field name, and of a member of a set or sorted set.
 	MaxName = 64 << 10
-	// MaxValue bounds the value of a field, an element of a list and an entry of a stream.
+	// MaxValue is the maximum size in bytes of one hash value, list element or stream entry.
 	MaxValue = 4 << 20
-	// MaxOp and MaxReply bound the sizes of an encoded op and of an encoded reply. They leave room for a key in a
-	// message of 8 MiB.
+	// MaxOp and MaxReply bound the sizes of an encoded op and of an encoded reply. They are 16 KiB short of 8 MiB, so
+	// that the key also fits into a message of 8 MiB.
 	MaxOp    = 8<<20 - 16<<10
 	MaxReply = MaxOp
-	// MaxNodes bounds the nodes that an op reads. MaxWork bounds the op's total work in its tree, as Tree.Work
-	// measures it.
+	// MaxNodes bounds how many nodes of a collection's B+tree an op may read. MaxWork bounds the op's cost: the bytes
+	// read and decoded, plus a charge for each lookup and change (see Tree.Work).
 	MaxNodes = 1 << 16
 	MaxWork  = 128 << 20
 )

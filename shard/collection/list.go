@@ -28,21 +28,24 @@ const (
 	// LRem removes up to Ints[0] elements that equal Args[0]. A negative Ints[0] removes from the end of the list,
 	// and zero removes all matches.
 	LRem Code = 90
-	// LPos finds Args[0]. Ints are RANK, MAXLEN and, if the reply is to be an array, COUNT.
+	// LPos returns the index of an element that equals Args[0]. Ints holds the Redis options RANK, MAXLEN and
+	// optionally COUNT. With COUNT, the reply is an array of indexes.
 	LPos Code = 91
-	// SortStore replaces whatever the key holds with a list of Args.
+	// SortStore stores the result of SORT ... STORE. It replaces whatever the key holds with a list of the elements
+	// in Args.
 	SortStore Code = 92
 )
 
-// The flags of lists.
+// These are the bits of Op.Flags for ops on lists.
 const (
-	// ListIfExists leaves an absent key absent.
+	// ListIfExists makes a push do nothing if the key is absent, as LPUSHX and RPUSHX do.
 	ListIfExists uint32 = 1 << iota
-	// ListAfter inserts after the element instead of before it.
+	// ListAfter makes LINSERT put the new element after the pivot element, instead of before it.
 	ListAfter
 )
 
-// The tree entries of a list have no keys. An entry's rank in the tree is the element's index in the list (C3).
+// A list is stored in a B+tree whose entries have no keys. An entry's position in the tree is the element's index in
+// the list (C3).
 var listLayout = layout{
 	ops: []spec{
 		{code: LPush, name: "lpush", event: "lpush", does: writes | grows, args: 1, valid: validListValues, run: listPush},

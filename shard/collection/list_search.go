@@ -9,12 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// LINSERT, LREM and LPOS look for a value, and a list has no index of its values. These ops walk from one end of the
-// list, and stop at the last match that they need. So only the elements up to that match count towards the limits of
-// an op (C11).
+// LINSERT, LREM and LPOS search a list for a value. They scan from one end of the list, and stop as soon as they have
+// enough matches. Only the scanned elements count towards the limit on an op's work (C11).
 
-// matches yields the ranks of the elements that equal a value. It searches from the start, or from the end if the
-// argument fromEnd is true. The argument depth is the most elements that it examines.
+// matches yields the indexes of the list elements that equal a value. It searches from the start, or from the end if
+// fromEnd is true. It examines at most "depth" elements.
 func (c *call) matches(value []byte, fromEnd bool, depth uint64) iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		size := c.tree.Len()
@@ -32,8 +31,8 @@ func (c *call) matches(value []byte, fromEnd bool, depth uint64) iter.Seq[uint64
 	}
 }
 
-// holds reports whether an entry has this value. It reads a large value only if the length and the first bytes
-// match.
+// holds reports whether a list element equals the value. A large element is stored separately, so holds reads it only
+// if its length and first bytes match.
 func holds(e tree.Entry, value []byte) bool {
 	return e.Size() == len(value) && bytes.HasPrefix(value, e.Prefix()) && bytes.Equal(e.Value(), value)
 }
@@ -78,7 +77,7 @@ func listRemove(c *call, op *Op) error {
 		}
 	}
 	if !fromEnd {
-		slices.Reverse(runs) // Remove the highest ranks first, because a removal shifts the ranks after it.
+		slices.Reverse(runs) // Remove from back to front, because a removal shifts the elements after it.
 	}
 	for _, r := range runs {
 		c.tree.Remove(r.from, r.to)

@@ -2,23 +2,24 @@ package collection
 
 import "github.com/miruvor/miruvor/shard/collection/tree"
 
-// Meter bounds the memory of an op. A shard's state machine must run ops without a Meter, because all replicas must
-// get the same result.
+// Meter bounds the memory of an op, and may abort the op. A shard's state machine must run ops without a Meter, or an
+// op could fail on one replica and succeed on another.
 type Meter interface {
-	// Allow is called before each read of a node and each growth of the reply, with the number of bytes that the op
-	// may hold by then. An error ends the op, and Run returns it.
+	// Allow is called before the op reads a node of the collection's B+tree or enlarges its reply. The argument is an
+	// estimate of the op's total memory use. If Allow returns an error, the op ends and Run returns that error.
 	Allow(bytes int) error
 }
 
-// metered connects a call to its Meter. It uses Tree.Work as the estimate of the tree's memory.
+// metered enforces an op's memory limit. It calls Meter.Allow before the op reads a node of the collection's B+tree
+// or enlarges its reply. It estimates the nodes' memory by Tree.Work, which is roughly the bytes read so far.
 type metered struct {
 	call  *call
 	nodes Nodes
 	meter Meter
 }
 
-// meter returns the Nodes through which the op must read. If s.Meter is set, each read and each growth of the reply
-// first asks that Meter.
+// meter puts the op under the memory limit s.Meter, if that is set. It returns the reader through which the op must
+// load the nodes of the collection's B+tree.
 func (c *call) meter(s *Stored) Nodes {
 	if s.Meter == nil {
 		return s.Nodes
@@ -28,7 +29,7 @@ func (c *call) meter(s *Stored) Nodes {
 	return m
 }
 
-// Node implements Nodes.
+// Node reads a node of the collection's B+tree, after checking that the op is within its memory limit.
 func (m *metered) Node(number uint64) ([]byte, error) {
 	if err := m.meter.Allow(m.call.tree.Work() + cap(m.call.reply.buf)); err != nil {
 		return nil, err

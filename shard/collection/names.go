@@ -7,36 +7,43 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// Fields and members are ordered by a hash of their name (C3). That keeps the separator keys in the tree short, even
-// if names share long prefixes. A hash also serves as a scan cursor that needs no state on the server.
+// In a collection's B+tree, fields and members are ordered by a hash of their name (C3). That keeps the keys in the
+// inner nodes short, even if names share long prefixes. The hash also serves as a scan cursor that needs no state on
+// the server.
 const (
-	// nameHashBits is small enough that Lua and JavaScript hold a cursor exactly in their numbers.
+	// nameHashBits is the width of the hash of a field or member name. Clients get the hash as a scan cursor. Lua and
+	// JavaScript store numbers as float64, which holds 52 bits without rounding.
 	nameHashBits  = 52
 	nameHashBytes = 7
-	// oneStepElements is the largest collection that a scan returns whole, as Redis does.
+	// oneStepElements is the collection size, in elements, up to which a scan ignores COUNT, as Redis does. The scan
+	// then returns the whole collection in one call, unless that exceeds maxStepBytes.
 	oneStepElements = 128
-	// A step of a scan ends after this many bytes or entries, whatever COUNT the client has given.
+	// One call of HSCAN, SSCAN or ZSCAN stops after this many bytes or entries, whatever COUNT the client has given.
 	maxStepBytes   = 1 << 20
 	maxStepEntries = 1 << 14
 )
 
-// Cursors is the number of different cursors. Fields and members are spread evenly over them.
+// Cursors is the number of possible cursor values in HSCAN, SSCAN and ZSCAN. A cursor is the hash of a name, so
+// fields and members are spread evenly over these values.
 const Cursors = 1 << nameHashBits
 
-// CursorOf returns the highest cursor from which a scan finds a field or member.
+// CursorOf returns the position of a field or member in a scan such as HSCAN. That position is the hash of the name.
+// A scan reaches the element if it starts at this cursor or a lower one.
 func CursorOf(name []byte) uint64 { return hashOf(name) >> (64 - nameHashBits) }
 
-// nameKey returns the key of a name in the tree: the prefix, the hash of the name, and the name.
+// nameKey returns the key of a field or member in the collection's B+tree. The key consists of the prefix, the hash
+// of the name, and the name itself.
 func nameKey(prefix string, name []byte) []byte {
 	key := hashKey(prefix, CursorOf(name), len(name))
 	return append(key, name...)
 }
 
-// nameOf returns the name in a key that nameKey has built.
+// nameOf extracts the name of a field or member from its B+tree key. The key consists of the prefix, the name's hash,
+// and the name.
 func nameOf(prefix string, key []byte) []byte { return key[len(prefix)+nameHashBytes:] }
 
-// hashKey returns the lowest tree key that has the given hash. The argument room is spare capacity for appending a
-// name.
+// The B+tree key of a field or member has three parts: a prefix, the hash of its name, and the name. hashKey builds
+// the first two parts, and leaves capacity for "room" more bytes.
 func hashKey(prefix string, hash uint64, room int) []byte {
 	key := append(make([]byte, 0, len(prefix)+8+room), prefix...)
 	key = binary.BigEndian.AppendUint64(key, hash<<(64-nameHashBits))
@@ -49,9 +56,9 @@ func hashInKey(prefix string, key []byte) uint64 {
 	return binary.BigEndian.Uint64(b[:]) >> (64 - nameHashBits)
 }
 
-// scanNames performs one step of HSCAN, SSCAN or ZSCAN, and returns the next cursor, or zero at the end. The argument
-// total is the number of names in the collection, and the argument count is roughly how many entries to visit. Names
-// with the same hash are always visited in the same step.
+// scanNames serves one call of HSCAN, SSCAN or ZSCAN, and returns the next cursor, or zero at the end. "total" is the
+// number of fields or members in the collection, and "count" is roughly how many to visit. A cursor is the hash of a
+// name, so names with the same hash are always visited in the same call.
 func (c *call) scanNames(prefix string, total, cursor, count uint64, visit func(tree.Entry)) (next uint64) {
 	if cursor >= 1<<nameHashBits {
 		return 0

@@ -6,7 +6,8 @@ import (
 	"slices"
 )
 
-// Op is a parsed command on one key, without that key. The comment of each Code says what it takes.
+// Op is a parsed command on one collection. It does not include the collection's key. The comment on each Code
+// constant says which arguments that op takes.
 type Op struct {
 	Code  Code
 	Flags uint32
@@ -58,7 +59,8 @@ func (op *Op) Size() int {
 	return size
 }
 
-// Validate returns a *Refusal if the op cannot run, whatever its key holds.
+// Validate checks the op's code and arguments, without looking at any stored data. It returns a *Refusal if the op
+// cannot run.
 func (op *Op) Validate() error {
 	s := &table[op.Code]
 	switch {
@@ -80,8 +82,8 @@ func (op *Op) Validate() error {
 	return nil
 }
 
-// AppendOp encodes an op: its code, then as uvarints its flags, time and seed, its Ints with their
-// number, and its Args with their number and lengths.
+// AppendOp appends an encoded op to b. The code comes first, and then the flags, time and seed as uvarints. The lists
+// Ints and Args follow, each preceded by its count. Each element of Args is preceded by its length.
 func AppendOp(b []byte, op *Op) []byte {
 	b = append(slices.Grow(b, op.Size()), byte(op.Code))
 	b = binary.AppendUvarint(b, uint64(op.Flags))
@@ -94,7 +96,8 @@ func AppendOp(b []byte, op *Op) []byte {
 	return appendWords(b, op.Args)
 }
 
-// ParseOp decodes and validates an op. Its Args point into b. The error is a *Refusal.
+// ParseOp decodes and validates an op. The result's Args share memory with b. Any returned error has the type
+// *Refusal.
 func ParseOp(b []byte) (Op, error) {
 	d := decoder{rest: b}
 	op := Op{Code: Code(d.byte())}

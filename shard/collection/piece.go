@@ -2,8 +2,8 @@ package collection
 
 import "encoding/binary"
 
-// Piece is a series of consecutive elements of a collection. The op Dump returns pieces, and the op Load takes them
-// (C22). Backups store pieces, so their format does not depend on the tree.
+// Piece is a chunk of consecutive elements of a collection. The op Dump returns pieces, and the op Load takes them
+// (C22). Backups store pieces, so the format of a piece must stay independent of how stores lay out a collection.
 type Piece struct {
 	Type Type
 	// Offset is the number of elements in the pieces before this one.
@@ -23,14 +23,15 @@ type Piece struct {
 type Element [][]byte
 
 const (
-	// pieceBytes bounds a piece, unless it has only one element.
+	// pieceBytes is the maximum size of a Piece, one chunk of a dumped collection. A Piece with a single element may
+	// be larger.
 	pieceBytes = 1 << 20
-	// maxPieceElements bounds the elements in a piece. That bounds the nodes that one Load rewrites, and so how long
-	// other writes wait for the Load.
+	// maxPieceElements bounds the number of elements in a Piece, one chunk of a dumped collection. Loading a larger
+	// Piece would rewrite more nodes of the collection's B+tree, and make other writes wait longer.
 	maxPieceElements = 2048
 )
 
-// Add appends an element, or returns false if the piece is full. An empty piece is never full.
+// Add appends an element to p, or returns false if p is full. It always accepts the first element, however large.
 func (p *Piece) Add(e Element) bool {
 	size := 0
 	for _, word := range e {
@@ -44,9 +45,9 @@ func (p *Piece) Add(e Element) bool {
 	return true
 }
 
-// AppendPiece encodes a piece. The first byte is the type. The second byte is 1 in the last piece. The offset and the
-// number of elements follow as uvarints. Each element begins with the number of its words, and each word begins with
-// its length.
+// AppendPiece appends the encoding of p to b. The first byte is the type. The second byte is 1 if p.Last is set. The
+// offset and the number of elements follow as uvarints. Each element is a list of byte strings, and is encoded as
+// their count followed by each string with a length prefix.
 func AppendPiece(b []byte, p *Piece) []byte {
 	last := byte(0)
 	if p.Last {
@@ -61,7 +62,8 @@ func AppendPiece(b []byte, p *Piece) []byte {
 	return b
 }
 
-// ParsePiece decodes a piece, whose words point into b. The error is a *Refusal.
+// ParsePiece decodes what AppendPiece has encoded. The elements of the result share memory with b. Any error is a
+// *Refusal.
 func ParsePiece(b []byte) (Piece, error) {
 	d := decoder{rest: b}
 	p := parsePieceHeader(&d)
@@ -84,13 +86,15 @@ func ParsePiece(b []byte) (Piece, error) {
 	return p, nil
 }
 
-// Extent says which elements of its collection a piece holds.
+// Extent says where a Piece, one chunk of a collection, lies in that collection. The chunk holds the elements at the
+// positions [Offset, End).
 type Extent struct {
 	Offset, End uint64
 	Last        bool
 }
 
-// ExtentOf returns which elements an encoded piece holds. It reads only the header, and the piece must be valid.
+// ExtentOf returns the range of element positions that an encoded Piece covers. It reads only the header, and assumes
+// that b is valid.
 func ExtentOf(b []byte) Extent {
 	d := decoder{rest: b}
 	p := parsePieceHeader(&d)

@@ -22,7 +22,7 @@ func (r ranks) window(offset, count uint64, fromEnd bool) ranks {
 	return ranks{r.from + offset, r.from + offset + count}
 }
 
-// first returns the first n ranks of r. If n is zero or negative, it returns all of r.
+// first returns the first n positions of the range r. If n is zero or negative, it returns all of r.
 func (r ranks) first(n int64) ranks {
 	if n <= 0 {
 		return r
@@ -30,7 +30,7 @@ func (r ranks) first(n int64) ranks {
 	return r.window(0, uint64(n), false)
 }
 
-// last returns the last n ranks of r. If n is zero or negative, it returns all of r.
+// last returns the last n positions of the range r. If n is zero or negative, it returns all of r.
 func (r ranks) last(n int64) ranks { return ranks{r.to - r.first(n).len(), r.to} }
 
 func (c *call) walk(r ranks, fromEnd bool) iter.Seq[tree.Entry] {
@@ -40,7 +40,8 @@ func (c *call) walk(r ranks, fromEnd bool) iter.Seq[tree.Entry] {
 	return c.tree.Ascend(r.from, r.to)
 }
 
-// indexRank resolves one of Redis's indexes, which counts from the end if it is negative.
+// indexRank converts a Redis index to a rank (a position counted from the start), and reports whether it is in range.
+// A negative index counts from the end.
 func indexRank(index int64, size uint64) (rank uint64, ok bool) {
 	if index < 0 {
 		index += int64(size)
@@ -48,7 +49,8 @@ func indexRank(index int64, size uint64) (rank uint64, ok bool) {
 	return uint64(index), index >= 0 && uint64(index) < size
 }
 
-// indexRanks resolves a range of indexes that includes both ends.
+// indexRanks converts an inclusive range of Redis indexes, as in LRANGE, to a half-open range of positions. A
+// negative index counts from the end.
 func indexRanks(first, last int64, size uint64) ranks {
 	if first < 0 {
 		first += int64(size)
@@ -71,7 +73,8 @@ func validPopCount(op *Op) error {
 	return nil
 }
 
-// poppedRanks returns what a pop takes: Ints[0] elements, or one if the op has no count.
+// poppedRanks returns the positions of the elements that a pop removes. Their number is op.Ints[0], or one if the op
+// has no count.
 func poppedRanks(op *Op, size uint64, fromEnd bool) ranks {
 	count := uint64(1)
 	if len(op.Ints) > 0 {
@@ -88,12 +91,12 @@ func magnitude(n int64) uint64 {
 	return uint64(n)
 }
 
-// maxDrawnRanks bounds the random elements that one op may return. Elements may repeat, so the collection's size does
-// not bound that work.
+// maxDrawnRanks bounds how many random elements one op, such as SRANDMEMBER, may return. The collection's size is no
+// bound, because a negative count lets elements repeat.
 const maxDrawnRanks = 1 << 20
 
-// drawRanks returns random ranks in [0, size). The argument size must not be zero. A positive count asks for that
-// many distinct ranks, and must not exceed the size. A negative count asks for -count ranks that may repeat.
+// drawRanks returns random positions in [0, size), where size must not be zero. A positive count asks for that many
+// distinct positions, and must not exceed the size. A negative count asks for -count positions that may repeat.
 func (c *call) drawRanks(size uint64, count int64) ([]uint64, error) {
 	if magnitude(count) > maxDrawnRanks {
 		return nil, tooLarge("the count is above %d, the most random elements of one command: ask for fewer", maxDrawnRanks)
@@ -105,8 +108,8 @@ func (c *call) drawRanks(size uint64, count int64) ([]uint64, error) {
 		}
 		return drawn, nil
 	}
-	// Run only the first steps of a Fisher-Yates shuffle of all ranks. The map holds the positions whose ranks have
-	// been swapped.
+	// Run the first "count" steps of a Fisher-Yates shuffle of the numbers in [0, size). To avoid building the whole
+	// array, a map holds only the slots that have changed.
 	moved := map[uint64]uint64{}
 	rankAt := func(i uint64) uint64 {
 		if rank, ok := moved[i]; ok {

@@ -8,20 +8,20 @@ type Reason uint8
 const (
 	// WrongType means that the key holds another type.
 	WrongType Reason = iota + 1
-	// TooLarge means that the op, its work or its reply exceeds a limit.
+	// TooLarge means that the op or its reply is too large, or that the op would take too much work.
 	TooLarge
 	// Invalid means that the op is malformed, whatever the key holds.
 	Invalid
-	// Loading means that the key is being restored or imported, and has not received its last piece (C22).
+	// Loading means that the collection is incomplete, because it is still being restored or imported (C22).
 	Loading
-	// Failed is an error that Redis has too, such as an index out of range.
+	// Failed means an ordinary command error that Redis would also return, such as an index out of range.
 	Failed
 )
 
-// IsLimit reports whether the refusal is specific to Miruvor, so that Redis would have run the op.
+// IsLimit reports whether the op was refused because of a restriction that Miruvor has and Redis does not.
 func (r Reason) IsLimit() bool { return r == TooLarge || r == Loading }
 
-// Refusal is the error of an op that changes nothing.
+// Refusal is the error with which an op is rejected. A rejected op changes nothing.
 type Refusal struct {
 	Reason Reason
 	// Text is the error reply of the Redis protocol. It begins with a word in capitals.
@@ -33,7 +33,7 @@ func (r *Refusal) Error() string { return r.Text }
 // WrongTypeText is Redis's error for a command on a key of another type.
 const WrongTypeText = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
-// LoadingText is the error of an op on a key that has not received its last piece.
+// LoadingText is the error text for an op on a collection whose restore or import has not finished.
 const LoadingText = "ERR this key is being restored or imported: wait until that has finished, or delete the key"
 
 var (
@@ -43,7 +43,7 @@ var (
 	errReplyTooLarge = tooLarge("the reply would have more than %d bytes; nothing was changed: %s", MaxReply, smallerReply)
 )
 
-// Remedies for an op that exceeds a limit.
+// These texts appear in the error message of an op that exceeds a limit. They tell the user what to do instead.
 const (
 	smallerReply = "ask for a smaller range or count, or use HSCAN, SSCAN or ZSCAN"
 	smallerRange = "ask for a smaller range"
@@ -55,8 +55,8 @@ func tooMuchWork(remedy string) error {
 		MaxNodes, MaxWork, remedy)
 }
 
-// failed returns an error that Redis has too. The text includes the first word, such as ERR, because that word
-// varies.
+// failed returns the error for a command that Redis would reject too. The text must begin with Redis's error code,
+// such as ERR or NOGROUP.
 func failed(text string) error { return &Refusal{Failed, text} }
 
 func invalid(format string, args ...any) error {

@@ -2,8 +2,9 @@ package collection
 
 import "github.com/miruvor/miruvor/internal/level"
 
-// Rename moves the collection under the key Args[0] to the op's key, together with its expiry. Both keys must have
-// the same hash (C28). The caller passes the source collection to Run, which only decides whether it may be moved.
+// Rename moves a collection and its expiry from the key Args[0] to the op's key. Both keys must have the same hash
+// (C28). For this op, the function Run takes the source collection, and only checks that the move is allowed. The
+// caller of Run performs the move.
 const Rename Code = 6
 
 var renameOps = []spec{{code: Rename, name: "rename", event: "restore", does: writes | grows, args: 1, run: permitRename}}
@@ -21,7 +22,7 @@ func SourceOf(encoded []byte) []byte {
 	if CodeOf(encoded) != Rename {
 		return nil
 	}
-	op, _ := ParseOp(encoded) // a malformed op changes nothing
+	op, _ := ParseOp(encoded) // The error can be ignored, because a malformed op is refused when it runs.
 	return op.Arg(0)
 }
 

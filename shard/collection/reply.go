@@ -4,14 +4,18 @@ import "math"
 
 // Reply is one encoded Value. It does not depend on the version of the Redis protocol.
 //
-// A value begins with its Kind. An integer follows as a varint, a double as its 8 bytes, and text with its length. An
-// aggregate has the number of its values in 4 bytes, followed by the values.
+// A value begins with a byte for its Kind. What follows depends on the kind:
+//   - integer: a varint
+//   - double: 8 bytes
+//   - text: the length, then the bytes
+//   - aggregate (such as an array): the number of items in 4 bytes, then the items
 type Reply []byte
 
 // Kind is the kind of a Value. Its numeric values are stored on disk, and must not change.
 type Kind uint8
 
-// The kinds are the types of RESP3, plus the distinctions that only RESP2 needs, such as the null array.
+// These are the kinds of values in a reply. They are the types of RESP3, plus a few that only RESP2 distinguishes,
+// such as the null array.
 const (
 	KindNull Kind = iota + 1
 	KindNullArray
@@ -36,19 +40,20 @@ type Value struct {
 	Int   int64
 	Float float64
 	Bytes []byte // the text of a bulk string, a status or an error
-	// Len is the number of values in an aggregate. For KindMap and KindPairs, each pair counts as two values.
+	// Len is the number of items in an array, set or map. For KindMap and KindPairs, each pair counts as two items.
 	Len int
-	// Items holds the values of an aggregate. Only Decode sets it.
+	// Items holds the items of an array, set or map. Only Decode sets it.
 	Items []Value
 }
 
-// IsNull reports whether the value is a null of either kind.
+// IsNull reports whether the value is Redis's null or its null array.
 func (v Value) IsNull() bool { return v.Kind == KindNull || v.Kind == KindNullArray }
 
 const aggregateLenBytes = 4
 
-// Next returns the first value, and the remaining bytes. If the value is an aggregate, the remaining bytes begin with
-// its items. For malformed bytes Next returns a value of the kind KindError.
+// Next decodes the first value of r, and also returns the remaining bytes. For an array, set or map, it decodes only
+// the header, so the remaining bytes begin with the items. For malformed bytes Next returns a value of the kind
+// KindError.
 func (r Reply) Next() (Value, Reply) {
 	d := decoder{rest: r}
 	v := Value{Kind: Kind(d.byte())}
@@ -71,7 +76,7 @@ func (r Reply) Next() (Value, Reply) {
 	return v, d.rest
 }
 
-// Decode returns the whole reply. Its bytes point into r.
+// Decode decodes the whole reply, including nested values. The byte slices in the result share memory with r.
 func (r Reply) Decode() Value {
 	v, _ := r.decode()
 	return v
@@ -88,6 +93,7 @@ func (r Reply) decode() (Value, Reply) {
 	return v, rest
 }
 
-// Checksum returns a hash of the reply, which is never zero. With it, a shard confirms that an op gives the same
-// reply as a router's script saw (C15).
+// Checksum returns a non-zero hash of the reply. Routers run scripts optimistically, and send the hash of an op's
+// reply with the commit. The shard runs the op again, and compares the hashes to check that the reply is unchanged
+// (C15).
 func (r Reply) Checksum() uint64 { return hashOf(r) | 1 }

@@ -10,23 +10,24 @@ import (
 // Builder writes a Reply. The zero value is ready for use.
 type Builder struct {
 	buf []byte
-	// open holds the aggregates that have begun and not ended, the innermost last.
+	// open is a stack of the unfinished aggregates (arrays, sets and maps). The innermost is last.
 	open []aggregate
-	// bounded is set inside Run, where a reply above MaxReply aborts the op.
+	// bounded makes the Builder abort the running op if the reply exceeds MaxReply. It is set only while the function
+	// Run executes an op.
 	bounded bool
-	// grows, if set, is told the new size of the buffer before a larger buffer is allocated.
+	// grows, if set, is called with the new size before the buffer is enlarged. It enforces the op's memory limit.
 	grows interface{ replyGrows(bytes int) }
 }
 
 type aggregate struct {
-	lenAt int // the offset of the aggregate's length in Builder.buf
+	lenAt int // where in Builder.buf the length of this array, set or map is stored
 	len   uint32
 }
 
-// Null adds a missing value.
+// Null adds a Redis null to the reply.
 func (b *Builder) Null() { b.kind(KindNull, 0) }
 
-// NullArray adds a missing array.
+// NullArray adds a null array to the reply. RESP2 distinguishes it from a null string.
 func (b *Builder) NullArray() { b.kind(KindNullArray, 0) }
 
 // Int adds an integer.
@@ -53,10 +54,10 @@ func (b *Builder) Double(f float64) {
 	b.buf = binary.LittleEndian.AppendUint64(b.buf, math.Float64bits(f))
 }
 
-// Bulk adds bytes.
+// Bulk adds a bulk string to the reply.
 func (b *Builder) Bulk(v []byte) { addWord(b, KindBulk, v) }
 
-// Text adds a string as a bulk.
+// Text adds s to the reply as a bulk string.
 func (b *Builder) Text(s string) { addWord(b, KindBulk, s) }
 
 // Status adds a simple string.
@@ -65,17 +66,18 @@ func (b *Builder) Status(s string) { addWord(b, KindStatus, s) }
 // OK adds the status OK.
 func (b *Builder) OK() { b.Status("OK") }
 
-// Error adds an error. Its text begins with a word in capitals.
+// Error adds an error to the reply. The text must begin with a Redis error code, such as ERR or WRONGTYPE.
 func (b *Builder) Error(text string) { addWord(b, KindError, text) }
 
-// Begin adds an aggregate. The values until End are its items.
+// Begin starts an aggregate (an array, set or map) in the reply. The values that are added before the matching call
+// of End become its items.
 func (b *Builder) Begin(k Kind) {
 	b.kind(k, 0)
 	b.open = append(b.open, aggregate{lenAt: len(b.buf)})
 	b.buf = binary.LittleEndian.AppendUint32(b.buf, 0)
 }
 
-// End closes the innermost aggregate.
+// End finishes the innermost array, set or map that Begin has started.
 func (b *Builder) End() {
 	last := b.open[len(b.open)-1]
 	binary.LittleEndian.PutUint32(b.buf[last.lenAt:], last.len)
@@ -102,7 +104,7 @@ func (b *Builder) Value(v Value) {
 	}
 }
 
-// Reply returns what was added. Every aggregate must have ended.
+// Reply returns the encoded reply. Each call of Begin must have been matched by a call of End.
 func (b *Builder) Reply() Reply { return b.buf }
 
 func addWord[T string | []byte](b *Builder, k Kind, word T) {
@@ -110,7 +112,8 @@ func addWord[T string | []byte](b *Builder, k Kind, word T) {
 	b.buf = appendWord(b.buf, word)
 }
 
-// kind begins a value, and makes room for the given number of bytes of text.
+// kind begins a new value in the reply by writing its type byte. textBytes is the length of the text that will
+// follow, and is used to check the size limit and to grow the buffer.
 func (b *Builder) kind(k Kind, textBytes int) {
 	needed := len(b.buf) + 1 + binary.MaxVarintLen64 + textBytes
 	if b.bounded && needed > MaxReply {
@@ -125,12 +128,12 @@ func (b *Builder) kind(k Kind, textBytes int) {
 	b.buf = append(b.buf, byte(k))
 }
 
-// smallReplyBytes is the size up to which Go's append grows the buffer of a reply. Beyond this size, Builder.grow
-// takes over.
+// smallReplyBytes is the size up to which a reply's buffer grows by plain append. A larger buffer is enlarged by
+// Builder.grow, which wastes less memory.
 const smallReplyBytes = 4 << 10
 
-// grow enlarges the buffer to hold the needed number of bytes. If a large reply grew by append instead, it would
-// leave four times its size as garbage.
+// grow enlarges the buffer to hold the needed number of bytes, normally by at least half. Go's append would take
+// smaller steps, and the discarded buffers would total four times the reply's size.
 func (b *Builder) grow(needed int) {
 	size := min(max(needed, cap(b.buf)+cap(b.buf)/2), MaxReply)
 	if b.grows != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// Nodes reads the nodes of one collection. A missing node is an error.
+// Nodes reads the stored B+tree nodes of one collection. It returns an error if a node is missing.
 type Nodes = tree.Nodes
 
 // Stored is what a key holds when an op begins.
@@ -15,17 +15,18 @@ type Stored struct {
 	// Exists is false if the key is absent or has expired.
 	Exists bool
 	Type   Type
-	// Body is the value of a string. For a collection, it is the part of the key's record (the head) that this
-	// package encodes.
+	// Body is the value, if the key holds a string. For a collection, it is the encoded header and the root of the
+	// B+tree that stores the elements.
 	Body  []byte
 	Nodes Nodes
 	// Now is the shard's time in ms since 1970, for an op that has no Time of its own.
 	Now uint64
 	// Meter bounds the op's memory. It may be nil.
 	Meter Meter
-	// WantsEdit asks for Result.Edit.
+	// WantsEdit asks Run to report in Result.Edit which elements the op has changed.
 	WantsEdit bool
-	// NoFieldExpiry is set while the shard's feature level is below level.FieldExpiry.
+	// NoFieldExpiry makes the op Load refuse hash fields that have an expiry time. It is set while the shard's
+	// feature level is below level.FieldExpiry.
 	NoFieldExpiry bool
 }
 
@@ -35,17 +36,20 @@ type Effect uint8
 const (
 	// Unchanged means that there is nothing to store.
 	Unchanged Effect = iota
-	// Updated means a new body, and maybe new nodes, for the same collection.
+	// Updated means that the op has changed the existing collection. The caller must store Result.Body and any
+	// changed tree nodes.
 	Updated
-	// Created means a new collection without an expiry. It replaces whatever the key held.
+	// Created means that the op has created a new collection. The caller must store it without an expiry, in place of
+	// whatever the key held.
 	Created
-	// Deleted means that the last element is gone. The caller deletes the key as it was before the op.
+	// Deleted means that the op has removed the last element. The caller must delete the whole stored collection. The
+	// Result does not list the individual B+tree nodes to delete.
 	Deleted
 )
 
 // Result is the outcome of an op.
 type Result struct {
-	// Reply is an error value if the op was refused.
+	// Reply is the op's reply. If the op was refused, it holds the Redis error.
 	Reply   Reply
 	Refused Reason
 	Effect  Effect
@@ -53,24 +57,27 @@ type Result struct {
 	Type Type
 	Body []byte
 	tree.Changes
-	// Edit, unless nil, is the encoded edit.Edit of an op that has updated a large collection.
+	// Edit holds the positions of the elements that the op has changed, as an encoded edit.Edit. It is set only for
+	// updates of large collections, and lets a backup read just those elements.
 	Edit []byte
-	// Work is the tree's Work plus the bytes of the reply that the op has built. It counts even if the op was
-	// refused.
+	// Work is the cost of the op: roughly the bytes that it has processed in the tree (see Tree.Work), plus the size
+	// of its reply. It is set even if the op was refused.
 	Work int
 }
 
-// Run executes an op. A returned error either comes unchanged from s.Nodes or s.Meter, or wraps ErrCorrupt.
+// Run executes an op on the stored collection s. If s.Nodes or s.Meter, which the caller supplies, returns an error,
+// Run passes it on unchanged. Any other error means corrupt data, and wraps ErrCorrupt.
 func Run(op *Op, s Stored) (Result, error) { return run(op, s, &treeLimits) }
 
 // call is the state of one op. If the op is refused, all its changes are discarded.
 type call struct {
-	// tree is empty if the key is absent.
+	// tree is the B+tree that stores the collection's elements. It is empty if the key does not exist.
 	tree   *tree.Tree
 	exists bool
 	typ    Type
 	header
-	// now is the op's time.
+	// "now" is the time that the op treats as the present, in ms since 1970. The op's sender can fix it with Op.Time.
+	// Otherwise the caller of Run supplies it in Stored.Now.
 	now   uint64
 	seed  uint64
 	reply Builder
@@ -140,7 +147,8 @@ func (c *call) open(body []byte, nodes Nodes, limits *tree.Limits) error {
 
 func (c *call) work() int { return c.tree.Work() + len(c.reply.Reply()) }
 
-// commit completes the result of an op that has written something.
+// commit is called after an op has changed the collection. It records in the result whether the collection was
+// created, updated or deleted, and what the caller must store.
 func (c *call) commit(result *Result, keyExists bool) {
 	if c.size() == 0 && !layouts[c.typ].keepsEmpty {
 		if keyExists {
@@ -157,7 +165,7 @@ func (c *call) commit(result *Result, keyExists bool) {
 	result.Body, result.Changes = c.tree.Commit(c.header.append(space[:0]))
 }
 
-// size is the number of elements.
+// size returns the number of elements in the collection.
 func (c *call) size() uint64 {
 	if size := layouts[c.typ].size; size != nil {
 		return size(c)
@@ -165,7 +173,7 @@ func (c *call) size() uint64 {
 	return c.tree.Len()
 }
 
-// refused turns a refusal into a result, and returns any other error.
+// refused converts a *Refusal into a Result with an error reply. Any other error is returned unchanged.
 func refused(err error, work int) (Result, error) {
 	refusal, ok := errors.AsType[*Refusal](err)
 	if !ok {

@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// The ops of a set. Each replies as the Redis command of its name.
+// These are the ops on a set. Each gives the same reply as the Redis command of the same name.
 const (
 	SAdd        Code = 48 // Args: members
 	SRem        Code = 49 // Args: members

@@ -2,21 +2,26 @@ package collection
 
 import "github.com/miruvor/miruvor/shard/collection/tree"
 
-// Size measures the tree of a collection for a storage quota, in steps (C27). A step begins at the rank Ints[0]. The
-// reply has the bytes of the entries that were measured, and the rank at which to continue, or 0 at the end. The op
-// also works while the key is loading. It is sent only in gets and never enters the log, so it needs no feature
+// Size is the op that measures a collection's bytes for a storage quota (C27). A large collection takes several such
+// ops. Each measures one range of the collection's B+tree, starting at the position Ints[0]. The reply holds the
+// bytes in that range and the next start position, which is 0 at the end.
+//
+// The op also works during a restore or import of the key. It never enters the Raft log, so it needs no feature
 // level.
 const Size Code = 4
 
 const (
-	// sizeWork bounds the work of one step of the op Size. That op reads no large values.
+	// sizeWork limits roughly how many bytes of a collection's B+tree one Size op reads. Large values are stored
+	// separately and are not read, so they do not count towards this limit.
 	sizeWork = 1 << 20
-	// lengthBytes is the least that a leaf needs for the lengths of an entry's key and value.
+	// lengthBytes is the minimum overhead of an entry in a tree leaf: one byte each for the lengths of its key and
+	// its value.
 	lengthBytes = 2
-	// wordBytes is the largest overhead of storing one field, member or value: hashes, numbers and lengths.
+	// wordBytes is the maximum overhead, in bytes, of storing one field, member or value. It covers metadata such as
+	// length prefixes and the hash of the name.
 	wordBytes = 40
-	// pendingBytes is the size of the two tree entries for a stream's pending entry, without the names of the group
-	// and the consumer.
+	// pendingBytes is the space needed to record that a stream entry was delivered but not acknowledged. It covers
+	// the record and its index entry, without the names of the group and the consumer.
 	pendingBytes = 64
 )
 
@@ -42,16 +47,18 @@ func measure(c *call, op *Op) error {
 	return nil
 }
 
-// IsWhole reports whether all elements of a collection are in the given body of its head, so that the collection has
-// no separate nodes.
+// IsWhole reports whether a collection is stored entirely in the record under its key, without separate B+tree nodes.
+// The argument is the body of that record.
 func IsWhole(body []byte) bool {
 	children, err := Children(body)
 	return err == nil && len(children) == 0
 }
 
-// HeadBytes returns what a collection's head (the record under its key) adds to the size of the key. For a collection
-// without nodes, that is the length of the body. For a collection with nodes, HeadBytes and the NodeBytes of all
-// nodes add up to the result of the op Size.
+// HeadBytes returns the storage usage of a collection's head, the record under its key. For a collection that fits
+// entirely into its head, the result is len(body).
+//
+// A larger collection also has B+tree nodes in separate records, which the function NodeBytes measures. The sizes of
+// the head and all nodes add up to what the Size op reports.
 func HeadBytes(body []byte) (uint64, error) {
 	_, state, err := parseHeader(body)
 	if err != nil {
@@ -68,8 +75,9 @@ func HeadBytes(body []byte) (uint64, error) {
 	return sizeOfElements(c), err
 }
 
-// NodeBytes returns what a node adds to the size of its key. The node of a large value adds nothing, because the
-// value is counted in the leaf that points to it. Empty data stands for a node that does not exist.
+// NodeBytes returns the storage usage of one node of a collection's B+tree. A node that holds just a large value
+// counts as zero, because the value is counted in the leaf that points to it. For a node that does not exist, pass
+// empty data.
 func NodeBytes(number uint64, data []byte) (uint64, error) {
 	if tree.IsValue(number) || len(data) == 0 {
 		return 0, nil
@@ -80,24 +88,26 @@ func NodeBytes(number uint64, data []byte) (uint64, error) {
 
 func sizeOfElements(c tree.Contents) uint64 { return lengthBytes*c.Elements + c.Bytes }
 
-// HadNodes reports whether a collection has ever had a separate node. If so, some of its nodes may still be stored as
-// garbage.
+// HadNodes reports whether a collection has ever outgrown the record under its key, and stored B+tree nodes
+// separately. If so, some of those nodes may still await deletion, even if the collection has shrunk again.
 func HadNodes(body []byte) bool {
-	_, state, _ := parseHeader(body) // HeadBytes reports a malformed header
+	_, state, _ := parseHeader(body) // The error can be ignored here, because HeadBytes reports a corrupt body.
 	_, hadNodes := tree.RootOf(state)
 	return hadNodes
 }
 
-// MaxAdded returns an upper bound on what an encoded op adds to the size of its key. It is for ops whose
-// Code.Grows is true.
+// MaxAdded returns an upper bound on the bytes by which an encoded op can enlarge its collection. Use it only for ops
+// that may add data (see Code.Grows).
 func MaxAdded(encoded []byte) int {
 	op, err := ParseOp(encoded)
 	switch {
 	case err != nil:
 		return 0
-	case ExpiresFields(encoded): // the name of a field with an expiry is stored three times
+	// An expiring field's name is stored three times: with its value, and in two indexes of expiry times.
+	case ExpiresFields(encoded):
 		return 3*len(encoded) + 2*wordBytes*max(len(op.Args), min(len(encoded)/4, maxPieceElements))
-	// The piece may hold members of a sorted set or pending entries of a stream, which are stored twice.
+	// A Load op restores dumped elements. Count their size twice, because they may be sorted set members or pending
+	// stream entries, which are stored twice.
 	case op.Code == Load:
 		return 2*len(encoded) + 2*wordBytes*min(len(encoded)/2, maxPieceElements)
 	case op.Code.Type() == SortedSet:

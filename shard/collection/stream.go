@@ -8,75 +8,107 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// The ops of streams. A stream ID takes two elements of Op.Ints. But if Redis parses an ID only after finding the
-// key, that ID is passed as text in Op.Args.
+// The ops of streams. A stream ID is normally passed as two elements of Op.Ints. For some commands, Redis checks the
+// key before it parses an ID. Those IDs are passed as text in Op.Args, so that errors come in the same order as in
+// Redis.
 const (
-	XAdd            Code = 160 // Ints: threshold (two), limit, ID. Args: fields and values
-	XTrim           Code = 161 // Ints: threshold (two), limit
-	XDel            Code = 162 // Args: IDs
-	XSetID          Code = 163 // Ints: last ID, entries added or -1, highest deleted ID or zero
-	XLen            Code = 164
-	XRange          Code = 165 // Ints: first ID, last ID, count or -1
-	XRead           Code = 166 // Ints: the ID after which to read, count or 0. See streamRead
-	XGroupCreate    Code = 170 // Ints: entries read or -1. Args: group, ID or "$"
-	XGroupSetID     Code = 171 // Ints and Args as for XGroupCreate
+	// XAdd appends an entry, whose fields and values are in Args. Ints[0:3] are the trimming options, laid out as for
+	// XTrim. Ints[3:5] are the new entry's ID.
+	XAdd Code = 160
+	// XTrim removes the oldest entries. With the flag XMaxLen, Ints[0] is the length to keep. With XMinID, Ints[0:2]
+	// are the lowest ID to keep. Ints[2] limits how many entries are removed, unless it is 0.
+	XTrim Code = 161
+	XDel  Code = 162 // Args: the IDs of the entries to delete, as text
+	// XSetID overwrites the stream's counters:
+	//   - Ints[0:2]: the last ID
+	//   - Ints[2]: the number of entries ever added, or -1 to leave it unchanged
+	//   - Ints[3:5]: the highest deleted ID, or zero to leave it unchanged
+	XSetID       Code = 163
+	XLen         Code = 164
+	XRange       Code = 165 // Ints: first ID, last ID, count (-1 for no limit)
+	XRead        Code = 166 // Ints: the ID after which to read, count (0 if not given)
+	XGroupCreate Code = 170 // Ints: ENTRIESREAD (-1 if not given). Args: group, ID or "$"
+	// XGroupSetID sets a consumer group's last delivered ID. Args holds the group's name, and then the ID or "$".
+	// Ints[0] is the option ENTRIESREAD, or -1 if it was not given.
+	XGroupSetID     Code = 171
 	XGroupDestroy   Code = 172 // Args: group
 	XCreateConsumer Code = 173 // Args: group, consumer
 	XDelConsumer    Code = 174 // Args: group, consumer
 	XHasGroup       Code = 175 // Args: group. It replies OK, or fails with NoStream or NoGroup
-	XReadGroup      Code = 176 // Ints: as XRead. Args: group, consumer. It replies null if nothing is new
-	XAck            Code = 177 // Args: group, IDs
-	XPending        Code = 178 // Args: group
-	XPendingRange   Code = 179 // Ints: first ID, last ID, count, least idle time. Args: group, consumer if any
-	XClaim          Code = 180 // Ints: least idle time, time, delivery count or -1, the group's last ID, IDs. Args: group, consumer
-	XAutoClaim      Code = 181 // Ints: least idle time, count, first ID. Args: group, consumer
-	XInfoStream     Code = 185
-	XInfoFull       Code = 186 // Ints: count or 0
-	XInfoGroups     Code = 187
-	XInfoConsumers  Code = 188 // Args: group
+	// XReadGroup delivers entries to a consumer. Args holds the names of the group and the consumer. Ints[0:2] are
+	// the ID after which to read, and Ints[2] is COUNT, or 0 if not given. A read of new entries replies null if
+	// there are none.
+	XReadGroup    Code = 176
+	XAck          Code = 177 // Args: group, IDs
+	XPending      Code = 178 // Args: group
+	XPendingRange Code = 179 // Ints: first ID, last ID, count, least idle time. Args: group, consumer if any
+	// XClaim transfers pending entries to a consumer. Args holds the names of the group and the consumer. Ints holds
+	// the other arguments of XCLAIM:
+	//   - Ints[0]: the minimum idle time
+	//   - Ints[1]: the value of the option IDLE or TIME
+	//   - Ints[2]: RETRYCOUNT, or -1 if not given
+	//   - Ints[3:5]: LASTID
+	//   - Ints[5:]: the IDs of the entries
+	XClaim         Code = 180
+	XAutoClaim     Code = 181 // Ints: least idle time, count, first ID. Args: group, consumer
+	XInfoStream    Code = 185
+	XInfoFull      Code = 186 // Ints: how many entries to list (0 for all)
+	XInfoGroups    Code = 187
+	XInfoConsumers Code = 188 // Args: group
 )
 
 // The flags of the ops of streams.
 const (
-	XAutoID    uint32 = 1 << iota // XAdd: "*"
-	XAutoSeq                      // XAdd: "ms-*"
-	XNoCreate                     // XAdd: NOMKSTREAM
-	XMaxLen                       // XAdd, XTrim: the threshold is a length
-	XMinID                        // XAdd, XTrim: the threshold is an ID
-	XRoughly                      // XAdd, XTrim: "~"
+	XAutoID    uint32 = 1 << iota // XAdd: generate the entry's ID ("*")
+	XAutoSeq                      // XAdd: generate only the ID's sequence number ("ms-*")
+	XNoCreate                     // XAdd: do not create the stream if it is missing (NOMKSTREAM)
+	XMaxLen                       // XAdd, XTrim: trim the stream to a length (MAXLEN)
+	XMinID                        // XAdd, XTrim: remove the entries below an ID (MINID)
+	XRoughly                      // XAdd, XTrim: trim approximately ("~")
 	XReverse                      // XRange: in descending order
-	XNew                          // XRead: "$". XReadGroup: ">"
-	XCreate                       // XGroupCreate: MKSTREAM
-	XNoAck                        // XReadGroup: NOACK
-	XRetry                        // XReadGroup: change nothing if there is no new entry
-	XJustID                       // XClaim, XAutoClaim: JUSTID
-	XForce                        // XClaim: FORCE
-	XIdle                         // XClaim: the time is an idle time
-	XDelivered                    // XClaim: the time is a delivery time
+	XNew                          // only new entries: the ID "$" for XRead, or ">" for XReadGroup
+	XCreate                       // XGroupCreate: create the stream if it is missing (MKSTREAM)
+	XNoAck                        // XReadGroup: the delivered entries need no acknowledgement (NOACK)
+	XRetry                        // XReadGroup: a blocked read is retrying; write nothing if no entry is new
+	XJustID                       // XClaim, XAutoClaim: return only the entries' IDs (JUSTID)
+	XForce                        // XClaim: claim an entry even if it is not pending (FORCE)
+	XIdle                         // XClaim: Ints[1] is the value of the option IDLE
+	XDelivered                    // XClaim: Ints[1] is the value of the option TIME
 )
 
-// Redis includes the key in these errors, but an op does not know its key. So the router replaces these texts with
-// the full messages.
+// These are placeholder texts for the errors about a missing stream or consumer group. Redis's messages include the
+// key, which an op does not know. So the router replaces these texts with the full messages.
 const (
 	NoStream = "NOGROUP no such key"
 	NoGroup  = "NOGROUP no such consumer group"
 )
 
-// MaxGroupName bounds the name of a consumer group or a consumer. Each pending entry stores both twice.
+// MaxGroupName bounds the length of the name of a consumer group or a consumer. The limit is low because every
+// pending entry stores the names of its group and its consumer twice.
 const MaxGroupName = 1 << 10
 
-// These tags are the first byte of each key in a stream's tree. Stream entries sort first, so an entry's rank in the
-// tree is its position in the stream. Within a key, a name is prefixed with its length unless it is the last
-// component.
+// A stream keeps its entries, groups and consumers in one B+tree. These tags are the first byte of each key. Stream
+// entries sort first, so an entry has the same position in the tree as in the stream. Within a key, the name of a
+// group or consumer has a length prefix, unless that name ends the key.
 const (
-	entryTag    = 'e' // ID -> fields and values
-	groupTag    = 'g' // group -> last delivered ID, entries read
-	consumerTag = 'm' // group, consumer -> when it was seen, and when it last got an entry
-	pendingTag  = 'p' // group, ID -> delivery time, delivery count, consumer
-	ownedTag    = 'q' // group, consumer, ID -> nothing; an index of the pending entries
+	// entryTag begins the B+tree key of a stream entry. The rest of the key is the entry's ID. The entry's fields and
+	// values are stored under this key.
+	entryTag = 'e'
+	// groupTag begins the B+tree key of a consumer group. The rest of the key is the group's name. The value holds
+	// the last delivered ID and the number of entries read.
+	groupTag = 'g'
+	// consumerTag begins the B+tree key of a consumer. The rest of the key names the group and the consumer. The
+	// value says when the consumer was last seen, and when it last got an entry.
+	consumerTag = 'm'
+	// pendingTag begins the B+tree key of a delivered but unacknowledged entry. The rest of the key is the group's
+	// name and the entry's ID. The value holds the delivery time, the delivery count and the consumer.
+	pendingTag = 'p'
+	// ownedTag begins the keys of an index that finds a consumer's unacknowledged entries. The rest of each key is
+	// the group's name, the consumer's name and the entry's ID. The value is empty.
+	ownedTag = 'q'
 )
 
-// These are the indexes of a stream's counters. A stream ID takes two counters.
+// These are the indexes in header.counters at which a stream stores its metadata. A stream ID takes two slots.
 const (
 	streamLength     = 0
 	streamAdded      = 1 // entries ever added
@@ -105,7 +137,9 @@ var streamLayout = layout{
 			run: onGroup(groupDeleteConsumer), remedy: "first acknowledge or claim the consumer's pending entries in parts",
 		},
 		{code: XHasGroup, name: "xhasgroup", does: reads, args: 1, run: onGroup(groupExists)},
-		// Deliveries do not count as growth, so that consumers can drain a stream when disk space is low.
+		// Ops marked "grows" are refused when disk space is low. XReadGroup, XClaim and XAutoClaim lack that mark,
+		// although they store a record of each delivery. Consumers must be able to process the stream's entries even
+		// when the disk is nearly full.
 		{code: XReadGroup, name: "xreadgroup", does: reads | writes | delivers, ints: 3, args: 2, valid: validGroupNames(2), run: onGroup(groupRead)},
 		{code: XAck, name: "xack", does: writes, args: 2, run: groupAck},
 		{code: XPending, name: "xpending", does: reads, args: 1, run: onGroup(groupSummarizePending)},
@@ -125,7 +159,7 @@ var streamLayout = layout{
 	check:      streamCheck,
 }
 
-// stream is the state of one op on a stream.
+// stream wraps the state of a running op, and adds the methods that work on a Redis stream.
 type stream struct{ *call }
 
 func (s stream) length() uint64 { return s.counters[streamLength] }
@@ -148,7 +182,8 @@ func (s stream) firstID() StreamID {
 	return streamIDOf(s.tree.At(0).Key)
 }
 
-// topID returns the ID of the last entry that the stream still has, or zero. The result of s.lastID may be higher.
+// topID returns the ID of the stream's last entry, or zero if the stream is empty. Unlike s.lastID, it ignores
+// entries that have been deleted.
 func (s stream) topID() StreamID {
 	if s.length() == 0 {
 		return StreamID{}
@@ -160,7 +195,8 @@ func entryKey(id StreamID) []byte { return id.keyUnder([]byte{entryTag}) }
 
 func (s stream) ascend(r ranks) iter.Seq[tree.Entry] { return s.tree.Ascend(r.from, r.to) }
 
-// between returns the ranks of the keys that consist of the given prefix and an ID in the range [first, last].
+// between finds the stream IDs from "first" to "last", inclusive, among the B+tree keys with the given prefix. It
+// returns their range of positions in the tree.
 func (s stream) between(prefix []byte, first, last StreamID) ranks {
 	from, _ := s.tree.Rank(first.keyUnder(prefix))
 	to, found := s.tree.Rank(last.keyUnder(prefix))
@@ -170,7 +206,8 @@ func (s stream) between(prefix []byte, first, last StreamID) ranks {
 	return ranks{from, max(from, to)}
 }
 
-// after returns the ranks of the keys that consist of the given prefix and an ID above the given ID.
+// This method finds the stream IDs above "id" among the B+tree keys with the given prefix. It returns their range of
+// positions in the tree.
 func (s stream) after(prefix []byte, id StreamID) ranks {
 	first, ok := id.Next()
 	if !ok {
@@ -179,8 +216,8 @@ func (s stream) after(prefix []byte, id StreamID) ranks {
 	return s.between(prefix, first, MaxStreamID())
 }
 
-// under returns the ranks of the keys that begin with the given prefix. The prefix must start with a tag byte, such
-// as entryTag.
+// under returns the positions, in the stream's B+tree, of the keys that begin with the prefix. The prefix must start
+// with a tag byte, such as entryTag.
 func (s stream) under(prefix []byte) ranks {
 	end := bytes.Clone(prefix)
 	for end[len(end)-1] == 0xff {
@@ -192,11 +229,12 @@ func (s stream) under(prefix []byte) ranks {
 	return ranks{from, to}
 }
 
-// maxEntryFields is low enough that any entry fits into a reply, where each field and value takes one byte more than
-// when stored.
+// maxEntryFields bounds the number of fields in one stream entry. Each field and each value takes one byte more in a
+// reply than in storage. The limit keeps that overhead so small that any stored entry fits into a reply.
 const maxEntryFields = 1 << 19
 
-// validEntry checks the fields and values of an entry, which are stored as one value.
+// validEntry checks that "words" holds valid field-value pairs for one stream entry. The whole entry is stored as one
+// B+tree value, so its total size must not exceed MaxValue.
 func validEntry(words [][]byte) error {
 	if len(words) == 0 || len(words)%2 != 0 {
 		return invalid("an entry of a stream needs one or more fields, each with a value")

@@ -8,14 +8,25 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// In a dump of a stream, the first word of each element is one of these tags, and says which words follow. The dump
-// lists the kinds of elements in this order. IDs are "ms-seq", and times are ms since 1970.
+// Each element in a dump of a stream is a list of strings. The first string is one of these tags, and determines what
+// follows. The dump lists the kinds of elements in the order below. IDs have the form "ms-seq", and times are ms
+// since 1970.
 const (
-	StreamCounters = "stream"   // once: last ID, entries added, highest deleted ID
-	StreamEntry    = "entry"    // by ID: ID, fields and values
-	StreamGroup    = "group"    // name, last delivered ID, entries read or -1
-	StreamConsumer = "consumer" // group, name, seen time, active time or -1
-	StreamPending  = "pending"  // group, ID, consumer, delivery time, delivery count
+	// StreamCounters tags the first element of a stream's dump. The element holds the last ID, the number of entries
+	// ever added, and the highest deleted ID.
+	StreamCounters = "stream"
+	// StreamEntry tags a stream entry in a dump. After the tag come the entry's ID, and then its fields and values.
+	// Entries are dumped in ID order.
+	StreamEntry = "entry"
+	// StreamGroup tags a consumer group in a dump. After the tag come the group's name, its last delivered ID, and
+	// the number of entries read (-1 if unknown).
+	StreamGroup = "group"
+	// StreamConsumer tags a consumer in a dump. After the tag come the group's name, the consumer's name, and two
+	// times. They say when the consumer was last seen, and when it last got a pending entry (-1 if never).
+	StreamConsumer = "consumer"
+	// StreamPending tags an unacknowledged entry in a dump. After the tag come the group's name, the entry's ID, the
+	// consumer's name, the delivery time and the delivery count.
+	StreamPending = "pending"
 )
 
 func streamDump(c *call, from uint64, add func(Element) bool) {
@@ -45,7 +56,7 @@ func (s stream) elementOf(e tree.Entry) Element {
 	return Element{[]byte(StreamPending), groupNameOf(e.Key), p.id.Text(), p.owner, decimalText(p.time), decimalText(p.count)}
 }
 
-// groupNameOf returns the group in the key of a consumer or a pending entry.
+// groupNameOf extracts the consumer group's name from the B+tree key of a consumer or of a pending entry.
 func groupNameOf(key []byte) []byte {
 	name, _ := cutWord(key[1:])
 	return name
@@ -134,7 +145,7 @@ func (g *group) hasConsumer(name []byte) bool {
 	return found
 }
 
-// elementReader takes the words of an element one by one.
+// elementReader reads, one by one, the byte strings that make up an Element of a dumped stream.
 type elementReader struct {
 	words     [][]byte
 	malformed bool
@@ -164,7 +175,8 @@ func (r *elementReader) number() int64 {
 
 func (r *elementReader) complete() bool { return !r.malformed && len(r.words) == 0 }
 
-// streamCheck checks the length and the last ID, and that each pending entry has one owner.
+// streamCheck checks a stream's invariants. The stored length and last ID must agree with the entries, and each
+// pending entry must belong to exactly one consumer.
 func streamCheck(c *call) error {
 	s := stream{c}
 	if entries := s.under([]byte{entryTag}); entries != (ranks{0, s.length()}) || s.lastID().less(s.topID()) {

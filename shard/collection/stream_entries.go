@@ -7,13 +7,16 @@ import (
 )
 
 const (
-	// trimStep is the unit, in entries, of approximate trimming ("~"). It is the number of entries in one node of a
-	// stream in Redis.
+	// trimStep applies to approximate trimming ("~"), which removes entries only in multiples of this number. That
+	// imitates Redis, which removes whole blocks of this many entries.
 	trimStep = 100
 
 	// One XRead or XReadGroup returns at most this many entries and bytes, but at least one entry. Truncating is
 	// harmless, because the client reads again anyway. If a large reply were refused instead, the client would never
-	// get past a backlog. The reply can take twice the bytes of its entries, plus their IDs.
+	// get past a backlog.
+	//
+	// The byte limit is below half of MaxReply, because entries can take twice their stored size in a reply, plus
+	// their IDs.
 	maxReadEntries = 10_000
 	maxReadBytes   = 7 << 19
 )
@@ -64,7 +67,7 @@ func streamTrim(c *call, op *Op) error {
 	return nil
 }
 
-// trim removes the entries before the op's threshold, and counts them.
+// trim removes the oldest entries, as the op's MAXLEN or MINID option demands. It returns how many it has removed.
 func (s stream) trim(op *Op) (removed uint64) {
 	switch {
 	case op.Has(XMaxLen):
@@ -153,8 +156,9 @@ func streamRange(c *call, op *Op) error {
 	return nil
 }
 
-// streamRead replies with the entries after an ID. If there are none it replies with that ID, so
-// that a blocked reader learns what "$" stood for.
+// streamRead serves XREAD, and replies with the entries after an ID. If there are none, it replies with that ID
+// instead. A blocking XREAD needs this when the client gives "$" for the end of the stream. The reply tells the
+// router which ID "$" meant, so that it can wait for later entries.
 func streamRead(c *call, op *Op) error {
 	s, after := stream{c}, streamIDAt(op, 0)
 	if op.Has(XNew) {
@@ -173,8 +177,9 @@ func streamRead(c *call, op *Op) error {
 	return nil
 }
 
-// entriesAfter returns the entries after an ID, up to the limits of one read. Each entry counts as its size plus
-// extraBytes.
+// entriesAfter returns the entries after an ID, as many as "count" and the size limit of one read allow. Each entry
+// uses up its own size plus extraBytes of that limit. XREADGROUP passes extraBytes to allow for the records that it
+// writes for each delivery.
 func (s stream) entriesAfter(id StreamID, count int64, extraBytes int) (entries []tree.Entry) {
 	if !id.less(s.lastID()) {
 		return nil
@@ -192,7 +197,8 @@ func (s stream) entriesAfter(id StreamID, count int64, extraBytes int) (entries 
 // readRoom counts the entries and bytes that a read of a stream returns, to enforce maxReadEntries and maxReadBytes.
 type readRoom struct{ entries, bytes int }
 
-// take reports whether another entry fits.
+// take counts a stream entry of the given size against the limits of one reply, and reports whether it fits. The
+// first entry always fits.
 func (r *readRoom) take(bytes int) bool {
 	r.entries++
 	r.bytes += bytes

@@ -7,30 +7,32 @@ import (
 )
 
 const (
-	// unknownRead is the value of a group's entries-read counter when the number of entries before its position is
-	// not known.
+	// Each consumer group counts the stream entries that it has read (entries-read in Redis). The counter holds
+	// unknownRead if that number is not known.
 	unknownRead = -1
-	// neverActive is the active time of a consumer that has had no pending entry.
+	// neverActive is the value of consumer.active for a consumer that has never been given a pending entry.
 	neverActive = -1
 )
 
-// group is a consumer group. Changes to its fields are stored only by the method save.
+// group is a consumer group of a stream. After changing its fields, call group.save to store them.
 type group struct {
 	stream
 	name      []byte
 	delivered StreamID // the ID of the last delivered entry
-	// read counts the entries ever added to the stream, up to the last delivered entry. It may be unknownRead.
+	// read is Redis's entries-read counter: how many entries the stream had received up to the last delivered one,
+	// including deleted entries. It is unknownRead if that number is not known.
 	read int64
 }
 
-// consumer is a member of a group. Times are in ms since 1970.
+// consumer is a member of a consumer group. "seen" is when it was last used, and "active" is when it last got a
+// pending entry. Both are in ms since 1970.
 type consumer struct {
 	name         []byte
 	seen, active int64
 }
 
-// validGroupNames returns a function that checks the first n Args of an op as names of groups or consumers. It is for
-// ops that store those names.
+// validGroupNames returns a function that checks whether an op's first n Args are valid names for a group or
+// consumer. Ops that store such names use it.
 func validGroupNames(n int) func(*Op) error {
 	return func(op *Op) error { return checkGroupNames(op.Args[:n]...) }
 }
@@ -80,7 +82,8 @@ func (g *group) save() {
 	g.tree.Put(groupKey(g.name), encodeNumbers(int64(g.delivered.Ms), int64(g.delivered.Seq), g.read))
 }
 
-// prefix returns the prefix of the group's keys that have the given tag.
+// prefix returns the key prefix under which the stream's B+tree stores one kind of data of this consumer group. The
+// tag selects the kind: for example, pendingTag selects the pending entries.
 func (g *group) prefix(tag byte) []byte { return appendWord([]byte{tag}, g.name) }
 
 // ownedPrefix returns the prefix of the keys of a consumer's pending entries.
@@ -107,8 +110,8 @@ func (g *group) saveConsumer(m consumer) {
 	g.tree.Put(g.consumerKey(m.name), encodeNumbers(m.seen, m.active))
 }
 
-// see updates the time at which a consumer was last seen, and its active time if it got a pending entry. It
-// creates the consumer if necessary.
+// see sets a consumer's last-seen time to the present, and creates the consumer if necessary. Pass true if the
+// consumer has just got a pending entry, to update its last-active time too.
 func (g *group) see(name []byte, active bool) {
 	m, _ := g.consumer(name)
 	m.seen = int64(g.now)
@@ -161,7 +164,7 @@ func groupSetID(g *group, op *Op) error {
 	return nil
 }
 
-// moveTo gives the group the position that op names.
+// moveTo sets the group's last delivered ID and its entries-read counter from the op's arguments.
 func (g *group) moveTo(op *Op, parse func([]byte, uint64) (StreamID, bool)) error {
 	g.read = op.Int(0)
 	if string(op.Arg(1)) == "$" {
@@ -217,7 +220,8 @@ func groupDeleteConsumer(g *group, op *Op) error {
 	return nil
 }
 
-// idsOf returns the IDs with which the keys in r end.
+// idsOf returns the stream IDs in r, which is a range of positions in the stream's B+tree. Every key in that range
+// must end with a stream ID.
 func (s stream) idsOf(r ranks) (ids []StreamID) {
 	for e := range s.ascend(r) {
 		ids = append(ids, streamIDOf(e.Key))
@@ -239,7 +243,10 @@ func groupRead(g *group, op *Op) error {
 	}
 	entries := g.entriesAfter(g.delivered, op.Int(2), 2*(len(g.name)+len(name)))
 	if len(entries) == 0 {
-		if !op.Has(XRetry) { // a retry must not write, or blocked readers would wake each other for ever (C19)
+		// An XREADGROUP normally writes even if it finds nothing, to update the consumer's last-seen time. Skip that
+		// write in the retry of a blocked XREADGROUP. Any write wakes blocked readers, so they would otherwise wake
+		// each other for ever (C19).
+		if !op.Has(XRetry) {
 			g.see(name, false)
 		}
 		g.reply.Null()
@@ -262,7 +269,8 @@ func groupRead(g *group, op *Op) error {
 	return nil
 }
 
-// redeliver replies with the pending entries of a consumer after an ID.
+// redeliver sends a consumer its own pending entries again, starting after the given ID. It updates their delivery
+// times and counts.
 func (g *group) redeliver(name []byte, after StreamID, count int64) {
 	var room readRoom
 	g.reply.Begin(KindArray)
@@ -287,7 +295,7 @@ func (g *group) redeliver(name []byte, after StreamID, count int64) {
 	}
 }
 
-// advance moves the group's position to the next entry, which has the given id. The argument first is the ID of the
+// advance moves the consumer group's position to the next entry, which has the given ID. "first" is the ID of the
 // stream's first entry.
 func (g *group) advance(id, first StreamID) {
 	if g.read != unknownRead && !g.delivered.less(first) && !g.hasGapsFrom(g.delivered, first) {
@@ -313,15 +321,16 @@ func (g *group) lag() (lag int64, known bool) {
 	return g.added() - read, read != unknownRead
 }
 
-// hasGapsFrom reports whether XDel may have left a gap in the stream at or after the given id. The argument first is
-// the ID of the stream's first entry.
+// hasGapsFrom reports whether XDEL may have left a gap in the stream at or after the given ID. "first" is the ID of
+// the stream's first entry.
 func (s stream) hasGapsFrom(id, first StreamID) bool {
 	deleted := s.maxDeleted()
 	return s.length() > 0 && !deleted.less(first) && !deleted.less(id)
 }
 
-// addedUpTo counts the entries that were ever added up to the given ID. Like Redis, it can do so only for an ID at
-// either end of the stream, and otherwise returns unknownRead.
+// addedUpTo counts the entries that were added to the stream up to and including the given ID. Entries that were
+// later deleted count too. As in Redis, the count is known only for an ID at either end of the stream. An unknown
+// count is returned as unknownRead.
 func (s stream) addedUpTo(id, first StreamID) int64 {
 	removed := s.added() - int64(s.length())
 	switch {

@@ -11,12 +11,12 @@ import (
 // StreamID identifies an entry of a stream. Entries are ordered by their IDs, and none has the zero ID.
 type StreamID struct{ Ms, Seq uint64 }
 
-// InvalidStreamID is the error of Redis for text that is no ID.
+// InvalidStreamID is Redis's error message for an argument that is not a valid stream ID.
 const InvalidStreamID = "ERR Invalid stream ID specified as stream command argument"
 
 const (
 	streamIDBytes   = 16
-	maxStreamIDText = 127 // as in Redis
+	maxStreamIDText = 127 // maxStreamIDText is the maximum length of a stream ID in text form. Redis has the same limit.
 )
 
 // MaxStreamID returns the last possible ID.
@@ -56,7 +56,7 @@ func parseIDPart(text []byte) (uint64, bool) {
 	return n, err == nil
 }
 
-// Compare returns -1, 0 or 1.
+// Compare returns -1, 0 or 1 if id is lower than, equal to or higher than the other ID.
 func (id StreamID) Compare(other StreamID) int {
 	return cmp.Or(cmp.Compare(id.Ms, other.Ms), cmp.Compare(id.Seq, other.Seq))
 }
@@ -96,7 +96,7 @@ func (id StreamID) AppendInts(ints []int64) []int64 {
 // streamIDAt returns the ID that is stored in op.Ints[i] and op.Ints[i+1].
 func streamIDAt(op *Op, i int) StreamID { return StreamID{uint64(op.Int(i)), uint64(op.Int(i + 1))} }
 
-// parseStreamIDs reads the IDs of an op that carries them as text.
+// parseStreamIDs parses a list of stream IDs from their text form.
 func parseStreamIDs(texts [][]byte) ([]StreamID, error) {
 	ids := make([]StreamID, len(texts))
 	for i, text := range texts {

@@ -96,7 +96,8 @@ func (g *group) replyIfKnown(name string, n int64, known bool) {
 	g.field(name).Int(n)
 }
 
-// replyPending describes the pending entries of the group, or those of a consumer.
+// replyPending adds a list of pending entries to an XINFO reply. The key prefix selects either all pending entries of
+// the group, or those of one consumer.
 func (g *group) replyPending(prefix []byte, count int64) {
 	all := g.under(prefix)
 	g.field("pel-count").Count(all.len())

@@ -8,11 +8,12 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// claimAttempts is how many pending entries XAutoClaim examines for each entry that its count allows it to claim.
+// claimAttempts limits how many pending entries one XAUTOCLAIM examines. The limit is claimAttempts multiplied by the
+// command's COUNT option.
 const claimAttempts = 10
 
-// pending is an entry that was delivered to a consumer, and not acknowledged. The entry itself may
-// have been deleted.
+// The type "pending" describes a stream entry that a consumer has received, but has not yet acknowledged. The entry
+// itself may already have been deleted from the stream.
 type pending struct {
 	id    StreamID
 	owner []byte
@@ -36,8 +37,8 @@ func pendingOf(e tree.Entry) pending {
 	return p
 }
 
-// pendingIn yields the pending entries at the ranks r. These ranks must lie within either the group's pending entries
-// or one consumer's index of them.
+// pendingIn yields the pending entries in r, which is a range of positions in the stream's B+tree. The tree lists
+// each pending entry twice: under its group, and under its consumer. The range must lie within one of those lists.
 func (g *group) pendingIn(r ranks) iter.Seq[pending] {
 	return func(yield func(pending) bool) {
 		for e := range g.ascend(r) {
@@ -51,7 +52,8 @@ func (g *group) pendingIn(r ranks) iter.Seq[pending] {
 	}
 }
 
-// savePending stores an entry whose owner has not changed.
+// savePending stores a pending entry. It does not update the index of each consumer's pending entries, so use
+// group.assign to change the owner.
 func (g *group) savePending(p pending) {
 	g.tree.Put(g.pendingKey(p.id), append(encodeNumbers(p.time, p.count), p.owner...))
 }
@@ -74,8 +76,8 @@ func (g *group) removePending(p pending) {
 	g.tree.Delete(p.id.keyUnder(g.ownedPrefix(p.owner)))
 }
 
-// since returns the ms that have passed since the given time. It never returns less than 0, although an op's clock
-// may be behind that of an earlier op.
+// since returns the age of a timestamp, in ms. Clocks can disagree, so a stored timestamp may lie in the future. Its
+// age is then 0.
 func (s stream) since(time int64) int64 { return max(0, int64(s.now)-time) }
 
 func groupAck(c *call, op *Op) error {
@@ -151,7 +153,7 @@ func groupListPending(g *group, op *Op) error {
 	return nil
 }
 
-// claimIDsAt is where the IDs begin in the Ints of XClaim.
+// claimIDsAt is the index in Op.Ints at which an XCLAIM op lists the IDs of the stream entries to claim.
 const claimIDsAt = 5
 
 func validClaimOp(op *Op) error {
@@ -247,8 +249,9 @@ func groupAutoClaim(g *group, op *Op) error {
 	return nil
 }
 
-// autoClaim claims the pending entries that have been idle long enough, and drops the pending entries whose stream
-// entry was deleted. The result cursor is the ID of the first pending entry that was not examined, or zero.
+// autoClaim implements XAUTOCLAIM. It claims the pending entries that have been idle long enough, and drops those
+// that refer to a deleted stream entry. The returned cursor is the ID at which the next call should continue, or zero
+// at the end.
 func (g *group) autoClaim(op *Op) (claimed, deleted []StreamID, cursor StreamID) {
 	count := min(max(1, op.Int(1)), maxReadEntries)
 	attempts := min(count*claimAttempts, maxReadEntries)

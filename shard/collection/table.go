@@ -22,7 +22,7 @@ const (
 
 var typeNames = [...]string{String: "string", Hash: "hash", Set: "set", SortedSet: "zset", List: "list", Stream: "stream"}
 
-// String returns the reply of TYPE.
+// String returns the type's name, as the Redis command TYPE reports it.
 func (t Type) String() string {
 	if int(t) >= len(typeNames) {
 		return fmt.Sprintf("type %d", t)
@@ -39,7 +39,8 @@ func TypeNamed(name string) (Type, bool) {
 // IsCollection reports whether the type is a known one other than String.
 func (t Type) IsCollection() bool { return t != String && int(t) < len(typeNames) }
 
-// layout is the implementation of one type: how it keeps its elements in a tree (C3).
+// layout implements one type of collection, such as a hash or a list, on top of the B+tree that stores the elements
+// (C3).
 type layout struct {
 	ops []spec
 	// size returns the number of elements, without reading a node. If this function is nil, the number of elements is
@@ -49,9 +50,12 @@ type layout struct {
 	keepsEmpty bool
 	// dump calls the callback for each element, starting at the given position, until the callback returns false.
 	dump func(c *call, from uint64, add func(Element) bool)
-	// load adds an element of a dump. It must validate the element, because any client may have sent it.
+	// load imports one element, given in the form that layout.dump exports. It must validate the element, because any
+	// client may have sent it.
 	load func(c *call, e Element) error
-	// splices, if set, translates the changes of an op from ranks in the tree to positions in a dump.
+	// A splice gives the position of an insertion or removal. The optional function "splices" converts such positions
+	// from the collection's B+tree to the output of layout.dump. The positions differ for some types. For example, a
+	// sorted set's tree holds each member twice, but its dump lists each member once.
 	splices func(ofTree []tree.Splice, entriesBefore uint64) []tree.Splice
 	// check, if set, tests the invariants of the type.
 	check func(c *call) error
@@ -69,19 +73,22 @@ type spec struct {
 	name  string
 	event string // the name of the Redis keyspace event, if the op writes
 	does  actions
-	// also lists further types of keys on which the op works. It is only for ops that do not write.
+	// An op normally accepts only one type of collection. The field "also" lists extra types that it accepts. For
+	// example, the ops behind ZUNION accept sets as well as sorted sets. Only read-only ops may set this field.
 	also []Type
-	// ints and args are the minimum lengths of Op.Ints and Op.Args. The function in the field valid, if set, makes
-	// any further checks.
+	// ints and args are the minimum lengths of Op.Ints and Op.Args. If spec.valid is set, it checks the arguments
+	// further.
 	ints, args int
 	valid      func(op *Op) error
-	// run writes exactly one value to the reply, or returns a *Refusal.
+	// run executes the op. It must either write exactly one value to the reply, or return a *Refusal.
 	run func(c *call, op *Op) error
-	// remedy is the advice for an op that exceeds the limit on work (C11), if it differs from the default,
-	// smallerReply.
+	// remedy is the advice in the error message that a client gets if the op takes too much work (C11). If it is
+	// empty, the message uses smallerReply.
 	remedy string
 
-	typ Type // set by newTable; String if the op works on all collections
+	// typ is the type of collection that the op works on. newTable sets it. For an op that works on every type of
+	// collection, typ holds String as a placeholder.
+	typ Type
 }
 
 // actions is a set of flags that say what an op may do. They decide which permissions the op needs, and whether it is
@@ -92,8 +99,10 @@ const (
 	reads    actions = 1 << iota // the reply holds stored data
 	writes                       // the op may change the key
 	grows                        // the op may add data
-	delivers                     // the op may add a consumer and pending entries
-	replaces                     // the op ignores what the key holds, and must add an element
+	delivers                     // the op may add a consumer and pending entries to a stream's consumer group
+	// replaces marks an op that overwrites the key with a new collection, as SUNIONSTORE does. Such an op must add at
+	// least one element.
+	replaces
 )
 
 var table = newTable()
@@ -134,10 +143,11 @@ func (c Code) Writes() bool { return table[c].does&writes != 0 }
 // Grows reports whether the op may add data.
 func (c Code) Grows() bool { return table[c].does&grows != 0 }
 
-// Delivers reports whether the op gives entries of a stream to a consumer, which it may create.
+// Delivers reports whether the op delivers stream entries to a consumer. Such an op may also create the consumer.
 func (c Code) Delivers() bool { return table[c].does&delivers != 0 }
 
-// Type returns the type of the op's key, or String if it works on all collections.
+// Type returns the type of collection on which the op works. For an op that works on all types of collection, it
+// returns the constant String as a placeholder.
 func (c Code) Type() Type { return table[c].typ }
 
 // Event returns the name of the op's keyspace event.

@@ -4,11 +4,12 @@ package collection
 // absent.
 const Usage Code = 3
 
-// Footprint is like Usage, but works on a key of any type. For a string it returns the length. For an absent key it
-// returns null.
+// Footprint is the op that estimates the size of a key's value, in bytes. For a collection, the estimate is based on
+// a sample of the elements. For a string, the op returns the length. For an absent key, it returns null.
 const Footprint Code = 7
 
-// usageSample and usageSampleBytes bound what Usage reads.
+// A collection's size is estimated from a sample of its elements. These constants limit the sample: usageSample
+// limits the number of elements, and usageSampleBytes limits their total size.
 const (
 	usageSample      = 128
 	usageSampleBytes = 64 << 10
@@ -27,7 +28,7 @@ func estimateFootprint(c *call, op *Op) error {
 	return estimateUsage(c, op)
 }
 
-// footprintOfString answers Footprint for a string, which has no tree to open.
+// footprintOfString returns a string's length as the reply to the Footprint op, which asks for the size of a value.
 func footprintOfString(value []byte) Result {
 	var reply Builder
 	reply.Count(uint64(len(value)))

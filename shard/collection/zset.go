@@ -1,6 +1,7 @@
 package collection
 
-// These are the ops of sorted sets. Scores are floats in Ints. The replies are those of the Redis commands.
+// These are the ops of sorted sets. A score is passed in Op.Ints, as the bits of a float64. The replies are those of
+// the Redis commands.
 //
 // By default, a range covers the ranks from Ints[0] to Ints[1], as in a list. With ZByScore it covers the scores from
 // Ints[0] to Ints[1]. With ZByLex it covers the members from Args[0] to Args[1]; see IsLexBound.
@@ -32,7 +33,8 @@ const (
 	// ZRandMember returns random members. Ints[0] is the count; without it, the op returns one member. The op accepts
 	// the flag ZWithScores.
 	ZRandMember Code = 126
-	// ZScan returns the next cursor and about Ints[1] members and scores, from the cursor Ints[0] on.
+	// ZScan implements ZSCAN. Ints[0] is the cursor, and Ints[1] is the COUNT option. The op returns the next cursor,
+	// and members with their scores.
 	ZScan Code = 127
 
 	// These four ops replace whatever the key holds with a sorted set. Its members are in Args, and their scores in
@@ -50,7 +52,7 @@ const (
 	ZInputPage   Code = 134
 )
 
-// The flags of sorted sets.
+// These flags hold the options of the ops on sorted sets.
 const (
 	// ZIfAbsent, ZIfPresent, ZIfGreater, ZIfLess and ZCountChanged are NX, XX, GT, LT and CH of ZADD.
 	ZIfAbsent uint32 = 1 << iota
@@ -64,7 +66,8 @@ const (
 	// ZMinOpen and ZMaxOpen exclude an end of a range of scores.
 	ZMinOpen
 	ZMaxOpen
-	// ZReverse counts ranks from the highest score. A range of scores or members still has its lower end first.
+	// ZReverse reverses the order, so that the member with the highest score has rank 0. It does not swap the bounds
+	// of a score range or lexicographical range: the lower bound always comes first in the op's arguments.
 	ZReverse
 	ZWithScores
 )

@@ -61,10 +61,11 @@ func (z zset) remove(member []byte) bool {
 	return found
 }
 
-// removeRanks removes the members with the given ranks. Their entries are contiguous in the index by score, but
-// scattered in the index by name. So if most members are removed, the whole index by name is dropped, and rebuilt
-// from the remaining entries by score. The time is thus proportional to the removed or the remaining members,
-// whichever are fewer.
+// removeRanks removes the members with the given ranks.
+//
+// A sorted set has two indexes. The members to remove are adjacent in the score index, but must be deleted one by one
+// from the name index. If most members are removed, removeRanks instead drops the name index and rebuilds it from the
+// remaining members. The time thus depends on the removed or the remaining members, whichever are fewer.
 func (z zset) removeRanks(r ranks) {
 	size := z.len()
 	if r.len() <= size-r.len() {
@@ -73,7 +74,8 @@ func (z zset) removeRanks(r ranks) {
 		for i, key := range removed {
 			removed[i] = nameKey(byName, memberInKey(key))
 		}
-		// Adjacent keys share their path through the tree, so in sorted order the path stays in the CPU's cache.
+		// Delete the keys in sorted order, which is faster. Consecutive deletions then visit the same B+tree nodes,
+		// and find them in the CPU's cache.
 		slices.SortFunc(removed, bytes.Compare)
 		for _, key := range removed {
 			z.tree.Delete(key)
@@ -90,11 +92,13 @@ func (z zset) removeRanks(r ranks) {
 	}
 }
 
-// maxRewrittenMembers bounds the remaining members that removeRanks may write again. The general limit on work would
-// also stop a much larger removal, but only after seconds.
+// A sorted set has an index for looking up members by name. An op that removes most members rewrites this index from
+// the remaining ones (removeRanks). The op fails immediately if more than maxRewrittenMembers members would remain.
+// Otherwise it could run for seconds, only to fail at the general limit on an op's work.
 const maxRewrittenMembers = 1 << 18
 
-// scoreKeys returns the keys of the entries [from, to). These are ranks in the tree, not in the sorted set.
+// scoreKeys returns the keys at the positions [from, to) of the B+tree that stores the sorted set. These positions
+// differ from the members' ranks, because the tree has two entries for each member.
 func (z zset) scoreKeys(from, to uint64) [][]byte {
 	var keys [][]byte
 	for e := range z.tree.Ascend(from, to) {
@@ -129,7 +133,7 @@ func (z zset) members(r ranks, fromEnd bool) iter.Seq2[[]byte, float64] {
 	}
 }
 
-// check tests that the two indexes hold the same members and scores.
+// check tests that the sorted set's index by name and its index by score hold the same members and scores.
 func (z zset) check() error {
 	var want [][]byte
 	for e := range z.tree.Ascend(0, z.len()) {

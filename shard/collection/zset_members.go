@@ -60,7 +60,7 @@ func zsetIncrement(c *call, op *Op) error {
 	return nil
 }
 
-// allowsScore applies the conditions of ZADD to one member.
+// allowsScore reports whether ZADD's options NX, XX, GT and LT allow a member to get the new score.
 func allowsScore(op *Op, found bool, old, score float64) bool {
 	switch {
 	case !found:

@@ -81,7 +81,8 @@ func (c *call) replyScored(members iter.Seq2[[]byte, float64], withScores bool) 
 	c.reply.End()
 }
 
-// ranksOf resolves the range of an op.
+// ranksOf returns the ranks of the members in an op's range. The op may give a range of scores, a lexicographical
+// range, or a range of ranks.
 func (z zset) ranksOf(op *Op) ranks {
 	var from, to uint64
 	switch {
@@ -103,15 +104,16 @@ func (z zset) ranksOf(op *Op) ranks {
 func (z zset) belowScore(score float64, orEqual bool) uint64 {
 	switch {
 	case orEqual && math.IsInf(score, 1):
-		return z.len() // saves reading the last leaf
+		return z.len() // every score is <= +Inf, so no lookup is needed
 	case orEqual:
 		return z.below(sortable(score)+1, nil)
 	}
 	return z.below(sortable(score), nil)
 }
 
-// belowLexBound counts the members that sort before a bound. The argument orEqual is '[' or '('. If the bound begins
-// with that byte, a member equal to the bound is counted too.
+// belowLexBound counts the members that sort before a ZRANGEBYLEX bound, such as "[a" or "(a". If the bound begins
+// with the character orEqual, an equal member counts too. For example, with orEqual '[', the bound "[a" counts the
+// members <= "a", and "(a" counts those < "a".
 func (z zset) belowLexBound(bound []byte, orEqual byte) uint64 {
 	switch {
 	case bound[0] == '-', z.len() == 0:
@@ -121,14 +123,16 @@ func (z zset) belowLexBound(bound []byte, orEqual byte) uint64 {
 	}
 	member := bound[1:]
 	if bound[0] == orEqual {
-		member = slices.Concat(member, []byte{0}) // the next possible member
+		// The code below counts the members < member. Appending a zero byte turns that comparison into <=.
+		member = slices.Concat(member, []byte{0})
 	}
 	_, lowest := z.at(0)
 	if _, highest := z.at(z.len() - 1); lowest == highest {
 		return z.below(sortable(lowest), member)
 	}
-	// The members have different scores. Redis leaves this case unspecified, but returns the expected members if
-	// their order by name matches their order by score.
+	// The scores are not all equal, so do a binary search by member, as if the members were in lexicographical order.
+	// Redis leaves the result of ZRANGEBYLEX unspecified in this case. Like Redis, this search is correct if the
+	// lexicographical order happens to match the order by score.
 	return uint64(sort.Search(int(z.len()), func(rank int) bool {
 		other, _ := z.at(uint64(rank))
 		return bytes.Compare(other, member) >= 0

@@ -5,8 +5,10 @@ import "sync"
 // Buffers is memory that a Decoder reuses for each command. With a nil *Buffers, the Decoder allocates new memory
 // instead.
 type Buffers struct {
-	step   Step
-	writes []Command // its length is the most writes that any decoded command has used
+	step Step
+	// The slice "writes" is reused for Command.Writes. Its length is the largest number of writes in any command
+	// decoded so far.
+	writes []Command
 }
 
 var freeBuffers = sync.Pool{New: func() any { return new(Buffers) }}
@@ -17,7 +19,7 @@ func BorrowBuffers() *Buffers { return freeBuffers.Get().(*Buffers) }
 // Release returns the buffers to the pool. The last command that was decoded into them becomes invalid.
 func (b *Buffers) Release() {
 	b.step = Step{}
-	clear(b.writes) // the commands would keep log entries alive
+	clear(b.writes) // The commands point into log entries, which could otherwise not be garbage collected.
 	b.writes = b.writes[:0]
 	freeBuffers.Put(b)
 }

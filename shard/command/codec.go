@@ -37,13 +37,13 @@ import (
 //
 // Format 1 had Put, Delete, Increment and RaiseFence.
 const (
-	// Format is the newest format.
+	// Format is the number of the newest log entry format.
 	Format = 11
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
 
-	standbyBit = 0b1000_0000 // set in the kind byte if the command has a standby's epoch
+	standbyBit = 0b1000_0000 // set in the kind byte if Command.StandbyEpoch is not zero
 
 	guardBits     = 0b0000_0111
 	previousBit   = 0b0000_1000
@@ -60,8 +60,8 @@ const (
 // replicas diverge.
 var ErrNewerFormat = errors.New("the entry has a format of a later version")
 
-// ErrMalformed says that a log entry cannot be decoded. Decoding fails alike on every replica, so the entry has no
-// effect on any of them.
+// ErrMalformed says that a log entry cannot be decoded. Decoding fails at the same place on every replica, so all
+// replicas skip the same commands.
 var ErrMalformed = errors.New("malformed entry")
 
 // AppendHeader begins a log entry. The caller must then append h.Count commands.
@@ -81,7 +81,7 @@ func AppendHeader(b []byte, h Header) []byte {
 	return binary.AppendUvarint(b, uint64(h.Count))
 }
 
-// AppendTo adds the command to an entry.
+// AppendTo encodes the command, and appends it to the log entry that is being built in b.
 func (c *Command) AppendTo(b []byte) []byte {
 	kind := byte(c.Kind)
 	if c.StandbyEpoch != 0 {
@@ -170,8 +170,8 @@ func (c *Command) Size() int {
 	return size
 }
 
-// MinOutputSize is a lower bound on the value bytes that the command writes. A small command
-// may write at a large offset.
+// MinOutputSize is a lower bound on the size of the values that the command writes. It includes the offset of a
+// SetRange or SetBit, because even one byte at a large offset makes a large value.
 func (c *Command) MinOutputSize() int {
 	size := len(c.Value) + int(c.Kind.Offset(c.Number))
 	for i := range c.Writes {
@@ -193,7 +193,7 @@ type Decoder struct {
 	Buffers *Buffers
 }
 
-// Decode opens an entry.
+// Decode parses the header of a log entry, and returns a Decoder for the entry's commands.
 func Decode(entry []byte) (Header, Decoder, error) {
 	d := Decoder{rest: entry}
 	d.format = d.byte()
@@ -246,7 +246,7 @@ func (d *Decoder) Next(c *Command) bool {
 
 func (d *Decoder) level() level.Level { return level.Of(uint16(d.format - 1)) }
 
-// command reads one command, valid or not.
+// command decodes one command into c, without validating it.
 func (d *Decoder) command(c *Command) {
 	kind, flags := Kind(d.byte()), d.byte()
 	if d.format == 1 && (kind > RaiseFence || flags&^byte(format1Flags) != 0) {

@@ -7,20 +7,23 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Heads says how a Read reports a key that holds a collection.
+// Heads says what a Read command does if its key holds a collection instead of a string. The record under such a key
+// is called the collection's head.
 type Heads uint8
 
 const (
-	// RefuseHeads fails the read if it asks for the value.
+	// RefuseHeads makes a Read fail if it asks for a value, but finds a head (the record under a collection's key).
 	RefuseHeads Heads = iota
-	// OmitHeads reports the type and no value.
+	// OmitHeads makes a Read of a collection return its type, but no value. The collection's head (the record under
+	// its key) is left out.
 	OmitHeads
 	// ReturnHeads returns the collection's head, which is the record under its key, as the value.
 	ReturnHeads
 )
 
-// checkOp validates a Collection or CollectionRead command, but does not parse its op. An error here would make the
-// whole log entry malformed. The evaluator checks the op instead, and refuses only that command (C5).
+// checkOp validates a Collection or CollectionRead command, but deliberately does not parse the op inside it (C5).
+// checkOp runs when a log entry is decoded, where an invalid op would make the whole entry malformed. The op is
+// parsed only when it is executed, so that an invalid op fails just one command.
 func (c *Command) checkOp() error {
 	switch {
 	case len(c.Value) > collection.MaxOp:
@@ -31,7 +34,8 @@ func (c *Command) checkOp() error {
 	return CheckKey(c.Key)
 }
 
-// yieldSource yields the source key of a rename, for Accesses. It returns false if the iteration should stop.
+// yieldSource is a helper of the iterator Command.Accesses. If c renames a collection, it yields the old key. It
+// returns false if the iteration should stop.
 func (c *Command) yieldSource(yield func(key []byte, changes bool) bool) bool {
 	if c.Kind != Collection {
 		return true
@@ -50,9 +54,9 @@ func (c *Command) checkReclaim() error {
 	return nil
 }
 
-// HasOps reports whether a command is of the kind Collection, or contains such a command in its batch or in the
-// chosen branch. The argument chooses the else branch if true. For a TxnDecide, the transaction's parts in other
-// shards count too.
+// HasOps reports whether the command, or a command inside it, is a write to a collection. In a transaction it looks
+// at one branch: the else branch if the argument is true, and the then branch if it is false. For a TxnDecide, the
+// transaction's writes in other shards count too.
 func (c *Command) HasOps(otherwise bool) bool {
 	writes := c.Writes
 	if c.Kind.HasBranches() {

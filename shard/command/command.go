@@ -1,10 +1,10 @@
-// Package command says what a log entry means: an envelope of commands, each
-// with the id of the proposal that waits for its outcome.
+// Package command defines the content of a log entry: a header and a list of commands. Each command has a proposal
+// ID, which links its outcome to the waiting request.
 //
-// Applying a command depends on the state and the entry alone (R38), so the envelope carries
-// every input that decides an outcome. The size limits of keys, values and batches, for all
-// stores and routers, are in limits.go; validate.go and txn.go check them. The encoding is in
-// codec.go, the list of kinds in kinds.go. What a command does is in package effect.
+// Applying a command depends on the state and the entry alone (R38), so the entry carries every input that decides an
+// outcome. The size limits of keys, values and batches, for all stores and routers, are in limits.go; validate.go and
+// txn.go check them. The encoding is in codec.go, the list of kinds in kinds.go. What a command does is in package
+// effect.
 package command
 
 import (
@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// Fence orders the instructions of placement drivers: by the driver's term, then by number.
+// Fence tells which of two instructions from placement drivers is newer. Fences are compared by the driver's term,
+// and then by number.
 type Fence struct{ Term, Number uint64 }
 
 // Less reports whether f is older than the given fence.
@@ -25,13 +26,13 @@ func (f Fence) Less(other Fence) bool {
 	return f.Number < other.Number
 }
 
-// String writes term and number.
+// String formats the fence as "term.number".
 func (f Fence) String() string { return fmt.Sprintf("%d.%d", f.Term, f.Number) }
 
-// Guard is the kind of a condition.
+// Guard says what the condition of a command tests, for example that the key is absent or has a given version.
 type Guard uint8
 
-// A write happens only if its guard holds. Unguarded writes always happen.
+// These are the conditions that a write can require of its key. Unguarded means that the write has no condition.
 const (
 	Unguarded Guard = iota
 	IfAbsent
@@ -47,7 +48,7 @@ type Condition struct {
 	Value   []byte // the expected value, if the guard is IfValue
 }
 
-// Lifetime is the kind of an expiry.
+// Lifetime says how a write sets the key's expiry: never, after a duration, at a given time, or unchanged.
 type Lifetime uint8
 
 const (
@@ -60,8 +61,8 @@ const (
 	AsBefore
 )
 
-// Expiry says until when a Put or an Expire lets the record live. All other
-// commands leave its expiry alone.
+// Expiry is the argument of a Put or Expire command that says when the key will expire. Other commands do not change
+// a key's expiry.
 type Expiry struct {
 	Lifetime Lifetime
 	Ms       uint64 // a duration if the lifetime is For, and a time if it is Until
@@ -100,13 +101,14 @@ type Command struct {
 	Atomic         bool // a Batch or Txn applies all of its writes or none
 	ReturnPrevious bool
 	When           When
-	// Quiet applies to a LargeTxn, or to one shard's part of a transaction. If it is set, only reads have results
-	// (X16).
+	// Quiet leaves the results of writes out of the outcome, which then lists only the results of reads (X16). It
+	// applies to a LargeTxn, or to one shard's part of a transaction.
 	Quiet bool
-	// AsBatch applies to one shard's part of a transaction. It says that the part belongs to an atomic batch, so
-	// every write is tried (X13).
+	// AsBatch is set if the command is one shard's part of an atomic batch over several shards. Unlike a transaction,
+	// a batch tries every write, even after one has failed (X13).
 	AsBatch bool
-	// Heads says how a Read reports a collection. It affects only the response, so it is not encoded in log entries.
+	// Heads says what a Read does with a head, which is the record under a collection's key. The Read can fail, omit
+	// the head, or return it. This affects only the response, so the field is not encoded in log entries.
 	Heads     Heads
 	Key       []byte
 	Value     []byte
@@ -115,8 +117,9 @@ type Command struct {
 	Condition Condition
 	Expiry    Expiry
 	Session   Session
-	// StandbyEpoch is set in a write that a standby cluster copies from its primary. It is the epoch of the standby's
-	// Mode.
+	// StandbyEpoch is set only in writes that are copied from a primary cluster to its standby. The shard refuses
+	// such a write unless StandbyEpoch equals the shard's Mode.Epoch. The copying process raises Mode.Epoch as it
+	// goes, so a delayed write cannot overwrite newer data (B13).
 	StandbyEpoch uint64
 	Writes       []Command
 	// Step holds the operands of a step of a transaction over shards. It is nil for all other kinds of commands.
@@ -129,8 +132,8 @@ func (c *Command) Reads() bool {
 	return c.Kind != Put || c.Condition.Guard != Unguarded || c.ReturnPrevious || c.Expiry.Lifetime != Forever
 }
 
-// MayAmplify reports whether the command may write or return far more bytes than it carries,
-// namely the key's previous value.
+// MayAmplify reports whether the command may write or return far more bytes than it carries. That happens if it
+// rewrites or returns the key's previous value.
 func (c *Command) MayAmplify() bool {
 	switch c.Kind {
 	case Reap, Evict, Tick, DeleteRange:
@@ -143,18 +146,19 @@ func (c *Command) MayAmplify() bool {
 // Header is the beginning of a log entry. The i-th command of the entry belongs to the proposal with the ID
 // (Proposer, First+i).
 //
-// Proposal IDs are unique. Peer IDs are never reused, and a replica that keeps its ID over a restart numbers its
-// proposals with the new boot in the upper bits.
+// Proposal IDs are unique. Different replicas differ in Proposer, because replica IDs are never reused. Different
+// boots of one replica differ in First, whose upper bits hold the boot number after a restart.
 type Header struct {
 	Proposer ident.PeerID
 	First    uint64
-	// Time is the proposer's clock in ms since 1970, never lower than in an earlier entry of the
-	// shard. It alone decides expiry (R34).
+	// Time is the proposer's clock, in ms since 1970. It never decreases from one entry of a shard to the next. A
+	// replica that applies the entry uses this time, not its own clock, to decide which keys have expired (R34).
 	Time  uint64
 	Count int
-	// Level is the highest feature level that any of the entry's commands needs, and selects the entry's format. Zero
-	// is written as the first level.
+	// Level is the highest feature level that any of the entry's commands needs. It determines the entry's format.
+	// Zero means level.First.
 	Level level.Level
-	// Boundary marks an entry with a single command that must be alone in its entry; see Command.Boundary.
+	// Boundary is set if the entry's command must be applied on its own, as RaiseLevel must. Such an entry holds no
+	// other command.
 	Boundary bool
 }

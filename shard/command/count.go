@@ -6,9 +6,10 @@ import (
 )
 
 const (
-	// MaxCountBytes bounds the bytes of records that one Count command counts.
+	// MaxCountBytes bounds the bytes that one Count command scans. These commands add a shard's existing data to the
+	// key and byte counters of its namespaces.
 	MaxCountBytes = 16 << 20
-	// MaxCountedNamespaces bounds the namespaces in one read of counters.
+	// MaxCountedNamespaces is the most namespaces whose key and byte counts one request may ask for.
 	MaxCountedNamespaces = 1024
 )
 

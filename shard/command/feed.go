@@ -2,9 +2,11 @@ package command
 
 import "fmt"
 
-// HeldUntil returns the shard time until which a FeedSet command makes the shard keep its change history for a backup
-// (B8). It returns zero for any other command. It also returns zero if c.Number is 0 or 1, because such a FeedSet
-// only turns recording off or on.
+// HeldUntil returns the deadline that a FeedSet command carries, as a time on the shard's clock. Until then, the
+// shard must keep its history of recent writes for a backup (B8).
+//
+// The result is zero for other commands. It is also zero if c.Number is 0 or 1, which merely switch the history off
+// or on.
 func (c *Command) HeldUntil() uint64 {
 	if c.Kind != FeedSet || c.Number <= 1 {
 		return 0
@@ -12,7 +14,7 @@ func (c *Command) HeldUntil() uint64 {
 	return uint64(c.Number)
 }
 
-// checkFeed checks a FeedSet or FeedTrim.
+// checkFeed validates a FeedSet or FeedTrim command. These commands control the shard's change history.
 func (c *Command) checkFeed() error {
 	if c.Number < 0 {
 		return fmt.Errorf("a command of kind %d cannot have the number %d", c.Kind, c.Number)

@@ -34,10 +34,10 @@ const (
 	// DeleteRange removes the first keys in the range [Command.Key, Command.Value). It removes at most Command.Number
 	// keys. An empty bound leaves that end of the range open.
 	DeleteRange
-	// Reap removes the record under Key if it has expired and still has the version in the Condition. A leader
-	// proposes it for the records that it finds in the index of expiries.
+	// Reap removes a key if it has expired and still has the version in Command.Condition. A leader proposes this
+	// command for each expired key that it finds in the expiry index.
 	Reap
-	// Tick only advances the time of the shard.
+	// Tick changes no key. It only advances the shard's time, by which keys expire, to the time in the log entry.
 	Tick
 	// RaiseLevel raises the shard's feature level to Number (L3). It has no key.
 	RaiseLevel
@@ -45,73 +45,87 @@ const (
 	// the bit. Bit 0 is the highest bit of the first byte. A value that is too short is padded with zeros. The
 	// outcome reports the old bit.
 	SetBit
-	// Txn runs one of two branches, depending on its comparisons (T1). See Parts.
+	// Txn is a transaction within one shard (T1). It runs its "then" branch if all its comparisons hold, and
+	// otherwise its "else" branch. Command.Parts returns the comparisons and both branches.
 	Txn
 	// Compare is a comparison inside a Txn. It tests Command.Condition on the key.
 	Compare
 	// Read returns the key's record inside a Txn. The value is included only if Command.ReturnPrevious is set.
 	Read
-	// Mark is the entry at which the stores copy a shard that is being split (S7). It has no key, and Command.Value
-	// describes the split. The command is rejected if the shard's fence is above Command.Fence, or if the log index
-	// of the shard's Raft configuration differs from Command.Number.
+	// Mark begins a shard split. When a store applies it, the store starts to copy the shard's data for the child
+	// shards (S7). The command has no key, and Command.Value describes the split. It is rejected as outdated if the
+	// shard's fence is above Command.Fence, or if Command.Number is not the log index of the current Raft
+	// configuration.
 	Mark
-	// EndShard ends a shard that is being split. The child shards begin with the state at this entry (S12). The
-	// command is rejected under the same conditions as Mark.
+	// EndShard completes a split, and is the last command that the parent shard executes. The child shards start from
+	// the parent's state at this entry (S12). The command is rejected if its fence or its Raft configuration index is
+	// outdated.
 	EndShard
-	// FeedSet starts to record changes if Number is 1, and stops if it is 0 (F3). Any other Number is a time until
-	// which the shard must keep its change history; see HeldUntil. The command has no key.
+	// FeedSet controls the shard's change history, which watches and backups read (F3). If Command.Number is 1,
+	// recording starts, and if it is 0, recording stops. Any other number is a time until which the shard must keep
+	// the history; see HeldUntil. The command has no key.
 	FeedSet
-	// FeedTrim deletes the oldest records of the shard's change history, which are those below Command.Number (F4).
+	// FeedTrim deletes the oldest records of the shard's change history: those whose record number is below
+	// Command.Number (F4).
 	FeedTrim
 	// LargeTxn is a Txn with higher limits, such as MaxTxnOps (X16). It may set Command.Quiet, which omits the
 	// results of its writes.
 	LargeTxn
-	// TxnPrepare stores one shard's part of a transaction over several shards, and locks its keys (X3). Its Writes
-	// are as in a Txn.
+	// TxnPrepare stores one shard's part of a transaction over several shards, and locks its keys (X3).
+	// Command.Writes holds the comparisons and both branches, as in a Txn.
 	TxnPrepare
-	// TxnDecide commits or aborts an attempt at a transaction. It runs in the deciding shard, the home, and a
-	// commit also executes that shard's part (X4).
+	// TxnDecide commits or aborts an attempt at a transaction over several shards. It runs in just one of those
+	// shards, called the home. A commit also executes the transaction's operations in that shard (X4).
 	TxnDecide
 	// TxnFinish executes or drops the part of a transaction that TxnPrepare has stored in this shard (X5).
 	TxnFinish
-	// TxnAbort returns the decision on an attempt at a transaction. If there is no decision yet, it aborts the
-	// attempt (X7). The command carries the same Session as the attempt's TxnDecide, and only reads that session.
+	// TxnAbort aborts an attempt at a transaction, unless the attempt has already committed or aborted. It returns
+	// the final decision (X7).
+	//
+	// Its Session is copied from the attempt's TxnDecide command, so that the shard can find the outcome of that
+	// TxnDecide. TxnAbort stores no outcome of its own in the session.
 	TxnAbort
-	// TxnForget deletes the stored commit decisions of transactions (X8).
+	// TxnForget cleans up after transactions over several shards. One of the shards stores the decision that a
+	// transaction has committed. TxnForget deletes that decision once all the shards have durably finished the
+	// transaction (X8).
 	TxnForget
-	// Collection runs the op that is encoded in Command.Value on the key's collection (C6). If Command.Number is not
-	// zero, the op's reply must have that checksum.
+	// Collection runs the op that is encoded in Command.Value on the key's collection (C6). A router that has already
+	// run the op in a job puts the checksum of the reply into Command.Number. The command is then refused if the
+	// shard's reply differs. Zero means no check.
 	Collection
 	// CollectionRead runs a read-only op on a collection, inside a Txn.
 	CollectionRead
-	// Reclaim deletes the tree nodes of collections that no longer exist. Command.Value holds the keys of the garbage
-	// records that list these collections (C8). The command has no key of its own.
+	// Reclaim deletes tree nodes that no collection uses any more. Such nodes are listed in garbage records, and
+	// Command.Value holds the keys of the records to process (C8). The command has no key of its own.
 	Reclaim
-	// SetMode gives the shard the Mode that is encoded in Command.Value, and raises the shard's version to at least
-	// Command.Number (B12). If the value is empty, the command only reports the current mode. It has no key.
+	// SetMode makes the shard read-write, read-only or a standby. Command.Value holds the encoded Mode. All later
+	// writes get versions above Command.Number (B12). If Command.Value is empty, the command only reports the current
+	// mode. It has no key.
 	SetMode
-	// CompareRange is a comparison inside a LargeTxn. It tests the live records from Command.Key to Command.Value,
-	// both included. Their count must equal Command.Number, and their versions must add up to the version in
-	// Command.Condition (X30).
+	// CompareRange is a comparison inside a LargeTxn, which tests that a range of keys is unchanged (X30). It covers
+	// the unexpired records from Command.Key to Command.Value, both included. Their count must equal Command.Number,
+	// and the sum of their versions must equal Command.Condition.Version.
 	CompareRange
 	// Verify is the entry at which each store computes a hash of a range of the shard's data (R49). Command.Value
 	// describes the range. The command has no key, and changes no record.
 	Verify
-	// Count builds the key counters of a shard that held data before it had counters (R55). Each Count command counts
-	// the next records, up to about Command.Number bytes. It has no key.
+	// Count adds a shard's existing data to the key and byte counters of its namespaces. It is needed for data that
+	// was written before the shard had counters (R55). Each command continues where the last one stopped, and reads
+	// about Command.Number bytes. It has no key.
 	Count
-	// Evict removes a key from a cache, if the key still has the version in Command.Condition (R58).
+	// Evict removes a key to make room in a namespace that is used as a cache. It does so only if the key still has
+	// the version in Command.Condition (R58).
 	Evict
 )
 
-// kinds defines each Kind for the codec, validation, feature levels and routers.
+// kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
 var kinds = [math.MaxUint8 + 1]struct {
 	level    level.Level // level is the feature level that introduced the kind. It is zero if there is no such kind.
 	name     string      // the label in metrics and logs; empty unless the kind is a client's write of one key
 	operands operands
-	rewrites bool // set if the command may write the key's whole old value again
-	// perByte is nonzero if Number is a position in the value. It is the number of positions in one byte, such as 8
-	// for a bit offset.
+	rewrites bool // set if the command may store the key's whole existing value again, as Append does
+	// perByte gives the unit of Command.Number if that is an offset into the key's value: 1 for a byte offset, and 8
+	// for a bit offset. Otherwise it is zero.
 	perByte int64
 }{
 	Put:            {level: level.First, name: "put", operands: valueOnly},
@@ -151,7 +165,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Evict:          {level: level.Eviction},
 }
 
-// operands selects the fields that follow the key in an entry; zero means none.
+// operands says which fields of a Command are encoded after its key in a log entry. Zero means none.
 type operands uint8
 
 const (
@@ -167,8 +181,8 @@ const (
 	stepAndWrites
 )
 
-// HasBranches reports whether the field Writes of such a command holds comparisons and two branches, which
-// Command.Parts separates.
+// HasBranches reports whether commands of this kind hold comparisons, a "then" branch and an "else" branch. All three
+// are in Command.Writes, and Command.Parts separates them.
 func (k Kind) HasBranches() bool { return k == Txn || kinds[k].operands == stepAndWrites }
 
 // maxWrites returns the largest allowed length of Command.Writes for this kind.
@@ -188,13 +202,15 @@ func (k Kind) Name() string { return kinds[k].name }
 // IsWrite reports whether the kind is a client's write of one key.
 func (k Kind) IsWrite() bool { return kinds[k].name != "" }
 
-// IsRemoval reports whether the kind removes a key that the shard's leader has chosen.
+// IsRemoval reports whether the kind removes an expired or evicted key. The shard's leader chooses such keys, not a
+// client.
 func (k Kind) IsRemoval() bool { return k == Reap || k == Evict }
 
-// RewritesString reports whether the kind is a write that may store its key's whole string again, as Append does.
+// RewritesString reports whether commands of this kind may have to rewrite a whole existing string. For example, an
+// Append of one byte writes the entire value to the engine again.
 func (k Kind) RewritesString() bool { return kinds[k].rewrites && k.IsWrite() && k != Collection }
 
-// IsRead reports whether the kind is an operation of a Txn that only reads.
+// IsRead reports whether k is one of the two read operations that a Txn can contain.
 func (k Kind) IsRead() bool { return k == Read || k == CollectionRead }
 
 // IsComparison reports whether the kind decides which branch a transaction runs.

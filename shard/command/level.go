@@ -7,11 +7,12 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Level is the lowest feature level that has the command. An entry is written
-// in the format of the highest level among its commands (L2).
+// Level returns the lowest feature level that supports the command. The highest such level among a log entry's
+// commands determines the entry's format (L2).
 func (c *Command) Level() level.Level {
 	if c.Kind == RaiseLevel {
-		// Use the level being raised to, so that a replica which does not support that level stops at this entry.
+		// A RaiseLevel command requires the new level itself. A replica that does not support the new level thus
+		// stops at this entry.
 		return level.Of(uint64(c.Number))
 	}
 	if c.HeldUntil() != 0 {
@@ -36,13 +37,13 @@ func (c *Command) Level() level.Level {
 	return needed
 }
 
-// Boundary reports whether the command must be alone in its entry (L5).
+// Boundary reports whether the command must be the only command in its log entry (L5).
 func (c *Command) Boundary() bool {
 	return c.Kind == RaiseLevel || c.Kind == Mark || c.Kind == EndShard || c.Kind == SetMode || c.Kind == Verify
 }
 
-// IsBoundary reports whether an encoded entry has Header.Boundary set, without
-// decoding the rest.
+// IsBoundary reports whether an encoded log entry holds a command that must be applied on its own (Header.Boundary).
+// It reads only the first two bytes.
 func IsBoundary(entry []byte) bool {
 	return len(entry) > 1 && entry[0] >= firstFlagsFormat && entry[1]&boundaryBit != 0
 }

@@ -1,33 +1,39 @@
 package command
 
-// For collection.go.
+// These limits apply to the deletion of data that collections no longer use (collection.go).
 const (
-	// MaxReclaim bounds both the garbage records that one Reclaim names and the nodes that it deletes (C8).
+	// MaxReclaim limits one Reclaim command (C8). That command works through stored lists of B+tree nodes that
+	// collections no longer use, and deletes the nodes. Both the number of lists and the total number of deleted
+	// nodes are limited to MaxReclaim.
 	MaxReclaim = 256
-	// maxReclaimBytes bounds the total size of the keys in a Reclaim command. Package keys defines their layout.
+	// maxReclaimBytes limits the size of Command.Value in a Reclaim command, which deletes unused collection data.
+	// The value holds up to MaxReclaim engine keys, each of which identifies a list of data to delete.
 	maxReclaimBytes = 32 * MaxReclaim
 )
 
-// For command.go.
+// These limits apply to commands and log entries in general (command.go).
 const (
-	// Limits of one command, checked before it is proposed. They are part of the entry format:
-	// changing one needs a new format, or replicas of two versions would diverge.
+	// MaxKey and MaxValue bound the bytes of a key and of a value. The limits of a command are checked before it is
+	// proposed. Changing one needs a new log entry format, or replicas that run different releases would diverge.
 	MaxKey   = 4 << 10
 	MaxValue = 4 << 20
-	// MaxNumber bounds the text that IncrementFloat adds.
+	// MaxNumber bounds the length in bytes of the decimal number in an IncrementFloat command.
 	MaxNumber = 1 << 10
-	// MaxBatch and MaxBatchBytes bound the writes of a Batch, and the parts of a Txn.
+	// MaxBatch and MaxBatchBytes bound the number and the total size of the writes in a Batch, or of the comparisons
+	// and operations in a Txn.
 	MaxBatch      = 1024
 	MaxBatchBytes = 8 << 20
 	// MaxTxnReturned bounds the value bytes that a Txn returns.
 	MaxTxnReturned = 8 << 20
-	// MaxOutput bounds the sum of the value bytes that a Batch or Txn writes and the work of its ops (C11). It also
-	// applies to a whole log entry. Once an entry reaches the limit, those of its remaining commands for which
-	// MayAmplify is true are refused and must be retried.
+	// MaxOutput limits the cost of one Batch or Txn, in bytes. The cost is the size of the written values, plus the
+	// work done by ops on collections (C11).
+	//
+	// The same limit applies to the total cost of a log entry. Once that is reached, the entry's remaining commands
+	// are refused if they could be expensive (Command.MayAmplify). They must be retried in a later entry.
 	MaxOutput = 128 << 20
 	// MaxOutcome bounds the outcome that a session keeps for a retry (T4, C12).
 	MaxOutcome = 64 << 10
-	// MaxDeletes bounds what one DeleteRange removes.
+	// MaxDeletes is the largest number of keys that one DeleteRange command removes.
 	MaxDeletes = 1024
 	// MaxTime bounds times and durations, in ms, so that sums do not overflow.
 	MaxTime = 1 << 62
@@ -37,47 +43,52 @@ const (
 	MaxEntryBytes = 1 << 20
 )
 
-// For split.go.
+// This limit applies to the commands that split a shard (split.go).
 const (
-	// maxSplitBytes bounds the description of a split in a Mark or an EndShard.
+	// maxSplitBytes bounds the encoded description of a shard split, which the commands Mark and EndShard carry.
 	maxSplitBytes = 64 << 10
 )
 
-// For txn_steps.go.
+// These limits apply to the transaction commands in txn_steps.go.
 const (
-	// These are the limits of transactions over shards. They are part of the entry format.
-	//
-	// MaxTxnOps bounds the comparisons and operations of a LargeTxn, or of one shard's part of a transaction (X16).
+	// MaxTxnOps bounds the number of comparisons and operations in a LargeTxn, or in one shard's part of a
+	// transaction (X16). Changing any limit in this block needs a new log entry format.
 	MaxTxnOps = 65536
 	// MaxTxnKeys bounds the distinct keys of a transaction, and thus also the number of its shards. Routers check it.
 	MaxTxnKeys = 16384
-	// MaxWideOps replaces MaxTxnOps and MaxTxnKeys for a LargeTxn, from level.WideTxns on (X30).
+	// MaxWideOps bounds the operations and the keys of a LargeTxn once the feature level is at least level.WideTxns
+	// (X30). Below that level, MaxTxnOps and MaxTxnKeys apply.
 	MaxWideOps = 160 << 10
-	// MaxWideWork replaces MaxOutput for a LargeTxn that compares a range. It allows 10,000 changes of a long list.
+	// MaxWideWork bounds the bytes that a LargeTxn may process if it compares a range of keys. It applies instead of
+	// MaxOutput, and is enough for 10,000 changes to a long list.
 	MaxWideWork = 2 * MaxOutput
-	// MaxRangeRecords bounds the records in all ranges that a LargeTxn compares.
+	// MaxRangeRecords limits the CompareRange comparisons of one LargeTxn. Each of them checks that a range of keys
+	// is unchanged. Together, the ranges may hold at most this many records.
 	MaxRangeRecords = 256 << 10
 	// MaxTxnRead bounds the value bytes that one branch of a transaction reads, and thus how long the branch occupies
 	// an applier. A plain Txn has too few operations to exceed this limit.
 	MaxTxnRead uint64 = MaxBatch * MaxValue
-	// MaxForget bounds the decisions that one TxnForget deletes.
+	// MaxForget is the maximum number of finished transactions that one TxnForget command cleans up.
 	MaxForget = 4096
-	// MaxOthersBytes bounds Others.Results.
+	// MaxOthersBytes limits the size of Others.Results. In a transaction over several shards, one shard stores all
+	// results in order to answer retries. Others.Results brings it the results from the other shards.
 	MaxOthersBytes = 64 << 10
 	// MaxTxnAhead bounds how far the deadline of a transaction (Attempt.Limit) may be ahead of a leader's clock, in
 	// ms (X1).
 	MaxTxnAhead = 30_000
 )
 
-// For feed.go.
+// This limit applies to a shard's change history (feed.go).
 const (
-	// MaxTrim bounds the records that one FeedTrim deletes.
+	// MaxTrim is the most records that one FeedTrim command deletes from a shard's change history.
 	MaxTrim = 4096
 )
 
 const (
-	// MaxModeNote bounds Mode.Note. It is small because the note is written again with each batch that is applied.
+	// MaxModeNote bounds the bytes of Mode.Note, which holds a standby cluster's replication progress. The limit is
+	// small because the shard writes the note again with each batch that it applies.
 	MaxModeNote = 512
-	// maxVersionFloor bounds the version that SetMode may ask for, so that later versions cannot overflow.
+	// maxVersionFloor is the highest value to which a SetMode command may raise a shard's counter of write versions.
+	// It keeps the versions of later writes from overflowing.
 	maxVersionFloor = 1 << 62
 )

@@ -6,7 +6,8 @@ import (
 	"fmt"
 )
 
-// ModeKind says who may write a shard. Its numbers are stored, and are those of kvpb.ModeKind.
+// ModeKind says who may write to a shard. The numeric values must not change, because they are stored on disk. They
+// must also match kvpb.ModeKind.
 type ModeKind uint8
 
 const (
@@ -14,30 +15,31 @@ const (
 	ReadWrite ModeKind = iota
 	// ReadOnly accepts no writes.
 	ReadOnly
-	// Standby accepts only the writes whose StandbyEpoch is the mode's epoch.
+	// Standby accepts only writes that are replicated from the primary cluster. Each write must carry the shard's
+	// current Mode.Epoch in Command.StandbyEpoch. This keeps a delayed write from overwriting newer data.
 	Standby
 )
 
 // Mode says who may write a shard, and holds the replication progress if the cluster is a standby (B12, B13).
 type Mode struct {
 	Kind ModeKind
-	// Epoch orders the modes of a shard. A shard accepts a new mode only if its Epoch is higher than that of the
-	// current mode.
+	// Epoch is the version number of the mode, and is unrelated to the shard's epoch. A shard accepts a new mode only
+	// if its Epoch is higher than that of the current mode.
 	Epoch uint64
-	// Note holds the replication progress of a standby cluster. The progress is thus stored in the same shard as the
-	// replicated data.
+	// Note records how far a standby cluster has got in replicating its primary cluster. It is part of the Mode so
+	// that the progress is stored in the same shard as the replicated data.
 	Note string
 }
 
-// MayFollow reports whether a shard may change from the old mode to m. A promoted standby never becomes a standby
-// again, because clients may have written to it. The mode of a promoted standby has a Note, but is not of the kind
-// Standby.
+// MayFollow reports whether a shard may change from the old mode to m. The new mode must have a higher Epoch. Also, a
+// standby that was promoted to primary never becomes a standby again, because clients may have written to it. A
+// promoted shard is one that is not a standby, but still has replication progress in Mode.Note.
 func (m Mode) MayFollow(old Mode) bool {
 	promoted := old.Kind != Standby && old.Note != ""
 	return m.Epoch > old.Epoch && (m.Kind != Standby || !promoted)
 }
 
-// AppendTo encodes the mode: u8 kind, uvarint epoch, the note.
+// AppendTo appends the encoding of m to b: Kind as one byte, Epoch as a uvarint, and then the bytes of Note.
 func (m Mode) AppendTo(b []byte) []byte {
 	b = binary.AppendUvarint(append(b, byte(m.Kind)), m.Epoch)
 	return append(b, m.Note...)
@@ -55,9 +57,9 @@ func ParseMode(b []byte) (Mode, error) {
 	return Mode{Kind: ModeKind(b[0]), Epoch: epoch, Note: string(b[1+n:])}, nil
 }
 
-// ChangesKeys reports whether the command is a client's write or an eviction that may change a key. For a
-// transaction, both branches count. Reap does not count. Nor does TxnFinish, because its writes were already accepted
-// with TxnPrepare.
+// ChangesKeys reports whether the command is, or contains, an eviction or a write by a client. For a transaction, it
+// looks at both branches. The result is false for Reap, which removes only expired data. It is also false for
+// TxnFinish, whose writes were already accepted with TxnPrepare.
 func (c *Command) ChangesKeys() bool {
 	for i := range c.Writes {
 		if kind := c.Writes[i].Kind; kind.IsWrite() || kind == Evict {

@@ -16,7 +16,8 @@ func (c *Command) Parts() (compares, then, otherwise []Command) {
 	return c.Writes[:n], c.Writes[n:c.Number], c.Writes[c.Number:]
 }
 
-// Branch returns the operations of one branch of a valid Txn.
+// Branch returns the operations of one branch of a valid Txn: the "else" branch if the argument is true, and the
+// "then" branch if it is false.
 func (c *Command) Branch(otherwise bool) []Command {
 	if otherwise {
 		return c.Writes[c.Number:]
@@ -78,7 +79,7 @@ func (c *Command) checkRanges(compares []Command) error {
 	return nil
 }
 
-// ValidateInTxn is Validate for a comparison or an operation of a Txn.
+// ValidateInTxn checks that c is a well-formed comparison, read or write for use inside a Txn.
 func (c *Command) ValidateInTxn() error {
 	guarded := c.Condition.Guard != Unguarded
 	switch {

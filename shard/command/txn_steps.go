@@ -13,7 +13,7 @@ import (
 // TxnID is drawn at random for each attempt at a transaction over shards. It is never zero.
 type TxnID [16]byte
 
-// String writes the ID in hexadecimal.
+// String returns the ID in hexadecimal.
 func (id TxnID) String() string { return hex.EncodeToString(id[:]) }
 
 // Attempt identifies one attempt at a transaction over shards. It holds all that is needed to find out whether the
@@ -23,43 +23,49 @@ type Attempt struct {
 	// Home is a hash in the range of the shard that decides whether the attempt commits. That shard is called the
 	// home.
 	Home partition.Hash
-	// Limit is the attempt's deadline, in ms since 1970 by the home shard's clock. From that time on, the attempt
-	// cannot commit.
+	// Limit is the attempt's deadline: it can commit only before this time. The time is in ms since 1970, by the
+	// clock of the shard that decides the commit.
 	Limit uint64
 }
 
 // Step holds the operands of the commands that make up a transaction over shards, such as TxnPrepare (X2). The
 // comment on each group of fields says which kind of command uses the group.
 type Step struct {
-	Attempt // used by every step except TxnForget
+	Attempt // used by every kind of command that has a Step, except TxnForget
 
-	// The operands of TxnFinish.
-	Hash   partition.Hash // the hash by which the step was routed
+	// These fields are the arguments of a TxnFinish command.
+	Hash   partition.Hash // the hash by which the command was routed to its shard
 	Commit bool
-	// Else, in a TxnFinish, selects the else branch. In a TxnDecide it says that a comparison has failed in another
-	// shard; the field Hash then holds the hash of the compared key.
+	// Else tells a TxnFinish to run the transaction's "else" branch. In a TxnDecide, it says that a comparison has
+	// failed in another shard; Step.Hash is then the hash of the compared key.
 	Else bool
 
-	// The operands of TxnDecide.
-	Participants           []partition.Hash // Participants has one hash for each of the transaction's other shards.
+	// This group of fields is used by TxnDecide, which runs in just one of a transaction's shards. The fields
+	// describe the other shards. Participants holds one key hash for each of them, by which that shard can be found.
+	Participants           []partition.Hash
 	ThenOthers, ElseOthers Others
 
-	// The operand of TxnForget.
+	// Forget is the argument of a TxnForget command. It lists transaction attempts that have finished in all their
+	// shards. The command deletes the records of their commits.
 	Forget []Attempt
 }
 
-// Others describes what one branch of a transaction does in all shards except the deciding one.
+// Others is used in a transaction over several shards. One of the shards decides whether to commit, and needs the
+// results from all the other shards. An Others value holds those results for one branch, either "then" or "else".
 type Others struct {
 	Refused bool
-	// HasOps is set if the branch writes to a collection in one of the other shards (C12).
+	// HasOps is set if this branch of the transaction writes to a collection in one of the other shards (C12).
 	HasOps        bool
 	ReturnedBytes uint32
-	// Results holds the encoded results from the other shards. It is stored with the transaction's outcome, and only
-	// routers read it. If Results is empty, no outcome is stored.
+	// Results holds the encoded results from the transaction's other shards. The shard that decides the commit stores
+	// them with its own results, so that a router can answer a retry. Only routers decode them.
+	//
+	// If Results is empty, the shard stores no results at all. Its own would not be enough to answer the retry.
 	Results []byte
 }
 
-// OthersOf returns what one branch of a TxnDecide does in the other shards. The argument selects the else branch.
+// OthersOf returns the results that the transaction's other shards have reported for one branch. Pass true for the
+// "else" branch, and false for the "then" branch.
 func (s *Step) OthersOf(otherwise bool) *Others {
 	if otherwise {
 		return &s.ElseOthers
@@ -67,8 +73,9 @@ func (s *Step) OthersOf(otherwise bool) *Others {
 	return &s.ThenOthers
 }
 
-// Hashes returns the hashes that must lie in the range of the command's shard, in addition to the hashes of its
-// keys (X11).
+// Hashes returns the routing hashes in c.Step. Transaction commands such as TxnFinish use these to address a shard
+// without naming a key. The shard's hash range must contain all of them (X11). The hashes of the command's keys are
+// not included.
 func (c *Command) Hashes() (hashes []partition.Hash) {
 	switch c.Kind {
 	case TxnDecide, TxnAbort:
@@ -99,8 +106,8 @@ func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 	}
 }
 
-// PartMayAmplify reports whether an operation in either branch of c may write or return far more bytes than the
-// operation itself has.
+// PartMayAmplify reports whether any operation in either branch of the transaction c may write or return far more
+// bytes than its own encoded size.
 func (c *Command) PartMayAmplify() bool {
 	_, then, otherwise := c.Parts()
 	for _, branch := range [...][]Command{then, otherwise} {
@@ -157,16 +164,12 @@ func (s *Step) check(kind Kind) error {
 	return nil
 }
 
-// The operands of a LargeTxn and of the steps. Hashes are u32.
-//
-//	flags u8
-//	unless LargeTxn:
-//	  attempt: ID (16 bytes), home, limit
-//	  hash
-//	  count, participants
-//	  for each branch: returned bytes, length, results
-//	  count, attempts to forget
-//	if the kind has branches: as numberAndWrites
+// These constants are used to encode a LargeTxn, or a step (such as TxnPrepare) of a transaction over shards. A log
+// entry holds their arguments in the order below. Each list is preceded by its length, and hashes are u32.
+//   - One byte holds the flags that are defined here.
+//   - Except in a LargeTxn, these fields of Step follow: ID (16 bytes), Home, Limit, Hash, Participants, ThenOthers,
+//     ElseOthers and Forget. Each Others value is written as ReturnedBytes and Results.
+//   - If the command has branches, Command.Number and Command.Writes come last.
 const (
 	quietBit = 1 << iota
 	asBatchBit
@@ -217,7 +220,7 @@ func (a *Attempt) appendTo(b []byte) []byte {
 	return binary.AppendUvarint(b, a.Limit)
 }
 
-// size bounds the bytes that appendStep adds.
+// size returns an upper bound on the length of s when it is encoded by appendStep.
 func (s *Step) size() int {
 	const fixed = 1 + 4 + 6*binary.MaxVarintLen32
 	return fixed + (1+len(s.Forget))*attemptBytesMax + 4*len(s.Participants) + len(s.ThenOthers.Results) + len(s.ElseOthers.Results)

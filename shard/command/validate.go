@@ -91,7 +91,7 @@ func CheckKey(key []byte) error {
 
 func (c *Command) checkSizes() error {
 	switch offset := c.Kind.Offset(c.Number); {
-	case c.Kind == Collection: // an op has its own limit
+	case c.Kind == Collection: // checkOp checks the size of an op
 	case c.Kind == IncrementFloat && len(c.Value) > MaxNumber:
 		return tooLarge("number", len(c.Value), MaxNumber)
 	case len(c.Value) > MaxValue:

@@ -1,6 +1,7 @@
-// Package delta finds what differs between two cuts, which are consistent snapshots of a cluster, for continuous
-// backups (B9, B10). It says which pages to ask for, and joins their edits. The caller sends the requests, so
-// miructl and the simulator run the same code.
+// Package delta finds the changes between two cuts, which are consistent snapshots of a cluster, for continuous
+// backups (B9, B10). The changes are read from the shards page by page. The package says which page to request next,
+// and merges successive changes to the same collection. The caller sends the requests, so miructl and the simulator
+// run the same code.
 package delta
 
 import (
@@ -13,29 +14,35 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Span is a range of hashes whose changes between two cuts (snapshots of the cluster) must be read. In each cut, the
-// whole range has a single position in the change history. One goroutine reads the pages of changes in order.
+// Span holds the progress of a backup that reads the changes to one hash range, page by page. The changes are those
+// between two cuts (snapshots of the cluster). In each cut, the range lies within a single shard. Only one goroutine
+// may use a Span.
 type Span struct {
-	// Next is the request for the next page, or nil after the last.
+	// Next is the position from which to request the next page of changes. It is nil after the last page.
 	Next *kvpb.CutPosition
 
-	since uint64 // the version that the range had in the earlier snapshot
+	// since is the shard's version at the start of the period that the backup covers. Only changes with higher
+	// versions are read.
+	since uint64
 	edits map[string]*edits
 }
 
-// edits collects the edits of one collection, from one of its versions to another.
+// edits accumulates the changes to one collection's elements between two versions of that collection.
 type edits struct {
 	from, to uint64
 	series   edit.Series
 }
 
-// maxRuns bounds the runs in an edit, and thus its size in memory and in a backup. If a collection's edit has more
-// runs, the whole collection is read instead.
+// An incremental backup describes a changed collection as a list of runs, such as "keep these 100 elements" or
+// "insert 2 elements". maxRuns limits the length of that list. If a collection needs more runs, the backup reads the
+// whole collection instead.
 const maxRuns = 256 << 10
 
-// Spans returns the hash ranges that were written between two cuts (snapshots of the cluster). A position in the
-// change history belongs to a range of hashes, not to a shard. The children of a split therefore continue from their
-// parent's position.
+// Spans returns the hash ranges that may have changed between two cuts (snapshots of the cluster). Each argument
+// describes one cut: for each shard, its hash range and the position that its change history had reached.
+//
+// If a shard has split between the cuts, each child gets its own Span. That Span starts at the position that the
+// parent had in the earlier cut.
 func Spans(earlier, later []*kvpb.CutPosition) (spans []*Span, err error) {
 	if err := errors.Join(Check(earlier), Check(later)); err != nil {
 		return nil, err
@@ -58,7 +65,8 @@ func Spans(earlier, later []*kvpb.CutPosition) (spans []*Span, err error) {
 	return spans, nil
 }
 
-// Check returns an error unless the positions are in ascending order and cover every hash.
+// Check validates the list of shard positions that describes a cut (a snapshot of the cluster). Each position has a
+// hash range. The ranges must be in ascending order, and cover every hash exactly once.
 func Check(positions []*kvpb.CutPosition) error {
 	next := uint64(0)
 	for _, p := range positions {
@@ -73,8 +81,10 @@ func Check(positions []*kvpb.CutPosition) error {
 	return nil
 }
 
-// Accept processes the response to the request s.Next. It sets the field Edit of a collection's record in the page if
-// the edits received so far lead without a gap from the earlier snapshot to that record's version.
+// Accept processes the page of changes that was requested with s.Next, and advances s.Next.
+//
+// It also fills in Record.Edit for each collection in the page. That field says which elements have changed since the
+// start of the Span. It stays nil if some of the changes are unknown.
 func (s *Span) Accept(page *kvpb.CutChangesResponse) error {
 	if page.Reached != nil && page.Reached.Version <= s.Next.Position.Version {
 		return errors.New("a page of changes has not advanced")

@@ -41,9 +41,11 @@ func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 	return e.rollBackBatch(out)
 }
 
-// previousValues counts the bytes of the previous values that a batch returns, so that those beyond the limit can be
-// dropped. The batch's outcome could otherwise hold gigabytes. The values of failed writes are also counted
-// separately, because only they are returned after a rollback.
+// Each write in a batch may return its key's previous value, which could add up to gigabytes. previousValues keeps
+// the total within MaxPreviousBytes.
+//
+// allBytes counts the previous values of all writes, and failedBytes only those of failed writes. The second count is
+// needed because a rolled-back batch returns values only for its failed writes.
 type previousValues struct{ allBytes, failedBytes int }
 
 func (p *previousValues) add(out *Outcome) {

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// OpChange is what an op changes in a collection besides the head, which is the record under the collection's key.
+// OpChange describes an op that has changed a collection. It includes the changes to the B+tree nodes that hold the
+// elements. It does not include the new record under the collection's key, which is in Change.Record.
 type OpChange struct {
 	// Encoded is the op in its encoded form. Code says which op it is.
 	Encoded []byte
@@ -20,19 +21,21 @@ type OpChange struct {
 	Reply   collection.Reply
 	// Changes holds the changes to the collection's tree nodes. It is empty if the op deletes the collection.
 	tree.Changes
-	// Edit says which elements have changed; see collection.Result.
+	// Edit holds the encoded positions of the elements that the op has changed. It lets an incremental backup read
+	// just those elements. It is set only for large collections.
 	Edit []byte
 	// From is the source key of a rename. It is nil for any other op.
 	From []byte
-	// Work is what the op adds to the work of its batch or branch (C11).
+	// Work is the op's cost, measured in bytes. It counts towards the limit of the enclosing batch or transaction
+	// (C11).
 	Work int
 }
 
-// writeOp executes a Collection command whose condition holds, and completes its outcome (C6). The arguments stored
-// and before are both the key's current record, except that before is nil if the record has expired.
+// writeOp executes a write to a collection, and fills in its outcome (C6). The caller has checked the command's
+// condition. "stored" is the key's current record. "before" is the same record, or nil if it has expired.
 //
-// Every change gives the collection's head record a new version, even if the head's bytes stay the same. That version
-// thus stands for the whole collection: in comparisons, for readers of nodes, and in the change history.
+// Every change gives the record under the collection's key a new version, even if the changed elements are stored in
+// separate B+tree nodes. That one version therefore tells whether anything in the collection has changed.
 func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out *Outcome) error {
 	op, invalid := collection.ParseOp(c.Value)
 	if invalid != nil || e.lacksOp(c, &op) {
@@ -65,12 +68,16 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 	return err
 }
 
-// takeReply adds the result of an op to its outcome. It reports false if the command expected another reply.
+// takeReply copies the result of an op into the outcome.
+//
+// A router may already have run the op in a job, and relied on its reply. c.Number then holds the checksum of that
+// reply. If the shard's reply differs, takeReply refuses the command and returns false.
 func (o *Outcome) takeReply(c *command.Command, result *collection.Result) bool {
 	switch expected := uint64(c.Number); {
 	case expected == 0:
 		o.Reply = string(result.Reply)
-	case expected != result.Reply.Checksum(): // the router's script saw a different reply (C15)
+	// If the router got a different reply when it ran this op in a job, refuse the command (C15).
+	case expected != result.Reply.Checksum():
 		o.Refusal = ReplyDiffers
 		return false
 	}
@@ -118,9 +125,9 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 	return out, nil
 }
 
-// runOp runs an op on a live record, or on nil for an absent key. The caller decides whether the record has expired
-// by the store's time, never by the time in the op. Otherwise an op with an older time would revive an expired key
-// (C5).
+// runOp runs an op on the record r, which must be nil if the key is absent or has expired. The caller must judge
+// expiry by e.Store.Now, never by the timestamp in the op. Otherwise an op with an older timestamp would revive an
+// expired key (C5).
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
 	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, NoFieldExpiry: e.Store.Level() < level.FieldExpiry}
 	if r != nil {
@@ -130,7 +137,7 @@ func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record)
 		s.Nodes = e.Store.Nodes(c.Key, r, c.Value)
 	}
 	result, err := collection.Run(op, s)
-	e.Work += result.Work // counts towards the limit of the batch or branch (C11)
+	e.Work += result.Work // counts towards the cost limit of the batch or transaction (C11)
 	e.OpRefusal = result.Refused
 	return result, err
 }
@@ -146,8 +153,9 @@ func needsValue(c *command.Command) bool {
 	}
 }
 
-// visible returns a record, which may be nil, in the form in which a failed condition reports it. For a collection,
-// that form has only the type, version and expiry.
+// When a conditional write fails, the client gets the key's current record. visible returns the part of that record
+// that the client may see. For a collection, this is only the type, version and expiry. A string's record, or nil, is
+// returned unchanged.
 func visible(r *keys.Record) *keys.Record {
 	if !r.IsHead() {
 		return r
@@ -155,9 +163,9 @@ func visible(r *keys.Record) *keys.Record {
 	return &keys.Record{Type: r.Type, Version: r.Version, Expiry: r.Expiry}
 }
 
-// trialNodes holds the tree nodes of one key during a dry run (see trial). A collection that the dry run has created
-// has no ID by which stored nodes could be found. It needs none, because all its nodes are in the map of written
-// nodes.
+// trialNodes supplies the B+tree nodes of one collection during a trial (the dry run of a transaction). A lookup
+// first tries "written", which holds the trial's own writes, and then "stored". If the trial has created the
+// collection, all nodes are in "written".
 type trialNodes struct {
 	written map[uint64][]byte
 	stored  collection.Nodes

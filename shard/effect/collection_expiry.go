@@ -13,12 +13,12 @@ import (
 // Evaluator.StopsAtExpiredFields is set.
 var ErrExpiredFields = errors.New("a hash has expired fields")
 
-// maxReapWork bounds the work of a batch of Reap commands. Once the limit is reached, the remaining Reaps are
-// skipped. Changing the limit needs a new feature level.
+// maxReapWork bounds the bytes processed by one batch of Reap commands, which remove expired keys and hash fields.
+// Once the limit is reached, the remaining commands are skipped. Changing the limit needs a new feature level.
 const maxReapWork = 16 << 20
 
-// reapFields removes some expired fields, as an op that gives the hash a new version (C29). The outcome is
-// EntryBudgetExceeded if more remain.
+// reapFields removes a limited number of expired fields from a Redis hash. This is a write, so the hash gets a new
+// version (C29). If expired fields remain, the outcome has the refusal EntryBudgetExceeded.
 func (e *Evaluator) reapFields(key []byte, stored *keys.Record) (Outcome, error) {
 	c := command.Command{Kind: command.Collection, Key: key, Value: collection.AppendOp(nil, &collection.Op{Code: collection.HReap})}
 	var out Outcome
@@ -31,11 +31,12 @@ func (e *Evaluator) reapFields(key []byte, stored *keys.Record) (Outcome, error)
 	return Outcome{Applied: true, Existed: true}, nil
 }
 
-// ReapedKey reports whether a Reap has removed a whole expired key, as opposed to expired fields of a live hash.
+// ReapedKey reports whether a Reap command has removed a whole expired key. It is false if the command has removed
+// only expired fields of a hash.
 func (o *Outcome) ReapedKey() bool { return o.Applied && !o.Existed }
 
-// LeftFields reports whether a batch of Reap commands has reached a limit on its work, so that expired fields remain
-// for a later batch.
+// LeftFields reports whether expired hash fields remain after a batch of Reap commands, which remove expired data.
+// Fields remain if the batch has reached a limit on its work.
 func (o *Outcome) LeftFields() bool {
 	for i := range o.Writes {
 		if o.Writes[i].Refusal == EntryBudgetExceeded {
@@ -45,9 +46,9 @@ func (o *Outcome) LeftFields() bool {
 	return false
 }
 
-// lacksOp reports whether an op does not exist at the shard's feature level. A leader of an older release may still
-// have proposed such an op. When that leader applies the entry, it refuses the op as unknown, so all other replicas
-// must refuse the op too.
+// lacksOp reports whether an op is too new for the shard's feature level. Such an op can still reach the log, through
+// a leader that runs an older release. That leader refuses the op as unknown when it applies the entry. Newer
+// replicas must refuse it too, or they would diverge.
 func (e *Evaluator) lacksOp(c *command.Command, op *collection.Op) bool {
 	return e.Store.Level() < level.FieldExpiry && op.Code != collection.Load && collection.ExpiresFields(c.Value)
 }

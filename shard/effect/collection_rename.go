@@ -9,8 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// rename executes a collection.Rename op, in place of writeOp. It moves only the collection's head. Nodes are stored
-// under the hash of the key and the ID in the head, and a rename changes neither (C28).
+// rename renames a collection. The old and the new key must have the same hash (C28). Only the record under the key
+// moves. The B+tree nodes with the elements stay in place, because they are stored under the key's hash and the
+// collection's ID, and neither changes.
 func (e *Evaluator) rename(c *command.Command, op *collection.Op, stored *keys.Record, out *Outcome) error {
 	from := op.Arg(0)
 	if command.CheckKey(from) != nil || bytes.Equal(from, c.Key) || partition.Of(from) != partition.Of(c.Key) {
@@ -37,7 +38,8 @@ func (e *Evaluator) rename(c *command.Command, op *collection.Op, stored *keys.R
 	return err
 }
 
-// renameNodes moves the nodes that a dry run has written to the new key of their collection.
+// renameNodes handles the renaming of a collection during a transaction's dry run. It moves the collection's buffered
+// B+tree nodes from the old key to the new key.
 func (t *trial) renameNodes(from, to []byte) {
 	if t.nodes != nil {
 		t.nodes[string(to)] = t.nodes[string(from)]

@@ -16,9 +16,9 @@ type Store interface {
 	// Get returns the newest record of a key, or nil. The returned record must not change afterwards, except through
 	// an Editor. Commands treat an expired record as absent.
 	Get(key []byte) (r *keys.Record, expired bool, err error)
-	// Nodes returns the tree nodes of the collection under a key. The argument head is the record that Get has
-	// returned for the key, and op is the encoded op that is about to run. The result is used only until the next
-	// call of the Store.
+	// Nodes returns a reader for the B+tree nodes that hold a collection's elements. "head" is the record that Get
+	// has returned for the key, and "op" is the encoded op that is about to run. The reader is used only until the
+	// next call of a Store method.
 	Nodes(key []byte, head *keys.Record, op []byte) collection.Nodes
 	// AllowsBlindWrites reports whether Write may be called for a key without an earlier Get. If so, a plain put does
 	// not read the key.
@@ -28,7 +28,8 @@ type Store interface {
 	Write(Change) (version uint64, err error)
 	// Version returns the version of the newest write.
 	Version() uint64
-	// Now is the time from which TTLs count, in ms since 1970. It is read after the Get of a key.
+	// Now returns the current time in ms since 1970, which is used to turn a TTL into an expiry. An implementation
+	// may rely on the order of calls: for a command that reads its key, Get comes before Now.
 	Now() uint64
 	// Level returns the feature level that determines how commands behave (L3).
 	Level() level.Level
@@ -40,24 +41,28 @@ type Store interface {
 // Editor lets Append, SetRange and SetBit change a string in place, so that a series of these commands needs only one
 // copy of the string.
 type Editor interface {
-	// Edit returns the value that Store.Get has just returned for a key, padded with zeros so that value[start:end]
-	// exists. The caller overwrites those bytes, and passes the value to Store.Write. Edit returns nil if the value
-	// is shared. The caller must then write to a copy.
+	// Edit returns a key's string so that the caller can overwrite value[start:end] in place. A string that is too
+	// short is padded with zeros. Call Store.Get for the key first, and pass the changed value to Store.Write
+	// afterwards.
+	//
+	// Edit returns nil if other code may still use the string's memory. The caller must then change a copy instead.
 	Edit(key []byte, start, end int) []byte
 }
 
-// Change is a new record for a key, or its deletion.
+// Change is one write to a Store: it either gives a key a new record, or deletes the key.
 type Change struct {
-	Key     []byte
-	Record  keys.Record // Record has no version yet. If it is the head of a new collection, it has no ID yet either.
+	Key []byte
+	// Record is the key's new record. Its version is not set yet, because the Store assigns that. The same goes for
+	// the ID of a new collection (Record.Collection).
+	Record  keys.Record
 	Deleted bool
 	// Replaced is the record that Store.Get returned for the key, even if the record has expired. It is nil if the
 	// key was written without being read.
 	Replaced *keys.Record
-	// Kind and Expiry are those of the command.
+	// Kind and Expiry are copied from the command that makes the change.
 	Kind   command.Kind
 	Expiry command.Expiry
-	// Op is nil unless Kind is Collection.
+	// Op describes what an op has changed in a collection. It is nil unless Kind is command.Collection.
 	Op *OpChange
 	// Renamed marks the deletion of a rename's source key. The collection and its nodes live on under the new key.
 	Renamed bool
@@ -66,29 +71,33 @@ type Change struct {
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
 type Evaluator struct {
 	Store Store
-	// Editor may be nil. The state machine must leave it nil: editing in place changes the counted Work, and outcomes
-	// depend on Work.
+	// Editor, if set, lets commands change strings in place instead of copying them.
+	//
+	// A shard's state machine must leave it nil. All replicas must compute the same cost for a command, because they
+	// refuse commands that cost too much. An Editor would lower the computed cost (Evaluator.Work).
 	Editor Editor
-	// RangesHold tests comparisons of ranges. Only the state machine sets it.
+	// RangesHold reports whether all the given CompareRange comparisons of a transaction hold. Only a shard's state
+	// machine sets this function.
 	RangesHold func(ranges []command.Command) (bool, error)
 	// WantsEdits makes ops report the changed elements in OpChange.Edit.
 	WantsEdits bool
-	// StopsAtExpiredFields makes the read of a hash with expired fields fail with ErrExpiredFields.
-	// Otherwise commands see the fields that are stored.
+	// StopsAtExpiredFields makes the read of a hash with expired fields fail with ErrExpiredFields. If it is false,
+	// commands see all stored fields, including the expired ones.
 	StopsAtExpiredFields bool
-	// Work counts the bytes of the values and nodes written, and the work of ops (C11), even if they
-	// were rolled back.
+	// Work is the cost of the commands so far, measured in bytes. It adds up the values and tree nodes written, and
+	// the cost that each collection op reports (C11). A rollback does not reduce it.
 	Work int
-	// Copied is the part of the field Work that comes from string values. Created is the number of bytes by which
-	// these strings have grown beyond the bytes that the commands carried. No outcome depends on either field.
+	// Copied counts the bytes of the string values that commands have written. These bytes are also part of the total
+	// cost, Evaluator.Work. Created counts new bytes that did not come from the client, such as the zeros with which
+	// SetRange pads a string. Neither count affects the outcome of a command.
 	Copied, Created int
-	// OpRefusal is why the last op was refused, or zero. It is needed because the outcome of a read-only op holds
-	// only the error's text.
+	// OpRefusal says why the last op was refused. It is zero if the op was not refused. The field is needed for
+	// read-only ops, whose Outcome has an error message but no reason code.
 	OpRefusal collection.Reason
-	// bytesRead counts the bytes of the values that commands needed, even if they had expired.
+	// bytesRead counts the bytes of the values that commands had to read, including expired values.
 	bytesRead uint64
-	// firstOwnVersion is the first version that the transaction part in RunPart may assign to a write. It is zero
-	// outside RunPart.
+	// firstOwnVersion is the version that the current transaction's first write in this shard gets. It is used to
+	// recognize the transaction's own writes. It is zero outside RunPart.
 	firstOwnVersion uint64
 }
 
@@ -131,8 +140,11 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	switch {
 	case c.Reads():
 		stored, expired, err = e.get(c.Key)
-	// This read is not added to e.bytesRead. The result of AllowsBlindWrites may change between a transaction's
-	// prepare and its finish, but both steps must count the same number of bytes.
+	// The command does not need the old record, but the Store may need it. If so, read the record, but do not count
+	// it in e.bytesRead.
+	//
+	// A transaction runs at prepare and again at commit, and both runs must count the same bytes. The Store might
+	// need the old record in only one of the two runs.
 	case !e.Store.AllowsBlindWrites(c.Key):
 		stored, expired, err = e.Store.Get(c.Key)
 	}
@@ -165,14 +177,16 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	return out, err
 }
 
-// namesOwnVersion reports whether a condition asks for a version that the running part of a transaction assigns
-// itself. Such a condition never holds; see RunPart (X5).
+// namesOwnVersion reports whether an IfVersion condition names a version at or above that of the current
+// transaction's first write. Such a condition must fail, so that the transaction has the same results as its earlier
+// dry run (X5). In the dry run, writes get no versions, so the condition could not hold.
 func (e *Evaluator) namesOwnVersion(c *command.Condition) bool {
 	return c.Guard == command.IfVersion && e.firstOwnVersion != 0 && c.Version >= e.firstOwnVersion
 }
 
-// holds tests a condition on a live record, or on nil for an absent key. A record with version zero is not committed
-// yet, and matches no condition on the version.
+// holds tests a condition on a key's record, which is nil if the key is absent or has expired. A record with version
+// zero is not committed yet, and matches no condition on the version. The second result is false for an unknown kind
+// of condition.
 func holds(c *command.Condition, r *keys.Record) (held, known bool) {
 	switch c.Guard {
 	case command.Unguarded:
@@ -189,8 +203,8 @@ func holds(c *command.Condition, r *keys.Record) (held, known bool) {
 	return false, false
 }
 
-// change executes a write whose condition holds, and completes its outcome. The arguments stored and before are both
-// the key's current record, except that before is nil if the record has expired.
+// change executes a write and fills in its outcome. The caller has checked the write's condition. "stored" is the
+// key's current record. "before" is the same record, or nil if it has expired.
 func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out *Outcome) (err error) {
 	now := e.Store.Now()
 	next, action := e.operate(c, before, now, out)
@@ -203,9 +217,9 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 	}
 	switch action {
 	case reject:
-		// operate has already recorded the reason in the outcome.
+		// There is nothing to write. If the write was refused, e.operate has already set out.Refusal.
 	case succeed:
-		// Nothing changes, and no version is returned.
+		// The write succeeds without changing the key, and returns no version.
 	case keep:
 		out.Version = cmp.Or(next.Version, e.Store.Version())
 		out.Expiry = next.Expiry
@@ -220,12 +234,13 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 	return err
 }
 
-// count adds the work of a command that stores a string to the evaluator's counters. The argument before is the
-// previous record, or nil.
+// count adds the cost of storing a string value to e.Work, e.Copied and e.Created. "before" is the key's old record
+// or nil, and "next" is its new record.
 func (e *Evaluator) count(c *command.Command, before, next *keys.Record) {
 	copied := len(next.Value)
 	if e.Editor != nil && before != nil && len(before.Value) > 0 && copied > 0 && &before.Value[0] == &next.Value[0] {
-		copied = max(len(c.Value), copied-len(before.Value)) // The value has stayed in place.
+		// The value was edited in place, so count only the bytes that were written or added.
+		copied = max(len(c.Value), copied-len(before.Value))
 	}
 	e.Work += copied
 	e.Copied += copied
@@ -239,8 +254,9 @@ func (e *Evaluator) count(c *command.Command, before, next *keys.Record) {
 	e.Created += max(0, len(next.Value)-given)
 }
 
-// read executes a Read or a CollectionRead. A Read returns the head record of a collection like any other record.
-// Package write decides how much of the head the response shows.
+// read executes a Read or a CollectionRead command. If a Read asks for the value of a key that holds a collection,
+// the outcome has the raw record under that key. Package shard/write later decides how much of the record goes into
+// the response.
 func (e *Evaluator) read(c *command.Command) (Outcome, error) {
 	if c.Kind == command.CollectionRead {
 		return e.readOp(c)
@@ -278,8 +294,9 @@ func (e *Evaluator) get(key []byte) (r *keys.Record, expired bool, err error) {
 	return r, expired, err
 }
 
-// reap removes an expired record, if the record still has the version that the leader found in the expiry index. The
-// expired fields of a hash are removed whatever the hash's version.
+// reap applies a Reap command, which removes expired data. If the key is a Redis hash with expired fields, reap
+// removes expired fields. Otherwise, reap removes the whole key on two conditions: the key has expired, and still has
+// the version given in the command.
 func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 	stored, expired, err := e.Store.Get(c.Key)
 	if err == nil && stored != nil && stored.HasExpiredFields(e.Store.Now()) {
@@ -292,8 +309,8 @@ func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 	return Outcome{Applied: true}, err
 }
 
-// evict removes a record if it still has the version that the leader chose for eviction. A key that was written since
-// then must stay: it is now recently used, and may no longer have an expiry.
+// evict removes a key to make room in a namespace that is used as a cache. The leader has chosen the key earlier. If
+// a client has written the key since then, that choice is outdated, and the key stays (R58).
 func (e *Evaluator) evict(c *command.Command) (Outcome, error) {
 	stored, _, err := e.Store.Get(c.Key)
 	if err != nil || stored == nil || stored.Version != c.Condition.Version {

@@ -13,15 +13,14 @@ type action uint8
 
 const (
 	reject  action = iota // the write is not applied
-	succeed               // the write counts as applied, but there is nothing to do
-	keep                  // the write counts as applied, and the record stays unchanged
+	succeed               // the write counts as applied, but returns no version, as for a Delete of an absent key
+	keep                  // the write counts as applied and returns a version, but leaves the record unchanged
 	remove
 	store
 )
 
-// operate computes the record that results from a write. The argument before is the previous record, or nil for an
-// absent key. operate stores the operation's result or its refusal in *out. It modifies the old value only if the
-// Evaluator has an Editor.
+// operate computes the record that results from a write. "before" is the old record, or nil for an absent key. The
+// operation's result or refusal goes into *out. The old value's bytes are modified in place only if e.Editor is set.
 func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) (keys.Record, action) {
 	var r keys.Record
 	exists := before != nil
@@ -30,7 +29,7 @@ func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64,
 	}
 	switch c.Kind {
 	case command.Put:
-		r = keys.Record{Value: c.Value, Expiry: r.Expiry} // a string, whatever the key held
+		r = keys.Record{Value: c.Value, Expiry: r.Expiry} // Put stores a string, even over a collection
 		r.Expiry, out.Refusal = expiryOf(&c.Expiry, r.Expiry, now)
 	case command.Delete:
 		if !exists {
@@ -58,8 +57,8 @@ func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64,
 		at := int(c.Number / 8)
 		var b byte
 		b, out.OldBit = withBit(r.Value, c.Number, string(c.Value) == "1")
-		// As in Redis, a SetBit that changes no byte keeps the version, so WATCH sees no change. Below the feature
-		// level level.Split, it still writes a new version.
+		// If the bit already has the requested value, write nothing. WATCH then sees no change, as in Redis. A shard
+		// whose feature level is below level.Split lacks this shortcut, and always writes.
 		if at < len(r.Value) && r.Value[at] == b && e.Store.Level() >= level.Split {
 			return r, keep
 		}
@@ -91,7 +90,7 @@ func expire(c *command.Command, before *keys.Record, now uint64, out *Outcome) (
 	return r, store
 }
 
-// expiryOf is the expiry that a command requests, 0 for none.
+// expiryOf returns the time at which a key expires after a write, or 0 for never. "before" is the key's old expiry.
 func expiryOf(e *command.Expiry, before, now uint64) (uint64, Refusal) {
 	switch e.Lifetime {
 	case command.Forever:
@@ -106,9 +105,12 @@ func expiryOf(e *command.Expiry, before, now uint64) (uint64, Refusal) {
 	return 0, Unsupported
 }
 
-// allows reports whether w permits replacing the current expiry with the requested one.
+// allows reports whether the condition w, such as the NX or GT option of EXPIRE, permits replacing the current expiry
+// with the requested one. The second result is false for an unknown condition.
 func allows(w command.When, current, requested uint64) (allowed, known bool) {
-	currentEnd, requestedEnd := current-1, requested-1 // 0 (never) wraps to the maximum
+	// An expiry of 0 means never. Subtracting 1 wraps it to the largest number, so that it compares as the latest
+	// time.
+	currentEnd, requestedEnd := current-1, requested-1
 	switch w {
 	case command.Always:
 		return true, true
@@ -126,7 +128,8 @@ func allows(w command.When, current, requested uint64) (allowed, known bool) {
 	return false, false
 }
 
-// withBit returns the byte of value that holds a bit, with that bit set or cleared. It also returns the old bit.
+// withBit computes the effect of SETBIT without modifying the value. It returns the new content of the one affected
+// byte, and the bit's old value.
 func withBit(value []byte, offset int64, set bool) (b, old byte) {
 	at, shift := int(offset/8), 7-offset%8
 	if at < len(value) {

@@ -7,57 +7,61 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Outcome is the result of applying a command. Every write in progress holds one, so its fields
-// are no wider than their limits need.
+// Outcome is the result of applying a command. Every write in progress holds an Outcome, so the fields use small
+// integer types to save memory.
 type Outcome struct {
 	// Applied is false if a condition did not hold or the command was refused; then nothing changed.
 	Applied bool
-	// Existed says whether the key was there before; false for a Put that did not have to look.
+	// Existed says whether the key existed before the command. It is always false for a plain Put, which does not
+	// need to read the key.
 	Existed bool
 	Refusal Refusal
-	// Else says that a comparison of a Txn did not hold.
+	// Else is set if a comparison of a Txn did not hold, so that its "else" branch was chosen.
 	Else bool
 
-	// Each field of this group is used only by the kinds of command that its comment names. The method Result packs
-	// the fields of one kind.
+	// The following fields hold results that only some kinds of command produce. The comment on each field names
+	// those kinds. Outcome.Result packs these fields, except Time, into one number and one string.
 	OldBit    uint8             // SetBit: the bit before the write
 	Type      collection.Type   // Read, CollectionRead: the type of the record
-	OpRefused collection.Reason // Collection: why its reply is an error
-	// Length is the length of the value after an Append, a SetRange or a read. For Reclaim it is the number of
-	// garbage records whose nodes are now all deleted.
+	OpRefused collection.Reason // Collection: why the op failed, or zero
+	// Length is the length of the value after an Append, a SetRange or a read. For a Reclaim command, which works
+	// through lists of unused collection nodes, it is instead the number of lists completed.
 	Length   uint32
 	Deleted  uint32 // DeleteRange: the number of live keys removed; Reclaim: the number of nodes removed
 	FailedOp uint32 // Txn: the index of the operation that caused the rollback
-	// FailedHash is the hash of the key whose comparison has failed, for a LargeTxn or one shard's part of a
-	// transaction (X18).
+	// FailedHash is the hash of the key whose comparison has failed (X18). It is set for a LargeTxn and for a
+	// transaction over several shards, but not for a plain Txn.
 	FailedHash partition.Hash
 	Sum        int64  // Increment: the new value
 	FloatSum   string // IncrementFloat: the new value
-	// Reply is the collection.Reply of a Collection command, unless the command came with a checksum of its reply.
-	// For SetMode it is the encoded mode.
+	// Reply is the encoded reply of a Collection command. It is empty if the router has already computed the reply by
+	// running the op in a job. For a SetMode command, Reply holds the encoded mode.
 	Reply     string
 	ResumeKey string // DeleteRange: the key at which to continue; empty if the range is done
-	Time      uint64 // Txn: the time from which the TTLs of its reads count
+	Time      uint64 // Txn: the shard's time, used to compute the remaining TTLs of the keys read
 
 	// Version and Expiry are those of the record after the command; an Expiry of 0 means never.
 	Version, Expiry uint64
-	// Previous is the former record, if the command requested it or the command's condition did not hold. For a
-	// CollectionRead, Previous.Value is the op's reply.
+	// Previous is the key's record from before the command. It is set if the command asked for it, or if the
+	// command's condition did not hold. A CollectionRead instead uses Previous.Value to return the op's reply.
 	Previous *keys.Record
-	// Omitted is the length of Previous.Value if OmitValue has dropped that value, which happens when no response
-	// will carry it.
+	// Omitted is the original length of Previous.Value, if OmitValue has discarded that value because the response
+	// does not need it.
 	Omitted uint32
-	// Writes are the outcomes of a Batch, or of the branch that a Txn ran. See Operations.
+	// Writes holds the outcomes of the individual operations in a Batch, or in the branch that a Txn ran.
+	// Outcome.Operations returns the matching commands.
 	Writes []Outcome
-	// Step is set for TxnPrepare, TxnDecide and TxnAbort, and with the refusal Locked.
+	// Step holds the result of a TxnPrepare, TxnDecide or TxnAbort. For a command that was refused as Locked, it
+	// describes the lock.
 	Step *StepOutcome
 }
 
-// AnyKind is passed to Result and SetResult for a single-key operation of unknown kind.
+// AnyKind can be passed to Result and SetResult in place of any kind of single-key operation. It is for callers that
+// have an operation's outcome, but not its command.
 const AnyKind command.Kind = 0
 
-// Result packs the fields that the given kind of command uses into one number and one text. Sessions store results in
-// this form, and messages carry them in it.
+// Result packs the results that are specific to the given kind of command into one number and one string. This form
+// is used in messages, and in the outcomes that are stored for retries.
 func (o *Outcome) Result(kind command.Kind) (number int64, text string) {
 	switch kind {
 	case command.SetBit:
@@ -70,7 +74,7 @@ func (o *Outcome) Result(kind command.Kind) (number int64, text string) {
 		return int64(o.Deleted), o.ResumeKey
 	case command.Txn, command.LargeTxn, command.TxnDecide:
 		return int64(o.FailedHash)<<32 | int64(o.FailedOp), ""
-	case AnyKind: // only the fields of one kind are nonzero
+	case AnyKind: // Without the kind, return the sum of the fields. That works because the unused fields are zero.
 		return o.Sum + int64(o.Type)<<32 + int64(o.Length) + int64(o.OldBit) + int64(o.OpRefused), o.FloatSum + o.Reply
 	case command.Increment:
 		return o.Sum, ""
@@ -115,7 +119,8 @@ func (o *Outcome) Operations(c *command.Command) []command.Command {
 	return c.Branch(o.Else)
 }
 
-// OmitValue drops o.Previous.Value. The method BytesReturned still counts the dropped bytes.
+// OmitValue drops the value from o.Previous, to keep it out of the response. It saves the value's length in
+// o.Omitted, so that the result of BytesReturned does not change.
 func (o *Outcome) OmitValue() {
 	if o.Previous == nil || len(o.Previous.Value) == 0 {
 		return
@@ -141,8 +146,8 @@ func (o *Outcome) BytesReturned() (bytes int) {
 	return bytes
 }
 
-// Refusal says why a command could not be executed, for a reason other than its condition. Zero means that it was not
-// refused. Sessions store the numeric values, so add new values only at the end.
+// Refusal says why a command could not be executed. Zero means that it was not refused. A failed condition, such as
+// IfAbsent, does not count as a refusal. The numeric values are stored on disk, so add new ones only at the end.
 type Refusal uint8
 
 const (
@@ -150,12 +155,14 @@ const (
 	NotNumber
 	Overflow // the result of an increment is out of range
 	TooLarge // the value would exceed MaxValue
-	// SessionExpired: an earlier attempt may have been applied; this one was not.
+	// SessionExpired: the shard can no longer tell the outcome of earlier attempts at this write. One of them may
+	// have been applied. This attempt was not.
 	SessionExpired
 	// BatchTooLarge: the batch would write more than MaxOutput bytes of values.
 	BatchTooLarge
-	// EntryBudgetExceeded: earlier commands of the log entry have reached MaxOutput, or the limit on stored outcomes
-	// (C12). This command had no effect and may be retried.
+	// EntryBudgetExceeded: earlier commands in the same log entry have used up one of the entry's two budgets. One
+	// budget limits work (MaxOutput), and the other limits the size of stored outcomes. This command had no effect
+	// and may be retried (C12).
 	EntryBudgetExceeded
 	// AboveLevel: the entry needs a higher feature level than the shard has.
 	AboveLevel
@@ -177,15 +184,17 @@ const (
 	WrongType
 	// InvalidOp: the op on a collection is malformed, exceeds a limit, or is a write inside a CollectionRead (C5).
 	InvalidOp
-	// ReplyDiffers: the reply of an op does not have the checksum that the command expects (C15).
+	// ReplyDiffers: an op's reply differs from the reply that the router got when it ran the op in a job. The two are
+	// compared by checksum (C15).
 	ReplyDiffers
-	// ResultNotKept: the command writes a collection, and its outcome is too large to store in a session. The command
-	// was rolled back (C12).
+	// ResultNotKept: a write to a collection was rolled back, because its outcome is too large to store. The shard
+	// must store such outcomes so that a retry gets the same reply (C12).
 	ResultNotKept
-	// ReadOnly and Standby: the shard's mode allows no client to write (B12).
+	// ReadOnly and Standby: clients may not write, because the shard is read-only or belongs to a standby cluster
+	// (B12).
 	ReadOnly
 	Standby
-	// StaleStandby: the write replicates data to a standby cluster, but the shard is not in standby mode, or its mode
-	// has a different epoch than the write (B13).
+	// StaleStandby: a write that was copied from a primary cluster has arrived too late. Either the shard is not a
+	// standby, or the write carries the wrong version number of the shard's mode (Mode.Epoch, B13).
 	StaleStandby
 )

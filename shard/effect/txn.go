@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// txn compares and then runs one branch, all at one moment (T1).
+// txn executes a transaction within one shard, in one atomic step (T1). It runs the "then" branch if all comparisons
+// hold, and otherwise the "else" branch.
 func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	compares, branch, otherwise := c.Parts()
 	if slices.ContainsFunc(compares, e.isUnknownComparison) {
@@ -23,7 +24,7 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	e.Store.Savepoint()
 	workBefore := e.Work
 	out, err := e.runBranch(branch, c.Atomic, maxWork(compares))
-	if err == nil && !out.Applied { // a branch takes effect wholly or not at all (T3)
+	if err == nil && !out.Applied { // Roll back a failed branch, so that none of its writes take effect (T3).
 		out, err = e.rollBack(branch, out, workBefore)
 	}
 	out.Else, out.FailedHash = compared.Else, compared.FailedHash
@@ -32,8 +33,8 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	return out, err
 }
 
-// maxWork returns the limit on the work of a transaction's branch. It is higher if the transaction compares a
-// range. Ranges are always the last comparisons.
+// maxWork returns how many bytes one branch of a transaction may process. The limit is higher if the transaction
+// compares a range of keys. Range comparisons always come last, so it is enough to look at the last comparison.
 func maxWork(compares []command.Command) int {
 	if n := len(compares); n > 0 && compares[n-1].Kind == command.CompareRange {
 		return command.MaxWideWork
@@ -41,15 +42,15 @@ func maxWork(compares []command.Command) int {
 	return command.MaxOutput
 }
 
-// isUnknownComparison reports whether the evaluator must refuse a comparison as unsupported. That includes one
-// without a condition, which would always hold.
+// isUnknownComparison reports whether the evaluator must refuse a transaction's comparison as unsupported. A
+// comparison that has no condition is refused too, because it would always hold.
 func (e *Evaluator) isUnknownComparison(c command.Command) bool {
 	_, known := holds(&c.Condition, nil)
 	return !known || c.Condition.Guard == command.Unguarded || c.Kind == command.CompareRange && e.RangesHold == nil
 }
 
-// Compare tests the comparisons of a transaction, or of one shard's part of a transaction. It sets only the fields
-// Else and FailedHash of the outcome.
+// Compare tests a transaction's comparisons in this shard. If one fails, the result has Outcome.Else set, and may
+// identify the key in Outcome.FailedHash. No other field is set.
 func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 	compares, _, _ := c.Parts()
 	for i := range compares {
@@ -62,7 +63,10 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 		}
 		if held, _ := holds(&compares[i].Condition, r); !held {
 			out := Outcome{Else: true}
-			if c.Kind != command.Txn { // the stored outcome of a plain Txn has no place for the hash
+			// Report which key failed the comparison, except in a plain Txn. Outcomes are stored for retries, and
+			// must be identical on all replicas. The outcome of a plain Txn is defined without this hash, and must
+			// stay that way.
+			if c.Kind != command.Txn {
 				out.FailedHash = partition.Of(compares[i].Key)
 			}
 			return out, nil
@@ -99,9 +103,11 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int) (
 	return Outcome{Applied: true, Writes: results}, nil
 }
 
-// rollBack undoes a branch, and recomputes its results from the unchanged state. A client must not see a record that
-// was rolled back, because a later write will reuse its version. The repeated reads count towards the limit on the
-// branch's work.
+// rollBack undoes the writes of a transaction's branch, and then repeats the branch's reads. The repeated reads count
+// towards the limit on the branch's work.
+//
+// The first reads may have seen the undone writes, whose version numbers will now be reused. If those results were
+// returned, a client could see two different values with the same version.
 func (e *Evaluator) rollBack(ops []command.Command, out Outcome, workBefore int) (Outcome, error) {
 	if err := e.Store.Rollback(); err != nil {
 		return Outcome{}, err
@@ -114,12 +120,14 @@ func (e *Evaluator) rollBack(ops []command.Command, out Outcome, workBefore int)
 		case ops[i].Kind.IsRead():
 			result, err = e.read(&ops[i])
 		case i == int(out.FailedOp) && result.Refusal == 0:
-			// If the failed operation has a reply, it is an error reply. Keep it.
+			// Keep the error reply, if any, of the operation that caused the rollback.
 			result.Reply, result.OpRefused = out.Writes[i].Reply, out.Writes[i].OpRefused
 			result.Previous, err = e.live(ops[i].Key)
 			result.Existed, result.Previous = result.Previous != nil, visible(result.Previous)
 			if ops[i].Condition.Guard == command.Unguarded && !ops[i].ReturnPrevious {
-				result.Previous = nil // the client may lack the right to read the record
+				// Do not return the key's record. This write has no condition and does not ask for the old value, so
+				// it needs no read permission. The client may therefore not be allowed to see the record.
+				result.Previous = nil
 			}
 		}
 		if err != nil {

@@ -9,33 +9,36 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A part is what a transaction over shards does in one shard. The comparisons of all parts together choose the
-// branch, and another part may roll it back. This file evaluates parts; package fsm keeps their locks and
-// decisions.
+// This file evaluates parts of transactions. A part is what a transaction over several shards does in one shard. If
+// the comparisons of all parts hold, each part runs its then branch, and otherwise its else branch. A failure in one
+// part can roll back all parts. Package fsm stores the locks and the commit decisions.
 
 // FailedElsewhere is the value of Outcome.FailedOp if the transaction was rolled back because of an operation in
 // another shard.
 const FailedElsewhere = math.MaxUint32
 
-// StepOutcome is the outcome of a step of a transaction over shards, or of a command that a lock has blocked.
+// StepOutcome is the outcome of one step, such as TxnPrepare, of a transaction over several shards. An ordinary
+// command gets a StepOutcome only if a transaction's lock has blocked it. The field Lock then describes that lock.
 type StepOutcome struct {
 	// Lock is the lock that has blocked the command.
 	Lock *Lock
 
-	// Then and Otherwise are the outcomes that the two branches of a prepared transaction will have in this shard.
-	// The field Then is nil if a comparison has failed.
+	// Then and Otherwise are the predicted outcomes of a prepared transaction's "then" and "else" branches in this
+	// shard. If a comparison has failed here, the "then" branch cannot run, and its field is nil.
 	Then, Otherwise *Branch
 
-	// The remaining fields are the result of a TxnDecide or TxnAbort. They correspond to the fields of
-	// kvpb.TxnDecision.
+	// The remaining fields are the result of a TxnDecide or TxnAbort, such as whether the transaction has committed
+	// and with which branch. They correspond to the fields of kvpb.TxnDecision.
 	Committed, Else bool
 	Participants    []partition.Hash
 	SessionExpired  bool
-	// Result is the outcome of the transaction in the deciding shard, or nil. ResultOf is the ID of the attempt
-	// that produced it, or zero if the transaction ran in one shard.
+	// Result holds the results of the transaction's operations in this shard, or is nil. After a retry, they may come
+	// from an earlier attempt. ResultOf is the ID of the attempt that produced them. It is zero if that attempt ran
+	// as a single-shard transaction, which has no ID.
 	Result   *Outcome
 	ResultOf command.TxnID
-	// Others holds the results from the transaction's other shards, as the deciding shard has stored them.
+	// Others holds the encoded results from the transaction's other shards. The shard that decides the commit stores
+	// them to answer retries.
 	Others []byte
 }
 
@@ -51,8 +54,9 @@ type Lock struct {
 // versions yet.
 type Branch struct {
 	Outcome
-	// Unchanged holds the results that the branch's reads return if another shard causes a rollback. Its keys are
-	// indexes into Outcome.Writes. It omits the reads whose results are the same with and without a rollback.
+	// Unchanged is used if the transaction fails in another shard. The branch's writes then do not happen, so its
+	// reads must report the unchanged data. Unchanged holds those alternative results, keyed by each read's index in
+	// Outcome.Writes. Reads that do not depend on the writes are left out.
 	Unchanged map[int]Outcome
 }
 
@@ -66,8 +70,8 @@ func (b *Branch) bytesReturned() (bytes int) {
 	return bytes + b.BytesReturned()
 }
 
-// Prepare tests the comparisons in this shard's part of a transaction, and makes a dry run of the branches. It
-// changes nothing (X3).
+// Prepare predicts the results of this shard's part of a multi-shard transaction, without changing any data (X3). It
+// tests the comparisons, and makes a dry run of each branch that may be taken.
 func (e *Evaluator) Prepare(c *command.Command) (Outcome, error) {
 	out, err := e.Compare(c)
 	if err != nil {
@@ -95,8 +99,11 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	}
 	returned, ops := 0, out.Operations(c)
 	for i := range ops {
-		// The writes of a dry run have no versions. A read that returned a version therefore did not see such a
-		// write, and has the same result after a rollback.
+		// The transaction may still fail in another shard, and its reads must then report the data without its
+		// writes. Compute those results now, by repeating the reads on the unchanged data.
+		//
+		// Writes in a dry run have version zero. A read that found a nonzero version has thus seen unchanged data
+		// already, and is skipped.
 		if !ops[i].Kind.IsRead() || out.Writes[i].Version != 0 {
 			continue
 		}
@@ -118,11 +125,12 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	return b, nil
 }
 
-// RunPart executes one branch of this shard's part of a transaction. It rolls the branch back if the branch is
-// refused in this shard or in another (X4, X5).
+// RunPart executes this shard's part of a transaction over several shards. It runs one branch, and rolls it back if
+// any of the shards refuses that branch (X4, X5).
 //
-// A version condition never matches a version that the branch itself assigns. Prepare could not know those versions,
-// and RunPart must reach the same result as Prepare.
+// The results must match those of the earlier dry run in Prepare. That needs care if the branch writes a key, and
+// then tests the key with IfVersion. The test always fails in the dry run, whose writes get no versions. RunPart
+// therefore makes it fail too.
 func (e *Evaluator) RunPart(c *command.Command, otherwise bool, others *command.Others) (Outcome, error) {
 	e.firstOwnVersion = e.Store.Version() + 1
 	out, err := e.runPart(c, otherwise, others)
@@ -167,7 +175,8 @@ func (e *Evaluator) txnPart(ops []command.Command, atomic bool, others *command.
 	return e.rollBack(ops, out, workBefore)
 }
 
-// silence removes the results of writes from the outcome if c.Quiet is set (X16).
+// silence keeps only the results of reads in a transaction's outcome, if the transaction asks for that with c.Quiet
+// (X16).
 func (o *Outcome) silence(c *command.Command) {
 	if !c.Quiet {
 		return

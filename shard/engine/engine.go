@@ -31,8 +31,8 @@ var ErrDamaged = errors.New("engine: the stored data is damaged")
 // ErrNotCached says that View.GetCached could not read a key from memory. The key may or may not exist.
 var ErrNotCached = errors.New("engine: the key is not cached")
 
-// ErrUnusable says that damage concerns the whole engine: the engine cannot be opened, or the space Local cannot be
-// read.
+// ErrUnusable says that corrupt or unreadable data makes the whole engine unusable. Either the engine cannot be
+// opened, or the store's own data in the space Local cannot be read.
 var ErrUnusable = errors.New("engine: the database is damaged")
 
 // ErrClosed says that the engine was closed, or has ended in a simulated crash. The engine's views and iterators
@@ -54,35 +54,36 @@ type Engine interface {
 	// Spaces lists the spaces that exist, Local first, then ascending.
 	Spaces() []Space
 
-	// View pins a space for reading.
+	// View returns a handle for reading a space. The handle stays valid until it is released, even if the space is
+	// dropped.
 	View(Space) (View, error)
 	// Snapshot takes a snapshot of the current content of a space.
 	Snapshot(Space) (Snapshot, error)
 
-	// Import starts building a space atomically: see Importer.
+	// Import starts building a new space from sorted keys. The space appears all at once, at Importer.Finish.
 	Import() (Importer, error)
 
 	// NewBatch returns an empty batch. Release it after use.
 	NewBatch() Batch
-	// Commit applies the batch atomically to all its spaces. Readers see the whole batch or none of it, and so does a
-	// restart after any crash. Batches are recovered in the order of their commits, without gaps.
+	// Commit applies the batch atomically to all its spaces. Readers see the whole batch or none of it, even after a
+	// crash. If a batch survives a crash, so do all earlier batches.
 	//
-	// If the argument sync is true, this batch and all earlier batches are durable on return, and this batch is not
-	// visible before it is durable. Otherwise the batch survives a crash of the process, but perhaps not a crash of
-	// the machine.
+	// If "sync" is true, this batch and all earlier batches are durable on return, and this batch is not visible
+	// before it is durable. Otherwise the batch survives a crash of the process, but perhaps not a crash of the
+	// machine.
 	Commit(b Batch, sync bool) error
 	// Sync makes durable every batch committed before the call.
 	Sync() error
 	// Sequence returns a number that grows with each committed batch, also across restarts.
 	Sequence() uint64
-	// SyncedSequence returns a result of Sequence up to which all batches are known to be durable, or zero. After any
-	// crash, Sequence returns at least that number. SyncedSequence never waits for the disk.
+	// SyncedSequence returns the sequence number up to which all batches are known to be durable, or zero if none is
+	// known. After any crash, Sequence returns at least that number. SyncedSequence never waits for the disk.
 	SyncedSequence() uint64
 
 	Journal
 
-	// Close releases the engine. It makes nothing durable. It refuses, and
-	// leaves the engine open, while a view, a snapshot, an iterator or a batch is held.
+	// Close closes the engine, without syncing it. If a view, snapshot, iterator or batch has not been released,
+	// Close returns an error and the engine stays open.
 	Close() error
 }
 
@@ -103,9 +104,9 @@ type Importer interface {
 type Batch interface {
 	Put(s Space, key, value []byte)
 	Delete(s Space, key []byte)
-	// Journal adds a journal record, which is the concatenation of the given parts. The batch must also have writes.
-	// If the record contains values that the batch puts, call Journal after those puts, so that the record takes less
-	// disk space.
+	// Journal adds a journal record, which is the concatenation of the given parts. The batch must also have at least
+	// one write. Call Journal after Put: the engine can then save disk space if the same value is in both a Put and
+	// the record.
 	Journal(key JournalKey, parts [][]byte)
 	// Len returns the number of writes, and Size returns their total size in bytes.
 	Len() int
@@ -131,9 +132,9 @@ type View interface {
 	Iterate(lower, upper []byte) (Iterator, error)
 	// Export iterates over a snapshot of the whole space without filling the cache.
 	Export() (Iterator, error)
-	// CheckFiles verifies the checksums of those files of the space whose first key is within the bounds. It reads
-	// the files from the disk, bypassing all caches, and includes overwritten and deleted values. The call may take
-	// seconds.
+	// CheckFiles verifies the checksums of the space's files. A file is checked if its first key is within the
+	// bounds. The check reads from the disk, bypassing all caches, and also covers overwritten and deleted values.
+	// The call may take seconds.
 	CheckFiles(lower, upper []byte) error
 	// Size estimates what the space holds now.
 	Size() Size
@@ -152,8 +153,8 @@ type Snapshot interface {
 	Release()
 }
 
-// Size is an estimate. Overwritten and deleted values may count among the bytes
-// until they are compacted away.
+// Size estimates how much data a space holds. Its bytes may include overwritten and deleted values until a compaction
+// removes them.
 type Size struct {
 	Keys  uint64 // Keys counts the live keys. An engine may be configured to count only user keys.
 	Bytes uint64 // the compressed bytes on disk plus the bytes in memory
@@ -174,8 +175,8 @@ type Iterator interface {
 	// Key and Value are valid until the iterator moves.
 	Key() []byte
 	Value() []byte
-	// Err says why the iterator stopped being valid; nil at the end. An iterator
-	// never skips what it cannot read.
+	// Err returns the error that made the iterator invalid, or nil if it has merely reached the end. An iterator
+	// stops with an error at unreadable data, and never skips such data.
 	Err() error
 	Close()
 }

@@ -1,23 +1,24 @@
 package engine
 
-// The journal holds records that recent batches have written in addition to their keys. A shard uses the journal for
-// the log entries that the shard has applied (R60). A record is as durable as its batch, but belongs to no space. The
-// engine discards old records.
+// Besides its puts and deletes, a batch can carry journal records. A shard uses them to keep the log entries that it
+// has applied (R60). A journal record is as durable as its batch, but belongs to no space. The engine discards old
+// records.
 
-// JournalStream names one series of records.
+// JournalStream identifies the journal records of one generation of one shard.
 type JournalStream struct {
 	Shard      uint64
 	Generation uint32
 }
 
-// JournalKey says which indexes of a stream a record covers. The records of a stream may overlap,
-// and may leave gaps.
+// JournalKey says which log entries a journal record holds: those from index First to Last, in one generation of one
+// shard. The index ranges of different records may overlap, and may leave gaps.
 type JournalKey struct {
 	JournalStream
 	First, Last uint64
 }
 
-// Covers reports whether the key includes an index of a stream.
+// Covers reports whether the journal record with the key k holds the log entry with the given index. The argument s
+// says to which shard and generation the entry belongs.
 func (k JournalKey) Covers(s JournalStream, index uint64) bool {
 	return k.JournalStream == s && k.First <= index && index <= k.Last
 }
@@ -27,7 +28,7 @@ type Journal interface {
 	// ReadJournal returns a record that covers the given index, and perhaps further records that follow without a
 	// gap. It returns nothing if the record for the index was discarded or is damaged. The call may take seconds.
 	ReadJournal(s JournalStream, index uint64) ([][]byte, error)
-	// HoldJournal tells the engine to keep the journal records from before it was opened, for at least another 10 s.
-	// The call never blocks.
+	// HoldJournal postpones the deletion of old journal records for at least 10 s. It covers the records that were
+	// written before the last restart, which a shard's recovery may still need. The call never blocks.
 	HoldJournal()
 }

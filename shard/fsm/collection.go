@@ -11,9 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// writeCollection applies a change in which the new record, the replaced record or both are the head of a collection
-// (C6, C8). It handles all such changes: ops, Put, Delete, Expire, Reap and range deletions, even if the head has
-// expired. The only exception is the deletion of a rename's source key, whose nodes remain in use.
+// writeCollection applies a write that creates, changes, replaces or deletes a collection (C6, C8). It also schedules
+// the deletion of any B+tree nodes that become unused. Expired collections must go through it too, because their
+// nodes are still stored.
+//
+// A rename must not use writeCollection to delete the old key, because the new key still needs the nodes.
 func (m *Machine) writeCollection(c *effect.Change) error {
 	m.state.Sequence++
 	version := m.state.Version()
@@ -34,7 +36,8 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 		m.stageNodes(c.Key, w.record.Collection, c.Op)
 	}
 	if c.Op != nil && c.Deleted {
-		w.record.Type = c.Replaced.Type // the change history records the type of the deleted collection
+		// Keep the type of the deleted collection, so that it appears in the shard's history of recent writes.
+		w.record.Type = c.Replaced.Type
 	}
 	if m.evaluator.WantsEdits {
 		w.cause.edit = editOf(c)
@@ -43,8 +46,9 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 	return nil
 }
 
-// editOf returns the description of the changed elements that the change history stores for a write to a large
-// collection (B10). It returns nil if there is none.
+// editOf returns an edit, which says which elements of a large collection a write has changed. It lets an incremental
+// backup copy just those elements (B10). An Expire command changes no elements, and gets an empty edit. The result is
+// nil if the changed elements were not tracked, as in a small collection.
 func editOf(c *effect.Change) *headEdit {
 	switch {
 	case c.Op != nil && c.Op.Edit != nil:
@@ -55,7 +59,8 @@ func editOf(c *effect.Change) *headEdit {
 	return nil
 }
 
-// stageNodes stages what an op has done to the nodes of a collection.
+// stageNodes buffers an op's changes to the B+tree nodes that hold a collection's elements. The next Flush passes the
+// changes to the engine.
 func (m *Machine) stageNodes(key []byte, id uint64, op *effect.OpChange) {
 	if len(op.Written)+len(op.Freed)+len(op.Garbage) == 0 {
 		return
@@ -71,13 +76,14 @@ func (m *Machine) stageNodes(key []byte, id uint64, op *effect.OpChange) {
 	m.discard(key, id, op.Garbage)
 }
 
-// evaluateOps runs a command that may write to collections. It calls Evaluator.Apply, and rolls the command back if
-// that call fails or a session could not store the outcome.
+// evaluateOps runs a command that may write to collections. It rolls the command back after an error, or if the
+// outcome is too large to be stored for a retry.
 func (m *Machine) evaluateOps(c *command.Command) (effect.Outcome, error) {
 	records{m}.Savepoint()
 	out, err := m.evaluator.Apply(c)
 	if err != nil {
-		// Roll back, because after ErrExpiredFields the caller runs the command again.
+		// Undo any partial writes. If the error is ErrExpiredFields, the caller removes the expired hash fields and
+		// runs the command again.
 		return effect.Outcome{}, cmp.Or(records{m}.Rollback(), err)
 	}
 	if why := m.unkept(c, &out); why != 0 {
@@ -86,11 +92,11 @@ func (m *Machine) evaluateOps(c *command.Command) (effect.Outcome, error) {
 	return out, nil
 }
 
-// unkept returns the reason to roll back a command that has just run, or zero. A write to a collection is rolled back
-// if the session cannot store its outcome. Otherwise the retry of a pop, for example, could not return the popped
-// elements (C12). The outcome must not change after this check.
+// The outcome of a write to a collection must be kept in the session table. Otherwise a retried pop could not return
+// the popped elements (C12). unkept returns a refusal if the outcome does not fit there, and zero if it does. After a
+// refusal, the caller must roll the write back. The outcome must not change after this check.
 //
-// The rule also applies to commands without a session, and so bounds the size of responses.
+// Commands without a session are checked too, which limits the size of their responses.
 func (m *Machine) unkept(c *command.Command, out *effect.Outcome) effect.Refusal {
 	if !out.Applied || !c.HasOps(out.Else) {
 		return 0
@@ -104,8 +110,8 @@ func (m *Machine) unkept(c *command.Command, out *effect.Outcome) effect.Refusal
 	return 0
 }
 
-// Written yields the user keys that the open batch has written, in order. Each key comes with its new version, or
-// with zero if the key was removed. The keys are valid until Machine.Committed is called.
+// Written yields, in order, the user keys that were written since the last engine commit. Each key comes with its new
+// version, or with zero if the key was removed. The keys are valid until Machine.Committed is called.
 func (m *Machine) Written() iter.Seq2[[]byte, uint64] {
 	return func(yield func([]byte, uint64) bool) {
 		for i := range m.overlay.written {

@@ -8,40 +8,46 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Cache holds collection data for the state machines of one applier: the head records that they have written, and the
-// tree nodes that their ops have used (C26). Every op reads what it rewrites, and a read from the engine costs about
-// as much as the op itself. The cache never affects results. With the cache and some smaller changes, an HSET takes
-// 92 us of CPU instead of 123 (miruload collections).
+// Cache keeps recently used data of collections in memory (C26). The state machines of one applier goroutine share
+// it. It holds the records under the collections' keys, and the B+tree nodes with their elements. It never affects
+// results.
 //
-// The oldest record is evicted first. The records of a closed machine are never found again, and are evicted in the
-// same way.
+// An op must read a node before changing it, and a read from the engine costs about as much as the op itself.
+// Together with some smaller optimizations, the cache cuts the CPU time of an HSET from 123 us to 92 us in the
+// benchmark "miruload collections".
 //
-// Invariant: unless its field gone is set, a cached record equals what the engine holds after the machine's last
-// Flush.
+// The oldest record is evicted first. The records of a closed state machine stay, unused, until they are evicted.
+//
+// Invariant: unless it is invalidated (cached.gone), a cached record equals what the engine holds after the state
+// machine's last Flush.
 type Cache struct {
 	limit, bytes   int
 	byHash         map[uint64]*cached
 	oldest, newest *cached
 	users          uint64
-	scratch        []byte // the buffer in which all machines of the applier encode large values
+	scratch        []byte // a buffer for encoding large values, shared by all state machines that use this cache
 }
 
-// cached is one entry of a Cache. It holds either a collection's head record, or a tree node in record.Value. The
-// bytes are shared and never change.
+// The type "cached" is one entry of a Cache. It holds one of two things:
+//   - The record under a collection's key.
+//   - One encoded node of a collection's B+tree, in record.Value.
+//
+// The bytes are shared, and must not be modified.
 type cached struct {
-	hash   uint64 // the hash of the fields user and key
+	hash   uint64 // the entry's key in Cache.byHash, computed from the next two fields
 	user   uint64
 	key    []byte // the record's key in the engine
 	record keys.Record
-	// gone is set once the record is invalidated. The entry stays for reuse, because a key such as an emptied queue
-	// is soon written again.
+	// gone is set if the cached record is no longer valid. The cache entry is kept for reuse, because the key often
+	// comes back soon. For example, popping a queue's last element deletes the key, and the next push creates it
+	// again.
 	gone bool
 	next *cached
 }
 
 func (c *cached) size() int { return cachedOverhead + len(c.key) + cap(c.record.Value) }
 
-// NewCache returns a cache of the given size in bytes, for the heads and tree nodes of collections.
+// NewCache returns a cache of the given size in bytes, for the records and tree nodes of collections.
 func NewCache(limit int) *Cache { return &Cache{limit: limit, byHash: map[uint64]*cached{}} }
 
 // Bytes is the memory in use.
@@ -78,8 +84,8 @@ func (c *Cache) shrink() {
 // cacheUser gives one state machine access to a shared Cache. The zero value caches nothing.
 type cacheUser struct {
 	cache *Cache
-	// number identifies the machine in the cache. It is zero until the first record is kept, so that a shard with
-	// only strings looks nothing up.
+	// number identifies this state machine's entries in the shared cache. It is zero until the first record is
+	// cached. Lookups are skipped while it is zero, so a shard without collections does not pay for them.
 	number uint64
 }
 
@@ -103,7 +109,7 @@ func (u *cacheUser) get(key []byte) (r keys.Record, found bool) {
 	return e.record, true
 }
 
-// keep caches a record. Its value must be a separate allocation, not a part of a log entry.
+// keep caches a record. Its value must not point into a log entry, or the cache would keep the whole entry in memory.
 func (u *cacheUser) keep(key []byte, r keys.Record) {
 	c := u.cache
 	if c == nil || cap(r.Value) > c.limit/maxShare {
@@ -122,7 +128,8 @@ func (u *cacheUser) keep(key []byte, r keys.Record) {
 	c.shrink()
 }
 
-// forget invalidates a cached record. After every write of a key or a node, call either cacheUser.keep or forget.
+// forget invalidates a cached record. Whenever a user key or a collection's tree node is written, the cache must be
+// told, through either cacheUser.keep or cacheUser.forget.
 func (u *cacheUser) forget(key []byte) {
 	if u.number == 0 {
 		return

@@ -11,15 +11,17 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Deleting a collection, or a long range of its elements, takes constant time. The write only cuts off subtrees, and
-// lists them in a garbage record (C8). The leader finds these records and proposes Reclaim, which deletes a bounded
-// number of nodes. All replicas thus delete the same nodes at the same entry.
+// A write that deletes a collection, or a long range of its elements, does not visit all those elements. It only
+// detaches parts of the collection's B+tree, and lists them in a garbage record (C8). The leader finds these records
+// and proposes Reclaim commands, each of which deletes a bounded number of nodes. All replicas thus delete the same
+// nodes at the same entry.
 //
-// No collection refers to garbage nodes any more. Reclaim therefore needs no lock, consumes no version and is not
+// No collection refers to those nodes any more. Reclaim therefore needs no lock, consumes no version and is not
 // reported to watches.
 
-// discard lists subtrees of a collection in a garbage record, under the version of the newest write. If the subtrees
-// are only a few nodes that cannot have children, it deletes them at once instead.
+// discard schedules parts of a collection's B+tree for deletion. It stores the given node numbers in a list (a
+// garbage record), and a later Reclaim command deletes those nodes and all below them. If there are only a few nodes,
+// and each holds just one large value, discard deletes them at once instead.
 func (m *Machine) discard(key []byte, id uint64, numbers []uint64) {
 	if len(numbers) == 0 {
 		return
@@ -37,16 +39,17 @@ func (m *Machine) discard(key []byte, id uint64, numbers []uint64) {
 
 func mayHaveChildren(number uint64) bool { return !tree.IsValue(number) }
 
-// TakeGarbage reports whether a garbage record has been flushed since the last call.
+// TakeGarbage reports whether Flush has stored new garbage since the last call. Garbage is B+tree nodes that
+// collections no longer use. The result tells the store that a cleanup (a Reclaim command) is needed.
 func (m *Machine) TakeGarbage() bool {
 	flushed := m.trees.newGarbage
 	m.trees.newGarbage = false
 	return flushed
 }
 
-// Reclaim returns the command that deletes the nodes listed in some garbage records, in the given order. There must
-// be 1 to command.MaxReclaim records. The command's outcome says how many nodes it has deleted, and how many records
-// from the start of the list it has finished.
+// Reclaim builds a command that deletes the unused B+tree nodes of collections. The shard stores lists of such nodes,
+// and "garbage" holds the engine keys of the lists to process, in order. It must hold at least one key, and at most
+// command.MaxReclaim. The command's outcome counts the deleted nodes and the finished lists.
 func Reclaim(garbage []keys.TreeKey) command.Command {
 	c := command.Command{Kind: command.Reclaim, Value: make([]byte, 0, len(garbage)*keys.TreeKeyBytes)}
 	for i := range garbage {
@@ -55,8 +58,9 @@ func Reclaim(garbage []keys.TreeKey) command.Command {
 	return c
 }
 
-// reclaim applies a Reclaim command. A garbage record that does not exist counts as done, because an earlier leader
-// may have proposed a Reclaim for the same record.
+// reclaim applies a Reclaim command. The shard stores lists of the B+tree nodes that collections no longer use. The
+// command names some of these lists, and reclaim deletes the nodes in them. A missing list counts as done, because an
+// earlier leader's Reclaim may already have processed it.
 func (m *Machine) reclaim(c *command.Command) (effect.Outcome, error) {
 	out := effect.Outcome{Applied: true}
 	for named := range slices.Chunk(c.Value, keys.TreeKeyBytes) {
@@ -73,9 +77,9 @@ func (m *Machine) reclaim(c *command.Command) (effect.Outcome, error) {
 	return out, nil
 }
 
-// reclaimRecord deletes the subtrees that one garbage record lists, until *deleted reaches command.MaxReclaim. It
-// stores the remaining subtrees in the record. The deletion goes depth first, so the list grows by no more than the
-// children along one path.
+// reclaimRecord works through one stored list of a collection's unused B+tree nodes. It deletes the last node in the
+// list, adds that node's children to the list, and repeats. This depth-first order keeps the list short. Once
+// *deleted reaches command.MaxReclaim, it stores the rest of the list for a later command.
 func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, err error) {
 	value, found, err := m.readTree(key, false)
 	if err != nil || !found {
@@ -106,9 +110,11 @@ func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, e
 	return true, nil
 }
 
-// deleteNode deletes an unreachable node and returns its children. It adds to *counted the bytes that the node
-// contributed to the collection's size (keys.NodeSum). A missing node is not an error, because no client can ask for
-// its data any more.
+// deleteNode deletes an unused node of a collection's B+tree, and returns the node's children. A missing node is not
+// an error, because no client can ask for its data any more.
+//
+// If the collection's recorded size includes this node, deleteNode adds the node's bytes to *counted. The caller must
+// then reduce the recorded size by that total.
 func (m *Machine) deleteNode(hash partition.Hash, id, number uint64, counted *uint64) (children []uint64, err error) {
 	key := keys.NodeKey(hash, id, number)
 	var data []byte
@@ -121,7 +127,8 @@ func (m *Machine) deleteNode(hash partition.Hash, id, number uint64, counted *ui
 		return nil, err
 	}
 	if m.counters.cursor.HasPassed(key) {
-		bytes, _ := collection.NodeBytes(number, data) // tree.Children below reports a malformed node
+		// The error can be ignored, because tree.Children below also fails on a malformed node.
+		bytes, _ := collection.NodeBytes(number, data)
 		*counted += bytes
 	}
 	return tree.Children(data)

@@ -10,35 +10,39 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// trees holds the open batch's changes to the tree nodes and garbage records of collections (C6).
+// trees buffers the current batch's changes to the B+trees in which collections store their elements (C6). It holds
+// changes to tree nodes and to garbage records, which list the subtrees that await deletion.
 //
-// These records consume no version and are not reported to watches, so they are kept apart from the writes of user
-// keys. Each change points to the previous change of the same key. A rollback therefore only cuts off the end of the
-// list. A batch writes each node once, however many ops have changed the node.
+// These changes use up no version number and are not reported to watches, so they are kept apart from the writes of
+// user keys. They form a list, in which each change points to the previous change of the same key. A rollback thus
+// only cuts off the end of the list. A batch writes each node once, however many ops have changed the node.
 //
-// Invariants:
+// A collection's head is the record under its key, and holds the root of its tree. Invariants:
 //
-//   - Every stored node is reachable from exactly one head, expired or not, or from one garbage record. A head and
-//     its changes to nodes and garbage are therefore staged, rolled back and committed together.
+//   - Every stored node is reachable from exactly one head, expired or not, or from one garbage record. Changes to a
+//     head, its nodes and its garbage records are therefore committed or rolled back together.
 //   - No node has a higher version than the head of its collection (C7).
-//   - The field hadNodes is true if any node is stored (C9).
+//   - hadNodes is true if any node is stored (C9).
 type trees struct {
 	changes []treeChange
-	newest  map[keys.TreeKey]int // for each key, the index of its last entry in the field changes
+	newest  map[keys.TreeKey]int // for each key, the index of its last change in trees.changes
 	bytes   int                  // the total size of the changes' keys and data
 
 	hadNodes       bool
 	hadNodesStored bool
-	newGarbage     bool // set if a garbage record was flushed since the last call of TakeGarbage
+	// newGarbage means that a cleanup is needed, because Flush has stored a new list of unused B+tree nodes.
+	// Machine.TakeGarbage reads and resets the flag.
+	newGarbage bool
 }
 
-// treeChange writes or deletes a node or a garbage record.
+// treeChange is a write or deletion of a tree node, or of a garbage record (a list of nodes to delete later).
 type treeChange struct {
 	key     keys.TreeKey
 	deleted bool
-	// data is a node without its version, or the whole value of a garbage record.
+	// data holds the bytes to store. For a B+tree node, flushTrees stores the field "version" together with these
+	// bytes.
 	data            []byte
-	number, version uint64 // the node's number and version; unused for a garbage record
+	number, version uint64 // the node's number and version, if the change writes a tree node
 	// before is the 1-based position in trees.changes of the previous change to the same key, or 0 if there is none.
 	before int
 }
@@ -55,7 +59,7 @@ func (t *trees) add(c treeChange) {
 	t.bytes += keys.TreeKeyBytes + len(c.data)
 }
 
-// rollback discards the changes from a position on.
+// rollback discards the buffered changes to collection nodes, starting at the given index of t.changes.
 func (t *trees) rollback(to int) {
 	for at := len(t.changes) - 1; at >= to; at-- {
 		c := &t.changes[at]
@@ -79,8 +83,9 @@ func (t *trees) clear() {
 	t.bytes = 0
 }
 
-// readTree returns the newest data of a node or a garbage record, in the form of treeChange.data. If the argument
-// keep is true, a node that is read from the engine is also cached.
+// readTree reads a node of a collection's B+tree, or a stored list of nodes to delete. It sees the writes of the
+// current batch. For a node, it strips the version that is stored with the data. If "keep" is true, a node that is
+// read from the engine is also cached.
 func (m *Machine) readTree(key keys.TreeKey, keep bool) (data []byte, found bool, err error) {
 	if at, changed := m.trees.newest[key]; changed {
 		c := &m.trees.changes[at]
@@ -101,11 +106,12 @@ func (m *Machine) readTree(key keys.TreeKey, keep bool) (data []byte, found bool
 	return data, true, err
 }
 
-// worthKeeping reports whether a node should be cached. Nodes that hold a large value are not cached: few ops read
-// them, and their bytes may be part of a log entry.
+// worthKeeping reports whether a node should be cached. Nodes that hold a large value are not cached, because few ops
+// read them. Their bytes may also point into a log entry, which the cache would then keep in memory.
 func worthKeeping(number uint64) bool { return !tree.IsValue(number) }
 
-// flushTrees writes the last change of each node and garbage record.
+// Collections keep their elements in B+trees, whose changes are buffered in m.trees. flushTrees writes those changes
+// into the engine batch. If a key has changed several times, only its last change is written.
 func (m *Machine) flushTrees(b engine.Batch) {
 	t, space := &m.trees, m.view.Space()
 	for at := range t.changes {
@@ -141,8 +147,9 @@ func (m *Machine) loadTrees() (err error) {
 	return err
 }
 
-// nodesOf reads the nodes of one collection for an op. It need not check the versions of the nodes, because it runs
-// on the applier, which is their only writer.
+// nodesOf reads the B+tree nodes of one collection for an op. Readers on other goroutines must check each node's
+// version to detect concurrent writes (C7). nodesOf skips that check, because it runs on the only goroutine that
+// writes the nodes.
 type nodesOf struct {
 	m   *Machine
 	key []byte

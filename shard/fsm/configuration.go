@@ -23,11 +23,13 @@ type Configuration struct {
 	// Departed holds, for each store, the highest replica ID that was removed from the group. The IDs are in
 	// ascending order.
 	Departed []ident.PeerID
-	// End is set once the shard has ended in a split. Its members never change after that.
+	// End is set once a split has replaced the shard with its children. The shard's membership never changes after
+	// that.
 	End *End
 }
 
-// Joint reports whether two majorities are needed.
+// Joint reports whether the group is in Raft's joint consensus, where decisions need a majority of both the old and
+// the new voters.
 func (c *Configuration) Joint() bool { return len(c.VotersOutgoing) > 0 }
 
 // Votes reports whether id is a voter. In a joint configuration, only the incoming voters count.
@@ -76,7 +78,8 @@ func (c *Configuration) After(e *raftpb.Entry) (Reconfiguration, error) {
 	return Reconfiguration{&change, next}, nil
 }
 
-// changed computes the next ConfState with etcd-raft's own code.
+// changed returns the Raft configuration that results from a membership change. It uses etcd-raft's own code to
+// compute it.
 func (c *Configuration) changed(change *raftpb.ConfChangeV2, index uint64) (raftpb.ConfState, error) {
 	trk := tracker.MakeProgressTracker(1, 0)
 	changer := confchange.Changer{Tracker: trk, LastIndex: index}
@@ -99,9 +102,11 @@ func (c *Configuration) changed(change *raftpb.ConfChangeV2, index uint64) (raft
 	return trk.ConfState(), nil
 }
 
-// Reconfiguration is a change that the machine has applied.
+// Reconfiguration describes a change to the shard's Configuration that the state machine has applied.
 type Reconfiguration struct {
-	Change *raftpb.ConfChangeV2 // nil if only the fence has risen, or if the shard has ended in a split
+	// Change is the membership change. It is nil if the entry has only raised the fence, or has ended the shard for a
+	// split.
+	Change *raftpb.ConfChangeV2
 	Conf   Configuration
 }
 
@@ -116,8 +121,8 @@ func (c *Configuration) Left(id ident.PeerID) bool {
 	return false
 }
 
-// depart records in c.Departed which of the former members are no longer members. It first copies c.Departed, because
-// other configurations share that slice.
+// depart adds the replicas that a membership change has removed to c.Departed. "former" lists the members before the
+// change. The slice c.Departed is copied first, because other configurations share it.
 func (c *Configuration) depart(former []ident.PeerID) {
 	members := c.Members()
 	for _, id := range former {

@@ -3,10 +3,11 @@ package fsm
 // Cost is the work that applying a command took. It is not part of the stored outcome, because a retry that is
 // answered from the session costs nothing.
 type Cost struct {
-	// Work is the command's share of effect.Evaluator.Work (C11), but with the bytes of string values divided by
-	// copyDiscount.
+	// Work is the number of bytes that the command has processed (C11). Strings are cheap to process, so their sizes
+	// are first divided by copyDiscount.
 	Work uint32
-	// CreatedBytes is the number of bytes by which strings have grown, beyond the bytes that the command carried.
+	// CreatedBytes counts new bytes in strings that did not come from the client. An example is the zeros with which
+	// SetRange pads a string.
 	CreatedBytes uint32
 }
 
@@ -22,21 +23,24 @@ func (m *Machine) cost(workBefore int) Cost {
 	return Cost{Work: uint32(e.Work - workBefore - e.Copied + e.Copied/copyDiscount), CreatedBytes: uint32(e.Created)}
 }
 
-// Pauser lets other state machines work while one machine applies a long run of entries, even in the middle of an op.
-// The method Pause must not use the calling machine. An error from Pause ends the run.
+// Pauser keeps one shard from blocking others. A state machine calls Pause at intervals while it applies entries,
+// even in the middle of an op, so that other shards' state machines can work. Pause must not use the state machine
+// that has called it. If Pause returns an error, that state machine stops applying its entries.
 type Pauser interface{ Pause() error }
 
-// pauses decides when a run of entries calls its Pauser.
+// A state machine interrupts long work from time to time, so that other shards get a turn. The type "pauses" counts
+// the bytes read, to decide when the next pause is due.
 type pauses struct {
 	pauser                Pauser
 	everyBytes, readBytes int
-	// atRecords is set during a command with very many keys. Reads of records then count towards the next pause, as
-	// reads of tree nodes always do.
+	// The state machine pauses after reading a certain number of bytes, so that other shards get a turn. Normally
+	// only the B+tree nodes of collections are counted. If atRecords is set, the records of user keys count too. It
+	// is set during a command with very many keys.
 	atRecords bool
 }
 
-// count adds the size of a node or record that has been read. It calls the Pauser once p.everyBytes bytes have been
-// read since the last pause.
+// count is called with each B+tree node or value that has been read. Whenever their sizes add up to p.everyBytes, it
+// pauses the state machine to let other shards work.
 func (p *pauses) count(node []byte) error {
 	p.readBytes += max(len(node), minNodeBytes)
 	if p.readBytes < p.everyBytes || p.pauser == nil {

@@ -9,39 +9,42 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// counters counts the keys and bytes of each database of each namespace (R54).
+// counters counts this shard's keys and bytes for each Redis database of each namespace (R54).
 //
-// The space has one record of counters for each namespace with keys in this shard, and none for any other namespace.
-// So there are never more such records than keys, and a removed namespace leaves nothing behind. Only the records in
-// use are in memory.
+// One record of counters is stored for each namespace that has keys in this shard. So there are never more such
+// records than keys, and a removed namespace leaves nothing behind. Only the records in use are in memory.
 //
-// The field cursor says how far the shard's data has been counted. Invariants:
+// Data that was written before the shard had counters is counted gradually, in key order. The cursor is the key that
+// this scan has reached.
+//
+// A large collection stores its elements in B+tree nodes. A keys.NodeSum record holds their total size. Invariants:
 //
 //   - A counter is the sum of keys.AmountOf over its user keys below the cursor, plus the NodeSums of its
 //     collections.
-//   - A collection has a keys.NodeSum record exactly if its key is counted and it has ever had a node.
-//   - A NodeSum holds the size of the collection's stored nodes below the cursor. A trim does not read the subtrees
-//     that it cuts off (C8), so their bytes stay counted until Reclaim deletes them.
+//   - A collection has a NodeSum if and only if its key is counted and it has ever had a node.
+//   - A NodeSum covers the collection's stored nodes below the cursor. An op such as LTRIM does not read the subtrees
+//     that it removes (C8), so their bytes stay counted until a Reclaim command deletes them.
 //
 // counters_write.go maintains these invariants during writes, counters_cursor.go while the cursor advances, and
 // split_counters.go in the children of a split.
 type counters struct {
 	cursor, storedCursor keys.Cursor
 	byNamespace          map[string]*namespaceCounters
-	// changes lists the changes to counters since the last Flush. A rollback uses the list to undo them. During a
-	// split, the list is also used to update the counters of the children.
+	// changes lists the changes to the key and byte counters since the last Flush. A rollback uses the list to undo
+	// them. During a split, the list is also used to update the counters of the child shards.
 	changes []counterChange
 }
 
-// namespaceCounters holds the counters of one namespace, including the changes of the open batch.
+// namespaceCounters holds the number of keys and bytes that one namespace has in this shard. The numbers include
+// writes that are not yet committed to the engine.
 type namespaceCounters struct {
 	keys.Counters
 	key     []byte // the engine key under which the counters are stored
 	changed bool
 }
 
-// counterChange records an amount that was added to one database's counter, and the hash of the keys that caused the
-// change.
+// counterChange records a change to the key and byte counts of one Redis database in a namespace. It includes the
+// written key's hash, so that a split can pass the change on to the right child.
 type counterChange struct {
 	namespace *namespaceCounters
 	database  int
@@ -84,7 +87,7 @@ func (c *counters) of(view engine.View, namespace []byte) (n *namespaceCounters,
 	return n, nil
 }
 
-// rollback undoes the changes from a position on.
+// rollback undoes the latest changes to the counters, starting at the given index of c.changes.
 func (c *counters) rollback(to int) {
 	for _, change := range c.changes[to:] {
 		change.namespace.Add(change.database, keys.Amount{}.Minus(change.amount))
@@ -107,7 +110,8 @@ func (c *counters) flush(b engine.Batch, space engine.Space) {
 	}
 }
 
-// shrink bounds the counters that stay in memory. Call it after a commit, when the engine has all of them.
+// shrink frees the cached namespace counters and the slice c.changes if they have grown unusually large. Call it only
+// after an engine commit, when the counters can be read back from the engine.
 func (c *counters) shrink() {
 	if len(c.byNamespace) > usualNamespaces {
 		c.byNamespace = nil
@@ -117,13 +121,16 @@ func (c *counters) shrink() {
 	}
 }
 
-// IsCounted reports whether the counters include all of the shard's data. It may be called only after the machine has
-// applied a run of entries.
+// IsCounted reports whether the shard's counts of keys and bytes per namespace are complete. They are incomplete
+// until the shard has scanned any data that predates the counters. Call IsCounted only after the Machine has applied
+// entries.
 func (m *Machine) IsCounted() bool { return m.counters.cursor == keys.CountedAll }
 
-// ReadCounters answers a request for counters from a view. It may run on any goroutine. It returns counters only if
-// the stored cursor says that all data is counted. That check stays valid during the following reads, because
-// complete counters never become incomplete again.
+// ReadCounters returns how many keys and bytes each requested namespace has in this shard. It may run on any
+// goroutine.
+//
+// The response is empty while the shard is still scanning old data to build its counters. A finished scan never
+// starts again, so the counters cannot become incomplete during the call.
 func ReadCounters(view engine.View, r *kvpb.CountersRequest) (*kvpb.CountersResponse, error) {
 	cursor, err := readCursor(view)
 	if err != nil || cursor != keys.CountedAll {

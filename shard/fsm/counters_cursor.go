@@ -12,13 +12,18 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A shard whose data is older than the counters counts that data while it serves (R55). Its leader proposes
-// Count, which advances a cursor over a bounded number of records: first the keys of namespaces, then the nodes
-// of their collections. A write changes the counters only for records below the cursor.
+// A shard counts the keys and bytes of each namespace. Data that predates these counters is added by a scan, while
+// the shard keeps serving requests (R55).
 //
-// Only records that exist decide where a step ends, so all replicas end it at the same key (R38).
+// The leader drives the scan by proposing Count commands. Each command moves a cursor over a limited number of
+// records. The scan visits the keys of all namespaces first, and then the B+tree nodes of collections. A write
+// updates the counters only if the cursor has already passed its record.
+//
+// All replicas must stop each Count command at the same key (R38). Deleted records therefore do not count towards the
+// command's limit.
 
-// advance applies a Count command. The argument budget is about how many bytes of records to count.
+// advance applies a Count command. A series of these commands scans a shard's existing data, to build the key and
+// byte counters of its namespaces. Each continues the scan for about "budget" bytes.
 func (t counting) advance(budget int) error {
 	for _, r := range keyspace.NamespaceRanges() {
 		lower, upper := keys.DataBounds(r.Start, r.End)
@@ -30,11 +35,14 @@ func (t counting) advance(budget int) error {
 	return t.advanceOver(lower, upper, &budget, t.countNode)
 }
 
-// countFunc counts the record under an engine key. It returns the bytes to charge to the Count command's budget, and
-// the key at which counting continues. The charge is zero if the open batch has deleted the record.
+// countFunc is one step of the scan that counts the keys and bytes of each namespace. It reads and counts the record
+// with the given engine key. It returns the cost of the read in bytes, and the key at which the scan continues. The
+// cost is zero if a buffered write has deleted the record.
 type countFunc func(key []byte) (cost int, next []byte, err error)
 
-// advanceOver counts the records of a range and moves the cursor past them. It stops early when *budget is used up.
+// advanceOver adds the uncounted records in [lower, upper) to the key and byte counters of their namespaces. It
+// subtracts the bytes that it reads from *budget, and stops when that is used up. It saves its position in
+// counters.cursor.
 func (t counting) advanceOver(lower, upper []byte, budget *int, count countFunc) error {
 	cursor := &t.m.counters.cursor
 	if *budget <= 0 || *cursor >= keys.Cursor(upper) {
@@ -83,8 +91,8 @@ func (t counting) countKey(engineKey []byte) (cost int, next []byte, err error) 
 	return cost, next, err
 }
 
-// countNode is the countFunc for tree nodes. If the node's collection is not counted, countNode skips all further
-// nodes of that collection.
+// countNode adds the size of one B+tree node to the recorded size of its collection (keys.NodeSum). If the collection
+// was deleted or belongs to no namespace, it has no recorded size, and countNode skips all its nodes.
 func (t counting) countNode(engineKey []byte) (cost int, next []byte, err error) {
 	node, _ := keys.ParseTreeKey(engineKey)
 	size, cost, err := t.readNodeBytes(node)
@@ -98,8 +106,8 @@ func (t counting) countNode(engineKey []byte) (cost int, next []byte, err error)
 	return cost, keyAfter(engineKey), t.addToSum(sum, size)
 }
 
-// readNodeBytes returns the bytes that a node adds to its collection's NodeSum. It also returns how much of the
-// Count's budget the read has used (see countFunc).
+// readNodeBytes reads a node of a collection's B+tree. It returns how many bytes the node adds to the collection's
+// size. It also returns the cost of the read, which is the node's length but at least minCountedBytes.
 func (t counting) readNodeBytes(node keys.TreeKey) (size uint64, cost int, err error) {
 	data, found, err := t.m.readTree(node, false)
 	if err != nil || !found {
@@ -111,11 +119,14 @@ func (t counting) readNodeBytes(node keys.TreeKey) (size uint64, cost int, err e
 	return size, max(len(data), minCountedBytes), err
 }
 
-// measure computes the keys.NodeSum of a collection that is renamed from an uncounted key to a counted key. It reads
-// all of the collection's nodes that lie below the counting cursor.
+// measure adds up the sizes of a collection's B+tree nodes, for a rename. It is needed if the namespace counters
+// include the new key, but not the old one.
 //
-// That read is rare. No node is below the cursor until all keys are counted. After that, measure is called only for a
-// rename from outside all namespaces into a namespace, which no client of a cluster with namespaces can ask for.
+// A background scan builds those counters. measure reads only the nodes that the scan has passed, since the scan will
+// count the others. Usually there is nothing to read:
+//   - While the scan is still visiting keys, it has passed no nodes.
+//   - After that, the only uncounted keys are outside all namespaces. In a cluster with namespaces, no client can
+//     rename such keys.
 func (t counting) measure(sum keys.TreeKey) (total uint64, err error) {
 	upper := []byte(min(t.m.counters.cursor, keys.Cursor(endOfNodes(sum))))
 	if bytes.Compare(upper, sum[:]) <= 0 {
@@ -142,18 +153,20 @@ func (t counting) measure(sum keys.TreeKey) (total uint64, err error) {
 
 func keyAfter(key []byte) []byte { return slices.Concat(key, []byte{0}) }
 
-// endOfNodes returns the first engine key after all nodes of a collection. The argument is the key of the
-// collection's NodeSum.
+// endOfNodes returns the first engine key after all tree nodes of a collection. The argument is the key of the
+// collection's size record (keys.NodeSum), which has the same prefix as the keys of the nodes.
 func endOfNodes(sum keys.TreeKey) []byte { return kvpb.PrefixEnd(sum[:keys.TreeKeyBytes-8]) }
 
-// keyWalk iterates in order over the engine keys of a range. It merges the keys in the engine with those that the
-// open batch has written. It also returns keys that the batch has deleted.
+// keyWalk iterates in order over a range of engine keys. It merges the stored keys with the keys of buffered writes,
+// which the engine does not have yet. It does not filter out keys with a buffered deletion, so the caller must check
+// that each key exists.
 type keyWalk struct {
 	stored  engine.Iterator
-	written [][]byte // the keys that the open batch has written, sorted
+	written [][]byte // The slice "written" holds the sorted keys of the writes that are not yet committed to the engine.
 }
 
-// walkKeys begins a walk over user keys or nodes. The caller must close the iterator keyWalk.stored.
+// walkKeys starts an iteration over the engine keys in [lower, upper). It includes the user keys and collection nodes
+// that the current batch has written. The caller must close keyWalk.stored.
 func (m *Machine) walkKeys(lower, upper []byte) (*keyWalk, error) {
 	it, err := m.view.Iterate(lower, upper)
 	if err != nil {
@@ -181,7 +194,7 @@ func (w *keyWalk) seek(from []byte) []byte {
 	it := w.stored
 	isBehind := func() bool { return it.Valid() && bytes.Compare(it.Key(), from) < 0 }
 	if isBehind() {
-		it.Next() // usually enough, and cheaper than a seek
+		it.Next() // try one step before seeking; that is cheaper, and usually enough
 	}
 	if isBehind() {
 		it.SeekGE(from)

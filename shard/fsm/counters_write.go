@@ -10,11 +10,14 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// counting groups the methods of the machine that change its counters. It stages the keys.NodeSum records of
-// collections like tree nodes. Rollbacks, the cache and splits therefore treat both alike.
+// counting groups the Machine's methods that update the key and byte counters of namespaces.
+//
+// For a large collection, these methods also keep a record of its size (keys.NodeSum). They store it like a node of
+// the collection's B+tree, so that rollbacks, the cache and splits handle it like any node.
 type counting struct{ m *Machine }
 
-// write updates the counters for a change that is about to be added to the open batch.
+// Each namespace has counters for its keys and its bytes. The method "write" updates them for one change to a key.
+// Call it just before the change is buffered.
 func (t counting) write(c *effect.Change) error {
 	if c.Op != nil && c.Op.From != nil && hadNodes(&c.Record) {
 		if err := t.rename(c); err != nil {
@@ -52,8 +55,9 @@ func (t counting) add(to keys.Counter, hash partition.Hash, a keys.Amount) error
 	return t.m.counters.add(t.m.view, to, hash, a)
 }
 
-// omitted subtracts the length of a deleted string from its key's counter. A range deletion must call it, because the
-// record that the deletion passes to counting.write lacks the value.
+// To save memory, a range deletion omits the old values of the strings that it deletes. The usual accounting in
+// counting.write thus sees empty strings. The method "omitted" makes up for that: it subtracts one string's real
+// length from its namespace's byte counter.
 func (t counting) omitted(key []byte, bytes int) error {
 	counter, counted := t.m.counters.cursor.CounterOf(key)
 	if !counted {
@@ -62,7 +66,9 @@ func (t counting) omitted(key []byte, bytes int) error {
 	return t.add(counter, partition.Of(key), keys.Amount{Bytes: -uint64(bytes)})
 }
 
-// writeNodes counts what an op does to the nodes of a counted collection.
+// writeNodes updates the recorded sizes after an op has written or deleted nodes of a collection's B+tree. It
+// computes the net change in bytes. It applies this change both to the collection's size (keys.NodeSum) and to the
+// namespace's byte counter.
 func (t counting) writeNodes(c *effect.Change, counter keys.Counter, hash partition.Hash) error {
 	id := cmp.Or(c.Record.Collection, t.m.state.Version()+1)
 	var grown uint64
@@ -86,8 +92,8 @@ func (t counting) writeNodes(c *effect.Change, counter keys.Counter, hash partit
 	return t.addToSum(keys.NodeSumKey(hash, id), grown)
 }
 
-// growth returns by how many bytes a collection's NodeSum grows if the given node replaces the stored node. A
-// deletion is passed as a node without data.
+// growth returns the change in a collection's recorded size when one of its B+tree nodes is written. "next" is the
+// node's new content, and has no data if the node is being deleted.
 func (t counting) growth(hash partition.Hash, id uint64, next tree.Node) (uint64, error) {
 	key := keys.NodeKey(hash, id, next.Number)
 	if tree.IsValue(next.Number) || !t.m.counters.cursor.HasPassed(key) {
@@ -99,7 +105,8 @@ func (t counting) growth(hash partition.Hash, id uint64, next tree.Node) (uint64
 	return after - before, cmp.Or(err, badBefore, badAfter)
 }
 
-// rename moves the NodeSum of a renamed collection to the counter of its new key.
+// rename updates the namespace counters for a renamed collection. It subtracts the size of the collection's B+tree
+// nodes from the old key's counter, and adds it to the new key's counter.
 func (t counting) rename(c *effect.Change) (err error) {
 	cursor := t.m.counters.cursor
 	key := keys.NodeSumKey(partition.Of(c.Key), c.Record.Collection)
@@ -118,8 +125,9 @@ func (t counting) rename(c *effect.Change) (err error) {
 	return t.createSum(key, keys.NodeSum{Counter: counter, Bytes: bytes})
 }
 
-// reclaimed subtracts the bytes of deleted garbage from a collection's NodeSum. If the whole collection was
-// deleted, its NodeSum is gone already.
+// reclaimed is called after unused B+tree nodes of a collection were deleted. It reduces the collection's recorded
+// size (keys.NodeSum) by the given bytes. If the whole collection was deleted, it has no recorded size any more, and
+// nothing happens.
 func (t counting) reclaimed(hash partition.Hash, id, bytes uint64) error {
 	return t.addToSum(keys.NodeSumKey(hash, id), -bytes)
 }
@@ -137,7 +145,8 @@ func (t counting) createSum(key keys.TreeKey, s keys.NodeSum) error {
 	return t.stageSum(key, s, s.Bytes)
 }
 
-// addToSum adds bytes to a NodeSum and to its counter. It does nothing for a collection without a NodeSum.
+// addToSum adds bytes to the record of a collection's size (keys.NodeSum), and to its namespace's counter. It does
+// nothing if the collection has no such record.
 func (t counting) addToSum(key keys.TreeKey, bytes uint64) error {
 	if bytes == 0 {
 		return nil
@@ -156,7 +165,8 @@ func (t counting) stageSum(key keys.TreeKey, s keys.NodeSum, added uint64) error
 	return t.add(s.Counter, hash, keys.Amount{Bytes: added})
 }
 
-// dropSum deletes a NodeSum, and returns its bytes.
+// dropSum deletes the record of a collection's size (keys.NodeSum). It subtracts that size from the namespace's
+// counter, and returns the size.
 func (t counting) dropSum(key keys.TreeKey) (uint64, error) {
 	s, found, err := t.readSum(key)
 	if !found {

@@ -9,12 +9,13 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// deleteRange removes the first keys of a range. It reads both the engine and the uncommitted writes in the overlay,
-// so the result does not depend on where a replica ends its batches.
+// deleteRange removes up to c.Number keys from the start of a range. It includes the keys that are still buffered in
+// the open batch, so the result does not depend on how a replica groups entries into batches. Expired records are
+// removed, but not counted in Outcome.Deleted.
 //
-// Expired records are removed but not counted. The deletion stops before a locked key, even if the key does not exist
-// yet. The transaction that holds the lock may create that key, and its writes may already be visible on all other
-// shards (X6).
+// The deletion stops before a locked key, even if that key does not exist yet (X6). The transaction that holds the
+// lock may have committed already, and be about to create the key here. If the deletion went on, it would miss that
+// committed write.
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit := int(c.Number)
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)
@@ -54,11 +55,11 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 type foundRecord struct {
 	key    []byte
 	record keys.Record
-	// omittedBytes is the length of the string's value, if that value was left out of the record.
+	// omittedBytes is the original length of record.Value, if that value was dropped to save memory.
 	omittedBytes int
 }
 
-// first returns the first records of a range, in order.
+// first returns up to "limit" records from the beginning of the key range [start, end), in key order.
 func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
 	found := m.overlaid(start, end)
 	it, err := m.view.Iterate(keys.DataBounds(start, end))
@@ -77,7 +78,9 @@ func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
 			return nil, err
 		}
 		omitted := 0
-		if !r.IsHead() { // a head keeps its value, which names the nodes that become garbage (C8)
+		// Drop the value of a string, since only its length is needed. A collection's value must stay, because it
+		// points to the B+tree nodes that must be deleted too (C8).
+		if !r.IsHead() {
 			omitted, r.Value = len(r.Value), nil
 		}
 		r.Value = bytes.Clone(r.Value) // the iterator's buffer is invalid once the iterator moves
@@ -88,7 +91,7 @@ func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
 	return found[:min(limit, len(found))], it.Err()
 }
 
-// overlaid returns the records of a range that the current batch has written.
+// overlaid returns the records that the current batch has written to keys in [start, end).
 func (m *Machine) overlaid(start, end []byte) []foundRecord {
 	var found []foundRecord
 	for i := range m.overlay.written {

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Evict returns the command that removes a key of a cache, if the key still has the given version (R58).
+// Evict returns the command that removes a key from a namespace that is used as a cache. The key is removed only if
+// it still has the given version (R58).
 func Evict(key []byte, version uint64) command.Command {
 	return command.Command{Kind: command.Evict, Key: key, Condition: command.Condition{Guard: command.IfVersion, Version: version}}
 }
@@ -17,14 +18,15 @@ func Evict(key []byte, version uint64) command.Command {
 type CachedKey struct {
 	Key    []byte
 	Record keys.Record
-	// Bytes is what the key adds to the counters of its namespace.
+	// Bytes is how much the key adds to the size of its namespace.
 	Bytes uint64
 	// Locked says that a transaction has locked the key, so that an eviction would fail.
 	Locked bool
 }
 
-// VisitCache passes to the callback each key that has the prefix and lies in [from, to), until the callback returns
-// false. A nil bound is open. The CachedKey is valid only during the callback. The machine must have no open batch.
+// VisitCache lists candidates for eviction from the namespace with the given prefix. It passes each key in [from, to)
+// to the callback, until the callback returns false. A nil bound means the start or end of the namespace. The
+// CachedKey is valid only during the callback. The Machine must have no uncommitted batch.
 func (m *Machine) VisitCache(prefix, from, to []byte, visit func(*CachedKey) bool) error {
 	if from == nil {
 		from = prefix
@@ -54,8 +56,8 @@ func (m *Machine) VisitCache(prefix, from, to []byte, visit func(*CachedKey) boo
 	return it.Err()
 }
 
-// countedBytes returns the bytes that a key adds to the counters of its namespace. For a collection, that includes
-// the tree nodes.
+// countedBytes returns how many bytes a key contributes to the size of its namespace. For a collection, that includes
+// the elements that are stored in separate B+tree nodes.
 func countedBytes(view engine.View, key []byte, r *keys.Record) (uint64, error) {
 	amount, err := keys.AmountOf(key, r)
 	if err != nil || !hadNodes(r) {
@@ -73,8 +75,8 @@ func countedBytes(view engine.View, key []byte, r *keys.Record) (uint64, error) 
 	return amount.Bytes + sum.Bytes, err
 }
 
-// SizeOf returns the keys and bytes that the shard holds of the namespace with the given prefix. The machine
-// must be loaded, and have no open batch.
+// SizeOf returns how many keys and bytes the namespace with the given prefix has in this shard. The Machine must have
+// loaded its state, and must have no uncommitted batch.
 func (m *Machine) SizeOf(prefix []byte) (keys.Amount, error) {
 	counters, err := readCounters(m.view, keys.CountersKey(prefix))
 	return counters.Total(), err

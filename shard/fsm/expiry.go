@@ -12,21 +12,21 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Expiry depends on the applied state alone (R34): a record's expiry is compared with the shard's time, which is the
-// highest time of any applied entry. A clock only decides when an entry is proposed.
+// Whether a record has expired depends on the applied state alone (R34). Its expiry is compared with the shard's
+// time, which is the highest timestamp of any applied entry. The state machine never reads a clock.
 //
 // The space keeps an index, in order of time, of all records that will expire (keys.Expiry). If a field of a hash
 // expires before the hash itself, the hash is listed under the earliest expiry of its fields. The leader scans the
-// index and proposes a Reap for each expired record.
+// index, and proposes a Reap command to remove each expired record.
 
-// expiries is the in-memory summary of the expiry index.
+// expiries is the in-memory summary of the expiry index, which lists the shard's expiring keys in order of time.
 type expiries struct {
 	// indexed is the number of entries in the expiry index, the current batch included. While it is 0, a Put need not
 	// look for an old index entry to remove.
 	indexed uint64
-	stored  uint64 // the count that was last written to the engine
-	// due is a lower bound on the first expiry in the index. It is only a hint, on which no replicated state
-	// depends.
+	stored  uint64 // the value of "indexed" that was last written to the engine
+	// due is a time before which no key in the expiry index expires. It is only a local hint, and no replicated state
+	// depends on it.
 	due uint64
 }
 
@@ -90,14 +90,14 @@ func loadExpiryCount(view engine.View) (uint64, error) {
 	return binary.LittleEndian.Uint64(value), nil
 }
 
-// Expiries returns the number of records that will expire. It may be called only after the machine has applied a run
-// of entries.
+// Expiries returns the number of records that will expire. It is valid only after the first call of Apply.
 func (m *Machine) Expiries() uint64 { return m.expiry.indexed }
 
-// NoneDue says that no record will ever expire.
+// NoneDue is the result of Machine.NextDue if no record is waiting to expire.
 const NoneDue = math.MaxUint64
 
-// NextDue is a time before which no record expires.
+// NextDue returns a lower bound on the time at which the next record expires, or NoneDue if there is no expiry to
+// wait for.
 func (m *Machine) NextDue() uint64 {
 	if m.loaded && m.expiry.indexed == 0 || m.conf.End != nil {
 		return NoneDue
@@ -105,14 +105,14 @@ func (m *Machine) NextDue() uint64 {
 	return m.expiry.due
 }
 
-// Reap returns the command that removes an expired record with the given version, or the expired fields of a hash. It
-// copies the key.
+// Reap returns the command that removes an expired key, provided that the key still has the given version. For a
+// Redis hash with expired fields, the command removes such fields instead. Reap copies the key.
 func Reap(key []byte, version uint64) command.Command {
 	return command.Command{Kind: command.Reap, Key: bytes.Clone(key), Condition: command.Condition{Guard: command.IfVersion, Version: version}}
 }
 
-// Due returns a command that reaps the records expired by now, or nil if there are none. It
-// must not be called while a batch is open.
+// Due returns a command that removes up to MaxReap records that have expired by the given time. It returns nil if
+// there are none. Call it only when all applied writes have been committed to the engine.
 func (m *Machine) Due(now uint64) (*command.Command, error) {
 	if err := m.Load(); err != nil || m.conf.End != nil {
 		return nil, err
@@ -145,7 +145,8 @@ func (m *Machine) Due(now uint64) (*command.Command, error) {
 	if len(c.Writes) == 0 {
 		return nil, it.Err()
 	}
-	// The records stay in the index until the Reap is applied.
+	// Make the next call of Due start at the first expired record found here. The returned command might never be
+	// applied, and its records must then be found again.
 	m.expiry.due = first
 	return c, it.Err()
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// A field of a hash expires by a write: a Reap command removes the field and gives the hash a new version (C29). One
-// version of a hash therefore always has the same content for all clients, and an expired field cannot return. The
-// leader proposes Reaps for expired fields as it does for expired keys. A command that finds expired fields before
-// their Reap removes them itself.
+// The expired fields of a Redis hash are not merely hidden from readers. A Reap command removes them, and gives the
+// hash a new version (C29). One version of a hash therefore has the same content for all clients, and an expired
+// field cannot reappear. The leader proposes these commands, as it does for expired keys. If another command finds
+// expired fields first, it removes them itself.
 
-// evaluate runs a command so that the command sees no expired fields of hashes. If the first try finds an expired
-// field, evaluate removes the expired fields and runs the command again.
+// evaluate runs a command. If the command reads a Redis hash that has expired fields, evaluate removes those fields
+// and runs the command again.
 func (m *Machine) evaluate(c *command.Command) (effect.Outcome, error) {
 	m.evaluator.StopsAtExpiredFields = true
 	out, err := m.evaluateAsStored(c)
@@ -37,13 +37,17 @@ func (m *Machine) evaluateAsStored(c *command.Command) (effect.Outcome, error) {
 	}
 }
 
-// reapFieldsOf removes the expired fields of the hashes that a command uses, and reports false if some remain. The
-// caller must have checked that no lock blocks the command, which implies that none of these hashes is locked
-// (findLocks).
+// reapFieldsOf removes the expired fields of the Redis hashes that a command uses. It returns false if some remain.
 //
-// A comparison of a hash's version removes no fields, and neither does the commit of a script or another optimistic
-// transaction. The version still matches only if no client has seen a field expire, so the command can count as
-// earlier than the expiry. A script would otherwise never commit on a hash whose fields expire all the time.
+// The caller must have checked that no lock blocks the command. That check also covers the removal, even if the
+// command only reads. Once a hash has expired fields, every lock on it blocks readers too.
+//
+// Nothing is removed if the command only compares a hash's version, or commits a job such as a script. A removal
+// would change the version, and make the job's commit fail. If fields expired all the time, the job would never
+// commit.
+//
+// Skipping the removal is safe. If the version is unchanged, no client has seen the field expire. The command can
+// thus count as having run before the expiry.
 func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	parts := c.Writes
 	if c.Kind.IsWrite() {
@@ -69,16 +73,16 @@ func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	if len(reaps) == 0 {
 		return true, nil
 	}
-	// Check the entry's limit on work here, because exceedsEntryBudget does not check it for a plain Delete or
-	// Increment.
+	// Removing expired hash fields can be expensive, so give up if this log entry has reached its limit on work. A
+	// normally cheap command, such as Delete, can get here even then, because exceedsEntryBudget lets it through.
 	if m.evaluator.Work >= command.MaxOutput {
 		return false, nil
 	}
 	out, err := m.evaluator.Apply(&command.Command{Kind: command.Batch, Writes: reaps})
-	m.overlay.accept() // the removals stay even if the command is rolled back
+	m.overlay.accept() // Make the removal of the expired fields final, so that a rollback of the command c cannot undo it.
 	return err == nil && out.Applied && !out.LeftFields(), err
 }
 
-// isOpOfJob reports whether an op belongs to a router's optimistic transaction, such as a script. Such an op
-// carries the checksum of the reply that the router expects (C15).
+// isOpOfJob reports whether c is an op that a router has already run in a job, such as a script. Only such ops set
+// c.Number, to the checksum of the reply that the router expects (C15).
 func isOpOfJob(c command.Command) bool { return c.Kind == command.Collection && c.Number != 0 }

@@ -9,60 +9,69 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// feed records a shard's changes for watches, while a FeedSet command has switched recording on (F2, F3).
+// feed keeps a shard's change history: the list of recent writes that watches read. A FeedSet command switches the
+// recording on or off (F2, F3).
 //
-// The history is a sequence of records with consecutive numbers, so that it is written, read and trimmed without an
-// iterator. The newest record is called the tail. The changes of an entry are appended to the tail, unless the tail
-// is full. A follower applies dozens of entries in a batch, and so writes a few records instead of one for each
-// entry. Every replica also has fewer records to delete later.
+// The history is stored as consecutively numbered records, so that it can be written, read and trimmed without an
+// iterator. The changes of each log entry are appended to the newest record, called the tail, until that record is
+// full. Sharing records in this way saves writes on followers, which apply dozens of entries in one batch. It also
+// leaves every replica fewer records to delete.
 //
 // Invariants:
 //
-//   - Where a record ends depends on the entries alone. A batch writes the tail as far as the tail has grown, and the
-//     next batch writes the longer tail again.
+//   - Where a record ends depends on the entries alone, not on the batches. A batch writes the unfinished tail, and
+//     the next batch overwrites it with a longer one.
 //   - The versions within a record are consecutive.
-//   - While the shard records, every change above History.Floor is in the records from History.First on. Only the
-//     tail can still change, and the tail is not trimmed.
+//   - While recording is on, the stored records hold every change with a version above History.Floor. Only the tail
+//     can still change, and the tail is not trimmed.
 type feed struct {
 	History
-	tail historyRecord // the newest record, with the number Next-1; empty if there is none
+	// tail is the newest record of the change history, and has the number Next-1. It is empty if there is no record.
+	tail historyRecord
 
 	// The following fields say what the next Flush must write and delete.
-	closed        []byte // the full records that are not yet flushed, encoded one after another
-	closedEnds    []int  // the offset in f.closed at which each record ends
-	tailChanged   bool
-	trimmed       uint64 // the number of records just before First that are to be deleted
+	closed      []byte // closed holds the history records that have filled up since the last Flush, encoded back to back.
+	closedEnds  []int  // for each record in feed.closed, the offset at which it ends
+	tailChanged bool
+	// The shard's history of recent writes is stored as numbered records. "trimmed" is how many old records the next
+	// Flush must delete. Their numbers come directly before History.First.
+	trimmed       uint64
 	boundsChanged bool
 
-	unpublished bool // set if the history has changed since the last call of TakeHistory
+	// unpublished is set when the shard's history of recent writes has changed, but the store has not been told yet.
+	// The store asks by calling TakeHistory.
+	unpublished bool
 }
 
-// History says which changes a shard has stored.
+// History describes a shard's change history, the stored list of recent writes that watches and backups read.
 type History struct {
 	Recording bool
-	// The stored records have the numbers in the range [First, Next).
+	// First is the number of the oldest stored history record. Next is the number that the next new record gets.
 	First, Next uint64
-	// Floor is the version after which no change is missing, and Version is the shard's version. Both are current
-	// only while the shard records changes.
+	// Floor and Version bound the change history: it holds all writes with a version in (Floor, Version]. Version is
+	// the version of the shard's newest write. Both fields are up to date only while Recording is set.
 	Floor, Version uint64
 	// HeldUntilMs is the time, on the shard's clock, until which the shard must record changes for a backup (B8).
 	HeldUntilMs uint64
-	// The total sizes of the changes that were ever recorded, and of those that were trimmed.
+	// recordedBytes is the total size of all changes ever added to the history. trimmedBytes is how much of that has
+	// been deleted again.
 	recordedBytes, trimmedBytes uint64
 
 	recent recent
 }
 
-// Bytes is the size of the stored changes.
+// Bytes returns the total size of the changes that the shard's change history now holds.
 func (h *History) Bytes() uint64 { return h.recordedBytes - h.trimmedBytes }
 
-// IsHeld reports whether a backup still needs the history at the given time on the shard's clock.
+// IsHeld reports whether a backup requires the shard to keep recording its changes at the time nowMs, by the shard's
+// clock.
 func (h *History) IsHeld(nowMs uint64) bool { return nowMs < h.HeldUntilMs }
 
-// hasRecorded reports whether recording was ever switched on.
+// hasRecorded reports whether the shard has ever kept a change history.
 func (h *History) hasRecorded() bool { return h.Recording || h.Floor != 0 }
 
-// TrimLimit is the number below which records may be trimmed.
+// TrimLimit says how far the change history may be trimmed. The history consists of numbered records, and only those
+// with numbers below the result may be deleted. While the shard is recording changes, the newest record must stay.
 func (h *History) TrimLimit() uint64 {
 	if h.Recording && h.Next > h.First {
 		return h.Next - 1
@@ -70,8 +79,8 @@ func (h *History) TrimLimit() uint64 {
 	return h.Next
 }
 
-// record adds the writes of the entry that was just applied to the history. The slice holds no writes that were
-// rolled back.
+// record appends the writes of the entry just applied to the change history, which watches read. The caller must not
+// pass writes that were rolled back.
 func (m *Machine) record(writes []write) {
 	f := &m.feed
 	version := m.state.Version() - uint64(len(writes))
@@ -89,7 +98,9 @@ func (m *Machine) record(writes []write) {
 		change := writes[i].change()
 		f.add(&change, version, m.state.Time)
 		if leads {
-			change.Edit, change.EditAge = nil, 0 // watches do not need the edit
+			// A leader also keeps its newest changes in memory, to serve watches quickly. Add this change there, but
+			// without Edit, the list of a collection's changed elements. Only backups need that list.
+			change.Edit, change.EditAge = nil, 0
 			f.recent.add(&change, version)
 		}
 	}
@@ -134,8 +145,8 @@ func reuse(b []byte, usualBytes int) []byte {
 	return b[:0]
 }
 
-// setFeed applies a FeedSet command. The time until which a backup holds the history can only be extended. Recording
-// stays on until that time.
+// setFeed applies a FeedSet command, which switches the recording of changes on or off. A backup can also use the
+// command to keep recording on until a given time. That time can be extended, but never shortened.
 func (m *Machine) setFeed(c *command.Command) {
 	f := &m.feed
 	if until := c.HeldUntil(); until > f.HeldUntilMs {
@@ -157,7 +168,7 @@ func (m *Machine) setRecording(on bool) {
 	f.boundsChanged = true
 }
 
-// trim applies FeedTrim (F4).
+// trim applies a FeedTrim command, which deletes the change history's records with numbers below the given one (F4).
 func (m *Machine) trim(below uint64) error {
 	f := &m.feed
 	below = min(below, f.TrimLimit(), f.First+command.MaxTrim)
@@ -174,13 +185,15 @@ func (m *Machine) trim(below uint64) error {
 	f.trimmedBytes = last.recordedBytes
 	f.boundsChanged = true
 	if f.First == f.Next {
-		f.tail.changes = nil // the next change begins a record
+		// The change history is now empty. Clear the in-memory copy of its last record, so that the next write begins
+		// a new record.
+		f.tail.changes = nil
 	}
 	return nil
 }
 
-// historyRecord returns the history record with the given number, even if the record is not flushed yet. The record
-// must exist.
+// The shard's history of recent writes is stored as numbered records. historyRecord returns the record with the given
+// number, which must exist. A record that is not flushed yet is read from memory.
 func (m *Machine) historyRecord(number uint64) (historyRecord, error) {
 	f := &m.feed
 	if number == f.Next-1 {
@@ -192,7 +205,8 @@ func (m *Machine) historyRecord(number uint64) (historyRecord, error) {
 	return readHistoryRecord(m.view, number)
 }
 
-// firstClosed returns the number of the first record in f.closed.
+// The shard's history of recent writes is stored as numbered records. Full records wait in f.closed for the next
+// Flush. firstClosed returns the number that identifies the oldest of these.
 func (f *feed) firstClosed() uint64 { return f.Next - 1 - uint64(len(f.closedEnds)) }
 
 func (f *feed) closedRecord(i int) []byte {
@@ -202,8 +216,8 @@ func (f *feed) closedRecord(i int) []byte {
 	return f.closed[f.closedEnds[i-1]:f.closedEnds[i]]
 }
 
-// flushFeed writes what the batch has changed in the history. The deletions come last, because they may delete
-// records that the same batch writes.
+// flushFeed adds the pending updates of the change history to the batch. Deletions come last, because a record may be
+// both written and deleted in one batch.
 func (m *Machine) flushFeed(b engine.Batch) {
 	f, space := &m.feed, m.view.Space()
 	for i := range f.closedEnds {
@@ -229,8 +243,8 @@ func (m *Machine) flushFeed(b engine.Batch) {
 	f.unpublished = true
 }
 
-// loadFeed reads the history's bounds and its newest record, the tail. The stored bounds omit the tail's number,
-// because otherwise every batch would have to rewrite them.
+// loadFeed loads the change history's metadata and its newest record. It must search for that record with an
+// iterator, because the metadata does not point to it. Such a pointer would have to be rewritten with every batch.
 func (m *Machine) loadFeed() error {
 	f := &m.feed
 	var err error
@@ -260,8 +274,9 @@ func (m *Machine) loadFeed() error {
 	return nil
 }
 
-// TakeHistory returns the history if it has changed since the last call, and otherwise nil. It
-// must not be called while a batch is open.
+// TakeHistory returns the metadata of the shard's history of recent writes, which is needed to serve watches. It
+// returns nil if nothing has changed since the last call. Call it only when all applied writes have been committed to
+// the engine.
 func (m *Machine) TakeHistory() *History {
 	if !m.feed.unpublished {
 		return nil
@@ -271,24 +286,29 @@ func (m *Machine) TakeHistory() *History {
 	return &h
 }
 
-// History returns the history as the engine has it. It must not be called while a batch is open.
+// History returns the metadata of the shard's stored history of recent writes. The result omits the writes that a
+// leader caches in memory. Call it only when all applied writes have been committed to the engine.
 func (m *Machine) History() History {
 	h := m.feed.History
 	h.recent = recent{}
 	return h
 }
 
-// Trim says what to trim from a history.
+// Trim says which old records to delete from a shard's change history.
 type Trim struct {
-	// Below is the record number to pass in a FeedTrim command. It is zero if nothing is to be trimmed.
+	// Below is the argument for a FeedTrim command. The command deletes the change history's records whose numbers
+	// are less than Below. Zero means that there is nothing to delete.
 	Below uint64
-	// OldestMs is the shard's time at the first record that stays.
+	// OldestMs is a timestamp: the time of the last write in the oldest record that the trim keeps. It is left at
+	// zero if the trim stops only because it may not delete any more records.
 	OldestMs uint64
 }
 
-// PlanTrim finds the history records to trim. It selects the records whose last change is older than the argument
-// beforeMs. It selects further old records until the history fits into keepBytes bytes. If the shard no longer
-// records changes, all records qualify. PlanTrim must not be called while a batch is open.
+// PlanTrim chooses which old records to delete from the shard's history of recent writes. It first selects the
+// records that were last written before the time beforeMs. It then selects more, until the rest fits into keepBytes.
+// If the history is switched off, records are selected regardless of age and size.
+//
+// Call PlanTrim only when all applied writes have been committed to the engine.
 func (m *Machine) PlanTrim(beforeMs, keepBytes uint64) (Trim, error) {
 	if err := m.Load(); err != nil {
 		return Trim{}, err

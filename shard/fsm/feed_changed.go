@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// ErrNoRoom says that the caller of ReadChanged did not grant the bytes for even the first record of a page.
+// ErrNoRoom is returned by ReadChanged if the caller cannot reserve memory for even the first record of the response.
 var ErrNoRoom = errors.New("there is no room for the page")
 
 // getter reads single values of a shard's space. The caller owns the returned bytes.
@@ -30,7 +30,8 @@ func (s seeker) Get(key []byte) ([]byte, bool, error) {
 	return bytes.Clone(s.Value()), true, nil
 }
 
-// Pinned holds a snapshot of a shard, with the shard's change history and time at the same moment.
+// Pinned is the state of a shard at one moment, kept so that a backup can read it. It holds an engine snapshot,
+// together with the bounds of the change history and the shard's time.
 type Pinned struct {
 	Snapshot engine.Snapshot
 	History  History
@@ -38,10 +39,11 @@ type Pinned struct {
 	TimeMs uint64
 }
 
-// ReadChanged returns a page of the records that were written after the version q.After (B9). The change history
-// names the keys, and the snapshot supplies their records. A record is returned only for its key's last change, so
-// that a key which is written all the time is sent once. The callback room is asked for the bytes of each record, and
-// the page ends when the callback refuses.
+// ReadChanged returns a page of the records that were written after the version q.After, for an incremental backup
+// (B9). It finds the changed keys in the change history, and reads their records from the snapshot. A key that was
+// written several times is returned only once, but a deleted key may appear in several pages.
+//
+// The callback "room" reserves memory for each record. If it returns false, the page ends before that record.
 func (p Pinned) ReadChanged(q PageQuery, room func(bytes int) bool) (*kvpb.ScanPageResponse, error) {
 	if !p.History.Recording || q.After < p.History.Floor {
 		return nil, ErrHistoryGone
@@ -95,7 +97,8 @@ type versionedChange struct {
 	version uint64
 }
 
-// parseChanges decodes changes, and also returns the version of each key's last change among them.
+// parseChanges decodes a page of the change history. It also returns a map from each key to the version of that key's
+// last change in the page.
 func parseChanges(encoded []byte) (changes []versionedChange, last map[string]uint64, err error) {
 	last = map[string]uint64{}
 	for page := (keys.Page{Bytes: encoded}); len(page.Bytes) > 0; {
@@ -109,9 +112,11 @@ func parseChanges(encoded []byte) (changes []versionedChange, last map[string]ui
 	return changes, last, nil
 }
 
-// recordAfter returns the record of a key as the change c left it, or nil if a later change has replaced that record.
-// An expired record is returned as a deletion, because otherwise a restore would bring back the key's previous value.
-// A half-loaded collection is returned as a deletion too.
+// recordAfter returns what a backup must store for the change c: the record that c wrote, or nil if a later change
+// has replaced it.
+//
+// An expired record is returned as a deletion. If it were left out, a restore would bring back the key's value from
+// an earlier backup. A collection that is still being restored or imported is returned as a deletion too.
 func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, error) {
 	deletion := &kvpb.Record{Key: bytes.Clone(c.Key), Deleted: true}
 	value, ok, err := from.Get(keys.AppendData(nil, c.Key))
@@ -137,8 +142,11 @@ func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, erro
 	return record, nil
 }
 
-// composeEdits combines the edits in the changes into one edit for each collection. If one of a collection's changes
-// has no edit, the collection's next edit starts a new combination, and its earlier edits are dropped.
+// An edit lists the elements of a collection that one write has changed. composeEdits merges the edits in the given
+// changes into one edit per collection.
+//
+// A write without an edit leaves a gap, and only the edits after the last gap are merged. The result's FromVersion
+// shows the caller where the merged edit begins.
 func composeEdits(changes []versionedChange) ([]*kvpb.CollectionEdit, error) {
 	type composed struct {
 		message *kvpb.CollectionEdit

@@ -9,10 +9,13 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// The stored formats of the history. Numbers are u64, little endian.
+// These constants describe how the change history is stored. Numbers are u64, little endian.
 //
-//	a record    format u8, first and last version, time, recorded bytes, the changes (keys.Change)
-//	its bounds  format u8, recording u8, first number, floor, trimmed bytes; in format 2 the end of the hold
+// A record begins with a format byte. The fields of historyRecord follow: first, last, time, recordedBytes and the
+// encoded changes (keys.Change).
+//
+// The metadata under keys.HistoryBounds also begins with a format byte. These fields of History follow: Recording
+// (u8), First, Floor and trimmedBytes. Format 2 adds HeldUntilMs.
 const (
 	historyFormat     = 1
 	heldBoundsFormat  = 2
@@ -20,15 +23,15 @@ const (
 	historyBoundBytes = 2 + 3*8
 )
 
-// historyRecord holds changes with consecutive versions.
+// historyRecord is one record of a shard's change history. It describes a series of writes with consecutive versions.
 type historyRecord struct {
 	first, last   uint64 // the versions of the first and the last change
 	time          uint64 // the shard's time at the last change
-	recordedBytes uint64 // the total size of all changes recorded up to the last change
+	recordedBytes uint64 // the total size of the changes in this record and all earlier ones
 	changes       []byte
 }
 
-// errTrimmed says that a record of the history does not exist.
+// errTrimmed means that a record of the change history is missing, normally because it was old and has been deleted.
 var errTrimmed = errors.New("a record of the history is missing")
 
 func (r *historyRecord) appendTo(b []byte) []byte {
@@ -39,7 +42,7 @@ func (r *historyRecord) appendTo(b []byte) []byte {
 	return append(b, r.changes...)
 }
 
-// parseHistoryRecord decodes a record; its changes point into b.
+// parseHistoryRecord decodes a record of the change history. The result shares memory with b.
 func parseHistoryRecord(b []byte) (historyRecord, error) {
 	if err := keys.CheckFormat(b, historyFormat); err != nil {
 		return historyRecord{}, fmt.Errorf("a record of the history: %w", err)
@@ -79,8 +82,8 @@ func (h *History) encodeBounds() []byte {
 	return b
 }
 
-// readBounds reads the stored bounds of the change history. The returned History does not yet count the stored
-// records.
+// readBounds reads the stored metadata of the change history, which says where the history begins. That metadata does
+// not say where the history ends. So History.Next and History.recordedBytes are set as if the history were empty.
 func readBounds(view engine.View) (History, error) {
 	b, ok, err := view.Get(keys.HistoryBounds)
 	if err != nil || !ok {

@@ -12,16 +12,17 @@ import (
 // ErrHistoryGone says that the shard no longer stores all changes after the requested version.
 var ErrHistoryGone = errors.New("the history is gone")
 
-// PageQuery asks for the changes after a version.
+// PageQuery asks for one page of a shard's change history: the writes with versions above After.
 type PageQuery struct {
 	After      uint64
 	Hashes     partition.Range
 	MaxBytes   int
-	Hint       uint64 // the number of the record at which the previous page ended
+	Hint       uint64 // Hint is the number of the history record at which the previous page ended. It saves a search.
 	Generation uint32 // the generation of the replica that serves the page
 }
 
-// QueryOf translates a request into a query for a replica of the given generation. r.After must be set.
+// QueryOf turns a request for a page of the change history into a PageQuery. The generation is that of the replica
+// which serves the request. r.After must be set.
 func QueryOf(r *kvpb.FeedPageRequest, generation uint32) PageQuery {
 	q := PageQuery{After: r.After.Version, Hashes: partition.Whole, MaxBytes: maxPageBytes, Hint: r.Hint, Generation: generation}
 	if r.Range != nil {
@@ -33,16 +34,16 @@ func QueryOf(r *kvpb.FeedPageRequest, generation uint32) PageQuery {
 	return q
 }
 
-// ReadPage reads a page of changes from a view, which must be at least as new as the History h. It returns no change
-// above h.Version. It may therefore run on any goroutine while the machine goes on recording and trimming.
+// ReadPage reads one page of the shard's change history from a view, which must be at least as new as h. It may run
+// on any goroutine while the state machine keeps writing, because it ignores changes with versions above h.Version.
 func ReadPage(view engine.View, h History, q PageQuery) (*kvpb.FeedPageResponse, error) {
 	for h.Recording && q.After >= h.Floor {
 		page, err := readPage(view, &h, &q)
 		if !errors.Is(err, errTrimmed) {
 			return page, err
 		}
-		// A record was trimmed during the read. Read the bounds again: only the new Floor says whether the page
-		// needed that record (F6).
+		// The oldest part of the change history was deleted during the read. Find out where the history begins now.
+		// The loop then tries again, unless the requested changes were among the deleted ones (F6).
 		now, unreadable := readBounds(view)
 		if unreadable != nil || now.First == h.First {
 			return nil, errors.Join(unreadable, err)
@@ -77,8 +78,9 @@ func readPage(view getter, h *History, q *PageQuery) (*kvpb.FeedPageResponse, er
 	return out, err
 }
 
-// findRecord returns the history record at which a page begins, and its number. No earlier record has a change above
-// q.After. It tries q.Hint first, and then does a binary search. The number is h.Next if no change is above q.After.
+// findRecord finds the history record at which to start reading the changes after version q.After. It returns the
+// record's number and the record. It first tries the number q.Hint, and then does a binary search. If that search
+// finds no change after q.After, the returned number is h.Next.
 func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, error) {
 	if h.First <= q.Hint && q.Hint < h.Next {
 		r, err := readHistoryRecord(view, q.Hint)
@@ -103,8 +105,9 @@ func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, e
 	return low, found, nil
 }
 
-// copyChanges adds the changes of a history record to the page. It stops when the page is full, or after the version
-// given as upTo. It returns the version of the last change that it looked at.
+// copyChanges fills a response (page) for a reader of the shard's change history. It copies the changes that match q
+// from r, which is one record of that history. It stops when the page is full, or after the version upTo. It returns
+// the version of the last change that it looked at.
 func copyChanges(page *keys.Page, r *historyRecord, q *PageQuery, upTo uint64) (version uint64, err error) {
 	var c keys.Change
 	version = r.first - 1

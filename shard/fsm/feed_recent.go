@@ -5,20 +5,21 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// recent is a leader's in-memory copy of its newest changes. Routers that keep up ask only for these changes, so
-// their pages need neither the engine nor a reader goroutine. The copy includes larger values than the stored history
-// does.
+// The type "recent" is a leader's in-memory copy of the newest writes. A watch that has kept up with the writes is
+// served from this copy. That saves an engine read and a handover to a reader goroutine. The copy includes values of
+// up to keys.MaxChangeValue bytes, a higher limit than in the stored change history.
 //
-// The fields older and newer are two buffers, and the versions are consecutive across both. A buffer is only appended
-// to and never reused, so a copy of this struct stays valid while the machine goes on.
+// The writes are in two buffers, with consecutive versions across both. A buffer is only appended to, and is never
+// reused. A copy of this struct thus stays valid while the state machine keeps writing.
 type recent struct {
 	older, newer historyRecord
 }
 
-// maxChangeHead bounds an encoded change without its key and value.
+// maxChangeHead is the largest size of an encoded keys.Change, not counting its key and value.
 const maxChangeHead = 32
 
-// add appends a change.
+// add appends a write to the in-memory list of recent changes. If its version does not directly follow the previous
+// one, the list is emptied first.
 func (r *recent) add(c *keys.Change, version uint64) {
 	if r.newer.last != version-1 {
 		*r = recent{}
@@ -31,7 +32,8 @@ func (r *recent) add(c *keys.Change, version uint64) {
 	r.newer.last = version
 }
 
-// HasRecent reports whether there are changes after a version, and RecentPage has them all.
+// HasRecent reports whether there are changes after the given version, and all of them are still in memory. If so,
+// RecentPage can serve them.
 func (h *History) HasRecent(after uint64) bool {
 	oldest := &h.recent.older
 	if len(oldest.changes) == 0 {
@@ -40,8 +42,8 @@ func (h *History) HasRecent(after uint64) bool {
 	return h.Recording && h.recent.newer.last == h.Version && max(h.Floor+1, oldest.first) <= after+1 && after < h.Version
 }
 
-// RecentPage returns a page as ReadPage does, but from memory, which takes microseconds. HasRecent must be true for
-// q.After.
+// RecentPage is like ReadPage, but reads the page of the change history from memory, which takes microseconds. Call
+// it only if HasRecent(q.After) is true.
 func (h *History) RecentPage(q PageQuery) (*kvpb.FeedPageResponse, error) {
 	var page keys.Page
 	reached := q.After

@@ -14,18 +14,19 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// A machine writes the entries that it has applied to the engine's journal, in the same batch as their effects (R60).
-// A state that survives a power failure thus comes with the entries that led to it. A recovery can send these entries
-// instead of the whole state.
+// The state machine copies each entry that it applies to the engine's journal, in the same batch as the entry's
+// effects (R60). So data that survives a power failure comes with the entries that produced it. A recovery can send
+// these entries instead of all the data.
 //
-// A journal record holds one Excerpt. All numbers except the format are uvarints:
+// A journal record holds consecutive entries (an Excerpt). All numbers except the format are uvarints:
 //   - the format, as u8
 //   - the index, term and time of the state before the entries
 //   - the number of voters, and their IDs
 //   - the number of entries, and the term, type and length of each entry
 //   - the data of the entries
 //
-// The first record of a generation also covers all lower indexes, so that a lookup of index 0 finds that record.
+// Records are looked up by their range of log indexes. The range of a generation's first record is stored as starting
+// at 0, so that a lookup of index 0 finds that record.
 const journalFormat = 1
 
 // Excerpt is a series of committed entries of one generation.
@@ -43,10 +44,11 @@ type Excerpt struct {
 type journal struct {
 	pending Excerpt
 	head    []byte   // a reused buffer for the header of a record
-	parts   [][]byte // a reused list of the parts of a record
+	parts   [][]byte // a reused list of the byte slices that make up one journal record
 }
 
-// add notes an entry that is about to be applied to a state.
+// add buffers a log entry for the next journal record. s and c are the shard's state and configuration just before
+// the entry is applied.
 func (j *journal) add(e *raftpb.Entry, s *State, c *Configuration) {
 	x := &j.pending
 	if len(x.Entries) == 0 {
@@ -58,8 +60,9 @@ func (j *journal) add(e *raftpb.Entry, s *State, c *Configuration) {
 	x.Entries = append(x.Entries, *e)
 }
 
-// flush adds the journal's record to the batch. Call it after the writes of the entries, so that the engine can
-// store their values only once.
+// flush adds the buffered log entries to the batch as one journal record. Call it after adding the writes that those
+// entries have caused. The engine can then recognize a value that is in both a write and the journal record, and
+// avoid storing it twice.
 func (j *journal) flush(b engine.Batch, shard ident.ShardID) {
 	x := &j.pending
 	if len(x.Entries) == 0 {
@@ -95,7 +98,7 @@ func appendUvarints(b []byte, values ...uint64) []byte {
 	return b
 }
 
-// streamOf returns the journal stream that holds the entry at the given position.
+// streamOf returns the JournalStream (the shard and generation) to which the log entry at the given position belongs.
 func streamOf(shard ident.ShardID, at raftlog.Position) engine.JournalStream {
 	return engine.JournalStream{Shard: uint64(shard), Generation: ident.GenerationOf(at.Term)}
 }
@@ -154,12 +157,14 @@ func (x *Excerpt) skipTo(index uint64) {
 	}
 }
 
-// Join checks that the entries continue the state s and lead towards the position goal (R61). It returns the state
-// and configuration to which the entries must be applied. These differ from s and c if the entries begin a later
-// generation.
+// Join checks that the log entries in x can be applied on top of the state s (R61). They must directly follow s, and
+// must not go past the position "goal". If they reach its index, they must also match its term.
 //
-// Join compares the shard's time too, because index and term alone do not always identify an entry. A cluster that
-// was restored from copies of its directories uses the same indexes and terms again, but at another time.
+// Join returns the state and configuration to which the entries must be applied. These are s and c, unless the
+// entries begin a later generation.
+//
+// Join compares the shard's time as well as the index and term. A cluster that was restored from copies of its data
+// directories reuses indexes and terms for new entries, and only the time tells those from the old entries.
 func (x *Excerpt) Join(s State, c Configuration, goal raftlog.Position) (State, Configuration, error) {
 	end, generation := x.end(), ident.GenerationOf(x.end().Term)
 	switch {

@@ -6,9 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// ReadExcerpt reads from the journal the entries that follow the first given position, up to the second position at
-// most. It returns no entries if the journal lacks them. The result is larger than maxBytes only if it is a single
-// entry.
+// ReadExcerpt reads the log entries in the range (after, goal] from the journal. It may return only the beginning of
+// that range, or nothing if the journal lacks the entries. The result exceeds maxBytes only if it is a single entry.
 func ReadExcerpt(j engine.Journal, shard ident.ShardID, after, goal raftlog.Position, maxBytes int) (Excerpt, error) {
 	goal, err := nextGoal(j, shard, after, goal)
 	if err != nil {
@@ -30,12 +29,13 @@ func ReadExcerpt(j engine.Journal, shard ident.ShardID, after, goal raftlog.Posi
 	return x, nil
 }
 
-// nextGoal returns the position up to which to read next. That is the argument goal, unless an earlier generation
-// ends between the two given positions. In that case it is the first such end. nextGoal returns zero if the journal
-// cannot tell.
+// nextGoal shortens a journal read so that it stays within one generation. The read is of the log entries in (after,
+// goal]. If they span several generations, nextGoal returns the position at which the first of these generations
+// ends. Otherwise it returns "goal". It returns zero if a journal record that it needs is missing.
 //
-// A journal may have entries that a recovery has left out. The search therefore goes backwards: the first record of
-// each generation says where the previous generation ended.
+// A generation's own records do not show where it ended, because a recovery may have discarded its last entries. Only
+// the first record of the next generation does. nextGoal therefore walks backwards from "goal", one generation at a
+// time.
 func nextGoal(j engine.Journal, shard ident.ShardID, after, goal raftlog.Position) (raftlog.Position, error) {
 	for ident.GenerationOf(goal.Term) > ident.GenerationOf(after.Term) {
 		records, err := j.ReadJournal(streamOf(shard, goal), 0)
@@ -54,8 +54,9 @@ func nextGoal(j engine.Journal, shard ident.ShardID, after, goal raftlog.Positio
 	return goal, nil
 }
 
-// extend appends to x those entries of the given excerpt that x lacks. It stops after the given index, or when
-// *roomBytes is used up. It reports whether more entries may follow.
+// An Excerpt is a sequence of consecutive log entries from the journal. extend appends the entries of "next" to x,
+// skipping those that x already has. It stops after the log index "last", or when *roomBytes is used up. It reports
+// whether the caller should go on to append more.
 func (x *Excerpt) extend(next Excerpt, last uint64, roomBytes *int) bool {
 	next.skipTo(x.end().Index)
 	if next.After != x.end() || len(next.Entries) == 0 {

@@ -2,7 +2,7 @@ package fsm
 
 import "github.com/miruvor/miruvor/shard/command"
 
-// For collection_cache.go.
+// These constants apply to the cache of collection data (collection_cache.go).
 const (
 	// cachedOverhead is the memory that a cached record takes in addition to its key and value.
 	cachedOverhead = 160
@@ -11,116 +11,139 @@ const (
 	maxShare = 8
 )
 
-// For collection_reclaim.go.
+// This limit applies to the deletion of unused collection data (collection_reclaim.go).
 const (
-	// fewValues is the maximum number of large values that a write deletes immediately, instead of listing them as
-	// garbage for a later Reclaim. A queue whose consumers keep up therefore needs no Reclaim. Changing fewValues
-	// needs a new feature level.
+	// Each large element of a collection is stored in a B+tree node of its own. A write that removes at most
+	// fewValues such elements deletes their nodes immediately. If it removes more, it leaves all those nodes to a
+	// later cleanup (a Reclaim command). A queue thus needs no cleanup while its consumers keep up. Changing
+	// fewValues needs a new feature level.
 	fewValues = 8
 )
 
-// For collection_trees.go.
+// This limit applies to the buffered changes to collections (collection_trees.go).
 const (
-	// usualTreeChanges bounds the capacity of trees.changes that stays allocated between batches. The bound matters
-	// because a store has hundreds of state machines.
+	// A state machine reuses its buffer of changed collection nodes (trees.changes) from one batch to the next. It
+	// frees the buffer instead after a batch with more than usualTreeChanges changes. Otherwise each of a store's
+	// hundreds of state machines could hold on to a large buffer.
 	usualTreeChanges = 1024
 )
 
-// For cost.go.
+// These constants are used to estimate the cost of commands (cost.go).
 const (
-	// copyDiscount is the approximate factor by which copying a byte is faster than reading and decoding it in an op.
+	// Copying a string is about copyDiscount times faster per byte than reading and decoding a collection. So when a
+	// command's cost is computed, the sizes of strings are divided by copyDiscount.
 	copyDiscount = 16
-	// minNodeBytes is the least number of bytes that is charged for reading a node, because each read has a fixed
-	// cost.
+	// A state machine pauses after reading a certain number of bytes, so that other shards get a turn. Even a tiny
+	// read takes time. Each B+tree node or record therefore counts as at least minNodeBytes.
 	minNodeBytes = 1 << 10
 )
 
-// For counters.go, counters_cursor.go and split_counters.go.
+// These limits apply to the key and byte counters of namespaces (counters.go, counters_cursor.go and
+// split_counters.go).
 const (
-	// usualNamespaces bounds the counters that stay in memory between batches, at about 600 bytes each.
+	// usualNamespaces is how many namespaces may keep their key and byte counters in memory between batches. Each
+	// takes about 600 bytes.
 	usualNamespaces = 128
-	// minCountedBytes is the least that a record takes from the budget of a Count. Changing it needs a new feature
-	// level.
+	// minCountedBytes keeps a Count command from scanning too many small records. That command builds the namespace
+	// counters, and stops after a given number of bytes. Each record counts as at least minCountedBytes. Changing the
+	// value needs a new feature level.
 	minCountedBytes = 2 << 10
-	// maxTalliedNamespaces bounds the namespaces whose counters are held in memory while a split copies a shard.
-	// Further namespaces need a second pass. A cluster has at most 1,000 namespaces, but gRPC clients can write keys
-	// with the prefix of any namespace.
+	// maxTalliedNamespaces is the number of namespaces whose keys and bytes a split counts in memory while it copies
+	// a shard. Any further namespaces are counted in a second pass over the keys.
+	//
+	// A cluster has at most 1,000 namespaces. But a shard can seem to have more, because gRPC clients can write keys
+	// with the prefixes of namespaces that do not exist.
 	maxTalliedNamespaces = 2 << 10
 )
 
-// For expiry.go.
+// This limit applies to the removal of expired keys (expiry.go).
 const (
-	// MaxReap bounds the records that one command reaps.
+	// MaxReap is the most expired records that one command removes.
 	MaxReap = 256
 )
 
-// For feed_recent.go.
+// This limit applies to the recent writes that are kept in memory for watches (feed_recent.go).
 const (
-	// recentBytes is the size of each of the two buffers in which a leader keeps its newest changes.
+	// recentBytes is the size of each of the two buffers in which a leader keeps its newest writes for watches.
 	recentBytes = 8 << 10
 )
 
-// For removals.go.
+// removalGroups is the number of hash buckets that a shard uses to track deletions. It remembers the version of the
+// latest deletion for each bucket, instead of for each key (removals.go).
 const (
 	removalGroups = 1024
 )
 
-// For run.go.
+// This limit applies while log entries are applied (run.go).
 const (
-	// MaxEffects bounds the estimated bytes that one entry writes. A machine whose uncommitted writes reach this size
-	// must also commit them. The bound is needed because a command of a few bytes can write megabytes, on every
-	// replica and again after each restart.
+	// MaxEffects is a limit in bytes that has two uses:
+	//   - It limits the estimated size of the writes that one log entry causes.
+	//   - A state machine must commit its buffered writes to the engine once they reach this size.
+	//
+	// Limiting the size of log entries is not enough, because a command of a few bytes can write megabytes.
 	MaxEffects = 16 << 20
 )
 
-// For sessions.go.
+// These limits apply to the outcomes that are stored to answer retries (sessions.go).
 const (
 	// SessionRetention is how long the outcome of a write is stored at most, in ms.
 	SessionRetention = 10 * 60 * 1000
-	// MaxOutcomeBytes bounds one stored outcome. If an outcome is larger, only the write's sequence number is stored.
+	// MaxOutcomeBytes is the largest result of a write that is stored to answer retries. For a larger result, only
+	// the write's sequence number is stored, which still keeps a retry from being applied.
 	MaxOutcomeBytes = command.MaxOutcome
-	// maxSlotBytes bounds the stored outcomes of one log entry. For writes beyond the limit, only the sequence
-	// numbers are stored. The limit exists because the outcomes share one record, and each record of a snapshot must
-	// fit into a message.
+	// To answer retries, a shard stores the outcomes of each log entry's writes in one record, called a slot.
+	// maxSlotBytes limits its size, because a snapshot must be able to send it in one message. Once a slot is full,
+	// further writes store their sequence numbers but no outcomes.
 	maxSlotBytes = 4 << 20
 )
 
-// For txn_table.go.
+// This limit applies to the table of open transactions (txn_table.go).
 const (
-	// maxListed bounds the transactions in one list (X9).
+	// maxListed is the most open transactions that Txns.List returns (X9).
 	maxListed = 256
 )
 
-// For feed.go.
+// These limits apply to the stored records of the change history (feed.go).
 const (
-	// fullTailBytes is the size at which the history's newest record, the tail, is full: the next entry begins a new
-	// record. A leader rewrites the tail for almost every entry, so a larger tail would cost the leader more than it
-	// saves the followers. Changing fullTailBytes or maxRecordBytes needs a new feature level.
+	// fullTailBytes is the size at which a record of the change history is full. The writes of the next log entry
+	// then begin a new record.
+	//
+	// Larger records would save writes on followers, which apply many entries in one batch. But they would cost the
+	// leader more, because it rewrites the newest record for almost every entry. Changing fullTailBytes or
+	// maxRecordBytes needs a new feature level.
 	fullTailBytes = 256
-	// maxRecordBytes is the size at which a history record is closed even in the middle of an entry.
+	// maxRecordBytes bounds one record of the change history. The writes of one log entry normally share a record,
+	// but continue in a new record once it reaches this size.
 	maxRecordBytes = 64 << 10
 )
 
-// For feed_changed.go.
+// These limits apply to each page of changed records that an incremental backup reads (feed_changed.go).
 const (
-	// changedHistoryBytes is how much of the history is read for one page of changed records: some 10,000 changes.
+	// changedHistoryBytes is how much of the change history is read for one page of an incremental backup: some
+	// 10,000 changes.
 	changedHistoryBytes = 256 << 10
-	// changedRecordBytes is the size at which a page of changed records ends.
+	// An incremental backup reads changed records in pages. A page is full once its keys and values add up to
+	// changedRecordBytes.
 	changedRecordBytes = 2 << 20
 )
 
-// For feed_page.go.
+// This limit applies to reads of the change history (feed_page.go).
 const (
-	// maxPageBytes bounds the bytes of changes that are read for one page, including changes outside the requested
-	// hash range.
+	// maxPageBytes bounds how much of the change history one request scans. Changes that are skipped because their
+	// keys are outside the requested hash range count too.
 	maxPageBytes = 1 << 20
 )
 
-// For overlay.go.
+// These limits apply to the writes that are buffered until the engine commits them (overlay.go).
 const (
-	// largeValueBytes is the size from which the overlay drops a value that a later write of the same batch
-	// overwrites. Keeping smaller values is harmless, even the thousand that one entry may produce.
+	// A value counts as large if it has at least largeValueBytes. A state machine saves memory on large values in two
+	// ways:
+	//   - It frees a buffered value as soon as a later command in the batch reads and overwrites it.
+	//   - It encodes the value in a buffer that it shares with other state machines (scratchFor).
+	//
+	// Smaller values take little memory, even if one log entry writes a thousand of them.
 	largeValueBytes = 64 << 10
-	// usualWrites bounds the capacity that a machine's lists of writes keep allocated between batches.
+	// A state machine reuses its slices of buffered writes from one batch to the next. It frees a slice instead if
+	// the capacity exceeds usualWrites.
 	usualWrites = 4096
 )

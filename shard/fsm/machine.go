@@ -17,38 +17,38 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Machine applies a shard's entries to its space. It belongs to one applier.
+// Machine is a shard's state machine: it applies log entries to the replica's space. Only one goroutine, its applier,
+// may use it.
 //
-// An engine commit is costly, so the applier fills one batch from many entries and many machines.
-// Each replica ends its batches at other entries, and yet all must store the same bytes. Writes
-// therefore collect in an overlay, through which later commands see them. For each batch the
-// applier calls, in this order:
+// An engine commit is costly, so the applier fills one batch from many entries and many machines. Replicas divide the
+// entries into batches differently, yet all must store the same bytes. So a command must see the earlier writes of
+// its own batch, which are buffered for that in the overlay. For each batch the applier calls, in this order:
 //
-//  1. Apply, for each run. It evaluates the commands and sets the outcomes of their proposals.
+//  1. Apply, for each Run of entries. It evaluates the commands and sets the outcomes of their proposals.
 //  2. Flush, which adds the overlay, the journal, the sessions and the applied state to the batch.
 //  3. The engine's Commit.
-//  4. Committed, which empties the overlay and releases locks. Before the commit, that would hide
-//     the batch's writes from the next command and from readers.
+//  4. Committed, which empties the overlay and releases locks. If this came before the commit, the next command and
+//     readers would miss the batch's writes.
 //
-// Only then may it complete the proposals: a read that follows a response must find the write.
+// Only then may the applier complete the proposals: a read that follows a response must find the write.
 //
 // Invariants:
 //
-//   - The space is a function of the entries (R38). Time and feature level come from the log, and
-//     no limit that decides an outcome depends on where a batch ends.
-//   - The applied index is in the same batch as the effects up to it (R3), and a batch ends only
-//     between entries. After a crash each entry is thus applied wholly or not at all.
-//   - Each write consumes one version. A rollback returns the versions with the writes.
-//   - Nothing is applied beyond the change by which the replica left its group (R23).
-//   - After the end of the shard only the applied position moves (S12).
+//   - The space's contents depend on the entries alone (R38). Time and feature level come from the log, and no limit
+//     that decides an outcome depends on where a batch ends.
+//   - The applied index is in the same batch as the effects up to it (R3), and a batch ends only between entries.
+//     After a crash each entry is thus applied wholly or not at all.
+//   - Each write takes the next version number. The numbers of writes that are rolled back are used again.
+//   - Nothing is applied after the entry that removed the replica from its group (R23).
+//   - Once a split has handed the shard over to its children, entries only advance the applied position (S12).
 //   - An error leaves the machine inconsistent. Only Stop and Close may follow.
 type Machine struct {
 	shard ident.ShardID
 	peer  ident.PeerID
 	view  engine.View
-	// observer is set only if the view implements Observer.
+	// observer is told of each write. It is nil unless the view implements Observer, as it does in the simulator.
 	observer Observer
-	// committedState and committedConf are what the engine holds.
+	// committedState and committedConf are the machine's state and configuration as of the last engine commit.
 	committedState State
 	committedConf  Configuration
 	stopped        error
@@ -65,23 +65,25 @@ type Machine struct {
 	feed     feed
 	txns     txns
 	journal  journal
-	// evaluator runs commands on the machine's records, and counts the work of the current entry.
+	// evaluator runs commands on the machine's records. It also adds up their cost, which is limited for each log
+	// entry.
 	evaluator     effect.Evaluator
 	savepoint     savepoint
-	bytesReturned int  // the size of the previous values in the current entry's outcomes
+	bytesReturned int  // the size of the replies and old values that the current entry returns
 	loaded        bool // set once Machine.Load has run
-	changed       bool // set if the field conf has changed since the last Flush
+	changed       bool // set if Machine.conf has changed since the last Flush
 	outcomeUnused bool // set if no proposal waits for the outcome of the current command
-	// lastCommand says that the current command is the last of its entry. No later command then depends on how much
-	// of the entry's limit on work is used up.
+	// lastCommand is set while the last command of a log entry runs. It lets followers skip the dry run of a
+	// TxnPrepare (Machine.try). Followers make that dry run only to learn its cost, which affects only later commands
+	// in the same entry.
 	lastCommand bool
-	nodes       nodesOf // a buffer that is reused for each op
+	nodes       nodesOf // reads a collection's tree nodes; reused for each op
 	key         []byte  // a reused buffer for engine keys
 	value       []byte  // a reused buffer for encoded values
 }
 
-// NewMachine returns the machine of a replica whose space holds state s and
-// configuration c. It keeps the view until Close.
+// NewMachine returns the state machine of one replica. "view" gives access to the replica's space, and is kept until
+// Close. The arguments s and c must be the state and Raft configuration that are stored in that space.
 func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s State, c Configuration) *Machine {
 	s.Level = level.Of(s.Level)
 	m := &Machine{shard: shard, peer: peer, view: view, state: s, conf: c, sessions: newSessions(defaultSessionLimits)}
@@ -93,7 +95,7 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	return m
 }
 
-// State is what the machine has applied, the current batch included.
+// State returns the machine's applied state. It includes the entries whose batch is not yet committed to the engine.
 func (m *Machine) State() State { return m.state }
 
 // Configuration returns the membership that the machine has applied.
@@ -102,7 +104,8 @@ func (m *Machine) Configuration() Configuration { return m.conf }
 // Space is where the machine writes.
 func (m *Machine) Space() engine.Space { return m.view.Space() }
 
-// View is the machine's view of its space. It does not show the open batch.
+// View returns the view through which the machine reads its space. Writes appear in it only once they are committed
+// to the engine.
 func (m *Machine) View() engine.View { return m.view }
 
 // Close releases the view.
@@ -110,8 +113,8 @@ func (m *Machine) Close() {
 	m.view.Release()
 }
 
-// Stop discards what has not been committed, so that the methods State and Configuration describe the stored data
-// again. All further work fails with the given error. The open batch must hold no writes of this machine.
+// Stop makes all further work of the machine fail with the given error. It resets the machine's State and
+// Configuration to those of the last engine commit. Do not call it between Flush and the commit of the flushed batch.
 func (m *Machine) Stop(cause error) {
 	m.state, m.conf = m.committedState, m.committedConf
 	m.stopped = cmp.Or(m.stopped, cause)
@@ -120,8 +123,8 @@ func (m *Machine) Stop(cause error) {
 // Stopped returns the error that was passed to Stop, or nil.
 func (m *Machine) Stopped() error { return m.stopped }
 
-// Apply executes the commands of a run and sets the outcomes of its proposals. Call Flush
-// after the last run of a batch.
+// Apply executes the commands in a series of committed entries, and sets the outcomes of their proposals. It may be
+// called several times for one engine batch; call Flush after the last time.
 func (m *Machine) Apply(run *Run) error {
 	if err := m.Load(); err != nil {
 		return fmt.Errorf("shard %v: %w", m.shard, err)
@@ -164,9 +167,11 @@ func (m *Machine) Apply(run *Run) error {
 	return nil
 }
 
-// Flush adds the data and metadata of all applied runs to the batch (R3).
+// Flush adds to the engine batch all data and metadata that Apply has changed since the last batch (R3).
 func (m *Machine) Flush(b engine.Batch) error {
-	m.txns.table.lastWrite.Store(m.state.Version()) // Publish the version before a reader can see the batch (X12).
+	// Publish the newest version before the batch commits. Otherwise a reader could see a write whose version is
+	// above Txns.LastWrite (X12).
+	m.txns.table.lastWrite.Store(m.state.Version())
 	m.flushAll(b)
 	m.journal.flush(b, m.shard)
 	m.flushTrees(b)
@@ -288,7 +293,9 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	var c command.Command
 	n := 0
 	for ; err == nil && d.Next(&c); n++ {
-		if h.Level > m.state.Level && c.Kind != command.RaiseLevel { // the entry needs a level that the shard has not reached (L3)
+		// Refuse the command if its entry needs a higher feature level than the shard has (L3). RaiseLevel is exempt,
+		// because it is the command that takes the shard to the higher level.
+		if h.Level > m.state.Level && c.Kind != command.RaiseLevel {
 			if n < len(proposals) {
 				proposals[n].Outcome = effect.Outcome{Refusal: effect.AboveLevel}
 			}
@@ -319,15 +326,16 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	}
 	m.sessions.finishEntry(m.state.Time)
 	m.dropLapsedAborts()
-	// A malformed entry has no effect on any replica. It can only result from memory corruption in
-	// the proposer.
+	// If proposals wait for this entry, there must be as many proposals as decoded commands. A mismatch means that
+	// decoding stopped early at malformed data. Only memory corruption in the proposer can cause that. Even then the
+	// replicas do not diverge, because they all stop at the same command.
 	invariant.True(len(proposals) == 0 || len(proposals) == n,
 		"shard %v, entry %d: %d proposals wait for %d commands (%v)", m.shard, e.Index, len(proposals), n, d.Err())
 	return nil
 }
 
-// apply executes a command. It handles the commands that concern the whole shard itself, and passes all other
-// commands to the evaluator. The evaluator refuses unknown kinds.
+// apply executes a command. Range deletions and commands that concern the whole shard are handled here. All others go
+// to m.evaluator, which refuses unknown kinds.
 func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	if m.exceedsEntryBudget(c) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
@@ -369,8 +377,9 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	return out, nil
 }
 
-// exceedsEntryBudget reports whether a command must be retried in a later entry, because the earlier commands of this
-// entry have reached command.MaxOutput.
+// exceedsEntryBudget reports whether a command must be retried in a later log entry, because the current entry has
+// reached its limit on bytes processed and returned. It is true only for a command that may write or return far more
+// bytes than its own size.
 func (m *Machine) exceedsEntryBudget(c *command.Command) bool {
 	return m.evaluator.Work+m.bytesReturned >= command.MaxOutput && c.MayAmplify()
 }

@@ -5,9 +5,11 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// refusalByMode says why the shard's mode forbids a command, or returns zero (B12, B13). The check runs when the
-// command is applied, so it holds for every router and for a request of any age. The caller checks the session table
-// first, so the retry of an applied write still gets its stored outcome.
+// refusalByMode checks a command against the shard's mode: read-write, read-only or standby (B12, B13). It returns
+// zero if the command is allowed, and otherwise the reason for refusing it.
+//
+// The check runs when the command is applied, so no outdated router or delayed request can bypass it. The caller
+// checks for retries first, so the retry of an applied write still gets its stored outcome.
 func (m *Machine) refusalByMode(c *command.Command) effect.Refusal {
 	switch mode := &m.state.Mode; {
 	case c.StandbyEpoch != 0 && (mode.Kind != command.Standby || mode.Epoch != c.StandbyEpoch):
@@ -20,7 +22,8 @@ func (m *Machine) refusalByMode(c *command.Command) effect.Refusal {
 	return effect.ReadOnly
 }
 
-// setMode applies SetMode. The outcome has the mode that the shard has afterwards.
+// setMode applies a SetMode command, which makes the shard read-write, read-only or a standby. The reply holds the
+// resulting mode.
 func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	var next command.Mode
 	if len(c.Value) > 0 {
@@ -32,11 +35,12 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	if out.Applied {
 		floor := uint64(c.Number)
 		if m.state.Mode.Kind == command.Standby && next.Kind != command.Standby {
-			// Skip ahead in the versions, as after a recovery. Clients may know the versions of writes that never
-			// reached this standby, and those versions must not be reused (B14).
+			// This standby is taking over from its primary cluster. Clients may know the versions of writes that
+			// never got here, so skip ahead to avoid reusing those versions (B14).
 			floor = max(floor+minGenerationGap, versionAt(m.state.Time))
-			// The sessions of the primary were not copied, so a retry could repeat a write that the standby has already
-			// received.
+			// This standby is taking over from its primary cluster, so clients may retry writes that the primary has
+			// already applied. The shard cannot recognize such retries, because sessions are not copied to a standby.
+			// To keep them from running twice, refuse all writes that were first sent before now.
 			m.sessions.forgetBefore(m.state.Time)
 		}
 		m.state.Mode = next
@@ -46,9 +50,9 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	return out, nil
 }
 
-// raiseVersion raises the shard's version to at least the given value, by moving State.VersionBase. The command that
-// calls it must be alone in its entry, because the change history assumes that the writes of one entry have
-// consecutive versions.
+// raiseVersion makes all later writes get versions above "floor". This can leave a gap in the versions, so use it
+// only for a command that has a log entry to itself. The code that records writes for watches assumes that the
+// versions within one entry have no gaps.
 func (m *Machine) raiseVersion(floor uint64) {
 	if floor <= m.state.Version() {
 		return
@@ -60,8 +64,9 @@ func (m *Machine) raiseVersion(floor uint64) {
 	}
 }
 
-// forgetBefore treats all writes that were first sent before a time as possibly applied. Unless its outcome is
-// stored, such a write is answered as unknown.
+// forgetBefore makes the shard stop applying writes that were first sent before the given time. Such a write may have
+// been applied already, and must not run twice. Its client gets the stored outcome if there is one, and otherwise
+// learns that the outcome is unknown.
 func (s *sessions) forgetBefore(ms uint64) {
 	if ms > s.floor+1 {
 		s.floor, s.floorChanged = ms-1, true

@@ -2,13 +2,13 @@ package fsm
 
 import "github.com/miruvor/miruvor/shard/effect"
 
-// Observer is an optional interface of a machine's engine.View. The machine reports each write to it. Only the
-// simulator implements Observer.
+// Observer lets the simulator see each write of a state machine. If the machine's engine.View implements Observer,
+// the machine reports its writes there.
 //
-// The simulator learns a shard's history from the engine batches. For collections that is not enough: a batch has
-// only the last head record of a key, and does not say which op wrote that head.
+// The simulator normally learns of writes by inspecting the engine batches. For a collection that is not enough: a
+// batch holds only the collection's final state, and not the ops that led to it.
 type Observer interface {
-	// Observe is called before a write is staged. If the write is rolled back, a later write reuses its sequence
-	// number.
+	// Observe is called just before a write is buffered for the engine. "sequence" is the write's serial number in
+	// the shard. If the write is rolled back, a later write gets the same number.
 	Observe(sequence, version uint64, c effect.Change)
 }

@@ -6,26 +6,27 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// overlay holds the writes of the current batch. Most batches are never read, so the index is built on the first
-// lookup.
+// overlay buffers the writes of the current batch, so that later commands can read them before the engine commits.
+// Most batches need no such read, so the index by key is built only at the first lookup.
 //
-// If a read-modify-write overwrites a large value or a collection's head from the same batch, the earlier write is
-// dropped. Many small changes to one such key thus cost one engine write.
+// If commands read and change the same collection or large value repeatedly, only the last write is kept. Many small
+// changes to one such key thus cost one engine write.
 type overlay struct {
 	written []write
-	mark    int            // the position in the field written at which the current command's writes begin
-	index   map[string]int // for each key, its last position in the field written
-	indexed int            // the number of writes that the index covers so far
-	bytes   int            // the total size of the values
+	mark    int            // the index in overlay.written of the current command's first write
+	index   map[string]int // for each key, the index of its last write in overlay.written
+	indexed int            // The map "index" is updated only when a lookup needs it. So far it covers written[:indexed].
+	bytes   int            // the total size of the values in "written"
 }
 
-// write is one change to one key. Each consumes a version.
+// write is one buffered put or deletion of a key. Each write gets its own version number.
 type write struct {
 	key     []byte // points into the log entry
 	record  keys.Record
 	deleted bool
 	cause   cause
-	// droppedBytes is the length that the value had before a later write replaced it.
+	// A buffered value may be freed early if a later write overwrites its key. droppedBytes then holds the value's
+	// length, which is still needed to report this write to watches.
 	droppedBytes uint32
 	// former is the expiry of the overwritten record, 0 if none.
 	former uint64
@@ -42,16 +43,19 @@ type cause struct {
 	edit        *headEdit
 }
 
-// headEdit says which elements of a large collection a write has changed. The edit is relative to the version
-// headEdit.from.
+// headEdit says which elements of a large collection a write has changed, for incremental backups. It accompanies the
+// write of the head, which is the record under the collection's key. "from" is the collection's version before the
+// write. "runs" encodes the ranges of kept and inserted elements.
 type headEdit struct {
 	from uint64
 	runs []byte
 }
 
-// add appends a write.
+// add buffers a write until the batch is flushed to the engine.
 func (o *overlay) add(w write) {
-	if o.indexed == len(o.written) { // the command has read from the overlay
+	// If an earlier buffered write has the same key, save its position in w.before. overlay.replace uses that
+	// position to free the overwritten value. Skip this unless o.index is up to date, as it is after a read.
+	if o.indexed == len(o.written) {
 		if at, ok := o.index[string(w.key)]; ok {
 			w.before = at + 1
 		}
@@ -59,12 +63,13 @@ func (o *overlay) add(w write) {
 	o.written = append(o.written, w)
 	o.bytes += len(w.record.Value)
 	if w.before > o.mark {
-		// Both writes belong to the current command, so they are accepted or rolled back together.
+		// The same command wrote this key before. Drop that earlier write now, because a rollback would undo both
+		// writes anyway.
 		o.replace(len(o.written) - 1)
 	}
 }
 
-// accept ends a command that was not rolled back.
+// accept makes the current command's writes final, so that they can no longer be rolled back.
 func (o *overlay) accept() {
 	for at := o.mark; at < len(o.written); at++ {
 		if o.written[at].before > 0 {
@@ -74,8 +79,8 @@ func (o *overlay) accept() {
 	o.mark = len(o.written)
 }
 
-// replace drops the earlier value that the write at the given position overwrites, if that value is large or is a
-// collection's head.
+// replace drops the buffered write that o.written[at] has overwritten. The overwritten value is freed, and never
+// reaches the engine. This is done only for large values and collections.
 func (o *overlay) replace(at int) {
 	w := &o.written[at]
 	former := &o.written[w.before-1]
@@ -106,7 +111,7 @@ func (o *overlay) get(key []byte) (r *keys.Record, decided bool) {
 	return &record, true
 }
 
-// rollback discards the writes from a position on.
+// rollback discards the buffered writes, starting at the given index of o.written.
 func (o *overlay) rollback(to int) {
 	for i := range o.written[to:] {
 		o.bytes -= len(o.written[to+i].record.Value)

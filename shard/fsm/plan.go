@@ -13,9 +13,9 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// The placement driver's instructions to change the membership may be late, duplicated or sent
-// by a deposed driver. A change therefore carries a fence and the configuration it was planned
-// on. All replicas validate both at apply time, and a rejected change has no effect (R23).
+// The placement driver's instructions to change the membership may be late, duplicated, or sent by a driver that no
+// longer leads. Each change therefore carries a fence, and the index of the Raft configuration that the driver saw.
+// All replicas check both when they apply the change. An outdated change has no effect (R23).
 
 // Plan holds the preconditions of a membership change. It is encoded in ConfChangeV2.Context.
 type Plan struct {
@@ -63,8 +63,9 @@ func (o *rejectedChange) Error() string { return o.why }
 
 func reject(format string, args ...any) error { return &rejectedChange{fmt.Sprintf(format, args...)} }
 
-// validate returns the plan of a change (zero if the group itself proposed it), or why the
-// change is rejected.
+// validate checks a membership change, and returns an error if it must be rejected. Otherwise it returns the Plan,
+// which holds the preconditions that the placement driver attached to the change. The Plan is zero if the Raft group
+// proposed the change on its own.
 func (c *Configuration) validate(change *raftpb.ConfChangeV2) (Plan, error) {
 	if err := c.validateIDs(change.Changes); err != nil {
 		return Plan{}, err
@@ -86,8 +87,9 @@ func (c *Configuration) validate(change *raftpb.ConfChangeV2) (Plan, error) {
 	return p, nil
 }
 
-// validateIDs rejects a change that adds a replica ID which has left the group (R7a). It also rejects a second
-// replica ID of the same store, because only one ID of a store can be alive (R2).
+// validateIDs rejects a membership change that adds a replica ID which has left the group (R7a). It also rejects a
+// change that would give one store two replica IDs in the group, because a store runs only one replica of a shard
+// (R2).
 func (c *Configuration) validateIDs(changes []raftpb.ConfChangeSingle) error {
 	members, stay := c.Members(), c.Members()
 	for i := range changes {

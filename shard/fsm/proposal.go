@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Proposal is a write on its way through the log. It has one owner at a time: first its creator, then the worker,
-// then the applier, and finally the callback Done.
+// Proposal is a write on its way through the Raft log. It has one owner at a time: first its creator, then the
+// worker, then the applier, and finally the function in Proposal.Done.
 type Proposal struct {
 	Command command.Command
 	// Deadline is a time in ms on the clock shard.Config.Elapsed, or 0 for no deadline. A proposal that has not
@@ -16,7 +16,8 @@ type Proposal struct {
 	// Done is called once, with Outcome or Failure set, by the worker or the
 	// applier. It must not block.
 	Done func(*Proposal)
-	// Owner holds data of the caller, so that all proposals can share one Done callback.
+	// Owner is for the caller's own data, which the Done callback can read. The caller thus needs no separate closure
+	// for each proposal.
 	Owner any
 
 	Outcome effect.Outcome
@@ -33,8 +34,8 @@ func (p *Proposal) Fail(f *kvpb.ErrorDetail) {
 // Late reports whether the deadline has passed.
 func (p *Proposal) Late(now uint64) bool { return p.Deadline > 0 && p.Deadline <= now }
 
-// EncodeEntry encodes proposals as one log entry, in the lowest format that supports them all (L2). The argument
-// bytes is an estimate of their size.
+// EncodeEntry encodes proposals as one log entry, in the oldest format that supports them all (L2). The last argument
+// estimates their total size in bytes.
 func EncodeEntry(h command.Header, proposals []*Proposal, bytes int) []byte {
 	h.Boundary = proposals[0].Command.Boundary()
 	for _, p := range proposals {

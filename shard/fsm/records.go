@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// records adapts the machine to effect.Store, for its evaluator. Writes stay in the overlay until Flush, so that
-// an atomic command can roll them back.
+// records implements effect.Store, through which commands read and write the machine's keys. Writes are buffered
+// until Flush, so that an atomic command can roll them back.
 type records struct{ m *Machine }
 
 // savepoint holds the state to which the machine returns if a command's writes are rolled back.
@@ -34,8 +34,9 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 
 // AllowsBlindWrites reports whether a key may be written without reading its old record. That requires:
 //   - The expiry index is empty. Otherwise the write might have to remove an index entry.
-//   - No collection can have nodes. Otherwise the write might leak them (C9).
-//   - The key is not included in a namespace's counters (R54).
+//   - The shard has never stored tree nodes of a large collection. Otherwise the write might replace such a
+//     collection and leak its nodes (C9).
+//   - The key is not included in a namespace's counters. Otherwise its old size must be subtracted (R54).
 func (s records) AllowsBlindWrites(key []byte) bool {
 	_, counted := s.m.counters.cursor.CounterOf(key)
 	return s.m.expiry.indexed == 0 && !s.m.trees.hadNodes && !counted
@@ -106,7 +107,7 @@ func (m *Machine) stage(w write, stored *keys.Record) {
 	m.overlay.add(w)
 }
 
-// flushAll writes the overlay to the batch.
+// flushAll adds the buffered writes of user keys to the engine batch.
 func (m *Machine) flushAll(b engine.Batch) {
 	for i := range m.overlay.written {
 		if w := &m.overlay.written[i]; !w.replaced {
@@ -124,7 +125,8 @@ func (m *Machine) flush(b engine.Batch, w *write) {
 		m.cached.forget(m.key)
 	}
 	if w.deleted {
-		// Record the removal before a reader can find the key absent (X12).
+		// A read over several shards must notice if a key is deleted while the read is running (X12). It checks
+		// Txns.LastRemoval for that. Record the deletion there now, before the engine commit makes it visible.
 		m.txns.table.removals.note(w.key, m.state.Version())
 		b.Delete(m.view.Space(), m.key)
 	} else {
@@ -135,8 +137,8 @@ func (m *Machine) flush(b engine.Batch, w *write) {
 	m.flushExpiry(b, w)
 }
 
-// scratchFor returns the buffer in which to encode a value. For large values, all machines of an applier share one
-// buffer.
+// scratchFor returns a reusable buffer for encoding a value of the given size. To save memory, all state machines
+// that run on one applier goroutine share the buffer for large values.
 func (m *Machine) scratchFor(valueBytes int) *[]byte {
 	if valueBytes < largeValueBytes || m.cached.cache == nil {
 		return &m.value

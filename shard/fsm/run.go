@@ -12,39 +12,43 @@ import (
 type Run struct {
 	Entries []raftpb.Entry
 	Bound   []Bound
-	Flusher Flusher // may be nil
+	Flusher Flusher // commits the buffered writes if they grow large; may be nil
 	Cache   *Cache  // may be nil; a machine keeps using the first Cache that it gets
 	// Newest is the highest feature level that the replica supports. Zero means the level of this build.
 	Newest level.Level
-	// Pauser, unless nil, is called each time the run's ops have read another PauseBytes bytes of collection nodes.
+	// Pauser, unless nil, lets other shards work during a long Apply. It is called each time another PauseBytes bytes
+	// have been read.
 	Pauser     Pauser
 	PauseBytes int
 
 	// Machine.Apply sets the fields below.
 
-	// Changes are the configurations that the run produced, in order.
+	// Changes are the new configurations that the entries have produced, in order.
 	Changes []Reconfiguration
-	// Beyond holds the proposals whose entries come after the replica's removal from the group. Apply moves them here
-	// from the field Bound. The replica never learns their outcome.
+	// Beyond is used if one of the entries removes this replica from its Raft group. The replica applies nothing
+	// beyond that entry, so it never learns the outcomes of later proposals. Machine.Apply moves those proposals from
+	// Run.Bound to Beyond.
 	Beyond []Bound
-	Time   uint64 // the shard's time after the run
-	// Full tells a caller without a Flusher to commit before the next run.
+	Time   uint64 // the shard's time after the last entry
+	// Full is set if the buffered writes have reached their size limit, MaxEffects. If Run.Flusher is nil, the caller
+	// must then commit them to the engine before it calls Machine.Apply again.
 	Full bool
-	// Marked is the Value of the run's Mark command, which describes a split. It is not set if the command was
-	// rejected. A Mark is always alone in its run.
+	// Marked holds the description of a split that has just begun. It is nil unless Machine.Apply has accepted a Mark
+	// command, which begins a split. The entry with that command is always the only one in Entries.
 	Marked []byte
-	// Verify is the value of the run's Verify command. A Verify is always alone in its run.
+	// Verify holds the encoded key range if the applied entry was a Verify command. Each replica must then hash that
+	// range, so that their data can be compared. Such an entry is always the only one in Entries.
 	Verify []byte
 }
 
-// Bound ties the proposals of one entry to its index.
+// Bound holds the proposals that wait for the outcome of the log entry at Index.
 type Bound struct {
 	Index     uint64
 	Proposals []*Proposal // in the order of the entry's commands
 }
 
-// Flusher commits a machine's writes in the middle of a run, when they have grown large. FlushEarly must call
-// Machine.Flush, commit the batch, and call Machine.Committed.
+// Flusher commits a machine's buffered writes in the middle of Machine.Apply, when they have grown large. FlushEarly
+// must call Machine.Flush, commit the batch, and call Machine.Committed.
 type Flusher interface{ FlushEarly(m *Machine) error }
 
 // Bytes is the size of the entries' data.
@@ -56,15 +60,16 @@ func (r *Run) Bytes() int {
 	return bytes
 }
 
-// Boundary reports whether the run consists of a boundary entry, which is an entry after which the engine batch must
-// be committed (L5).
+// Boundary reports whether r consists of an entry that must be applied on its own, such as RaiseLevel. The engine
+// batch must be committed right after such an entry (L5).
 func (r *Run) Boundary() bool { return len(r.Entries) == 1 && IsBoundary(&r.Entries[0]) }
 
-// IsBoundary reports whether an entry must be a run of its own (L5).
+// IsBoundary reports whether an entry must be applied on its own, with the engine batch committed right after it
+// (L5).
 func IsBoundary(e *raftpb.Entry) bool {
 	return e.Type == raftpb.EntryNormal && command.IsBoundary(e.Data)
 }
 
-// Reconfigured reports whether the run, once it is applied, changed the members
-// or the fence, or ended the shard.
+// Reconfigured reports whether the applied entries have changed the members, raised the fence, or completed a split
+// of the shard. Call it after Machine.Apply.
 func (r *Run) Reconfigured() bool { return len(r.Changes) > 0 }

@@ -12,22 +12,25 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// A session record holds the outcomes of the session writes in one entry. Integers are
-// unsigned varints unless noted:
+// A session record stores the outcomes of one log entry's writes, to answer their retries. Integers are unsigned
+// varints unless noted. The record begins with the format (u8) and the shard's time. Then follows, for each write
+// that has a session:
 //
-//	format u8, 1
-//	time of the shard
-//	until the end:
-//	  client (u64), sequence, first sent
-//	  acknowledged, last: the highest that the client had sent by then
-//	  length, outcome; empty if it was too large to keep, or the record would be
+//   - the client (u64), the sequence number, and the time at which the write was first sent
+//   - the client's highest acknowledgement and latest first-sent time so far
+//   - the outcome's length, and the outcome; the length is zero if the outcome or the record would be too large
 //
-// An outcome: flags u8 (1 applied, 2 existed, 4 previous, 8 else, 16 hashes, 32 attempt), refusal u8,
-// version, expiry (of a Txn: its time), number (zigzag), length and text, the previous record, the number
-// of a batch's outcomes, and those, each with its length. The kind of the command is not stored,
-// and says what number and text mean (effect.Outcome.Result). From level 4 on, the outcome of a
-// batch that is not atomic ends with the hash of each key (u32). That of a TxnDecide ends with the
-// attempt's ID and the results of the other parts.
+// An outcome consists of:
+//
+//   - flags (u8): 1 applied, 2 existed, 4 has the previous record, 8 else branch, 16 has hashes, 32 has an attempt's
+//     ID
+//   - the refusal (u8), the version, and the expiry; a Txn has its time in place of the expiry
+//   - a number (zigzag) and a length-prefixed text; their meaning depends on the kind of command, which is not stored
+//     (see effect.Outcome.Result)
+//   - the key's previous record
+//   - the count of nested outcomes, as in a batch, and each of them with its length
+//   - for a non-atomic batch, from feature level 4 on: the hash of each key (u32)
+//   - for a TxnDecide: the attempt's ID, and the results from the transaction's other shards
 const sessionFormat = 1
 
 var errShort = errors.New("truncated session record")
@@ -41,8 +44,7 @@ type sessionEntry struct {
 // maxEntryHeadBytes bounds the size of an encoded sessionEntry without its outcome.
 const maxEntryHeadBytes = 8 + 5*binary.MaxVarintLen64
 
-// append encodes the entry and its outcome at the end of the session record b. An outcome that is too large is left
-// out.
+// append adds one write and its encoded outcome to the session record b. An outcome that is too large is left out.
 func (e *sessionEntry) append(b, outcome []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(b, e.client)
 	for _, v := range [...]uint64{e.sequence, e.firstSent, e.acknowledged, e.last} {
@@ -58,7 +60,7 @@ func (e *sessionEntry) append(b, outcome []byte) []byte {
 
 // newSlot starts the session record of a log entry, with capacity for the given number of writes.
 func newSlot(index, time uint64, writes int) *slot {
-	const perWrite = 48 // typical size in bytes
+	const perWrite = 48 // the typical encoded size of one write and its outcome, in bytes
 	at := &slot{
 		index: index, time: time, data: make([]byte, 0, 16+perWrite*writes), writes: make([]sequenceOf, 0, writes),
 	}
@@ -139,7 +141,8 @@ func prefixSize(b []byte, from int) []byte {
 	return slices.Insert(b, from, size[:binary.PutUvarint(size[:], uint64(len(b)-from))]...)
 }
 
-// timeField selects the one field with a time that is stored for an outcome: its expiry, or the time of a Txn.
+// The encoding of an outcome has room for only one timestamp. timeField returns the field that goes there: o.Time for
+// a transaction, and o.Expiry for other commands.
 func timeField(kind command.Kind, o *effect.Outcome) *uint64 {
 	if kind.HasBranches() {
 		return &o.Time
@@ -147,9 +150,9 @@ func timeField(kind command.Kind, o *effect.Outcome) *uint64 {
 	return &o.Expiry
 }
 
-// parseOutcome decodes a stored outcome for a retried command. Empty data means that the outcome was too large to
-// store, and yields SessionExpired. The retried command can differ from the original, because a client may have
-// reused the sequence number.
+// parseOutcome decodes a stored outcome for a retried command. Empty data means that the outcome was not stored or
+// has been discarded, and yields SessionExpired. parseOutcome must cope with an outcome that does not match the
+// command, because a client may have reused a sequence number for a different command.
 func parseOutcome(b []byte, retry *command.Command) effect.Outcome {
 	if len(b) == 0 {
 		return effect.Outcome{Refusal: effect.SessionExpired}
@@ -193,7 +196,7 @@ func appendSized[T string | []byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }
 
-// parser decodes a stored record. If the data ends too early, the parser sets its field short.
+// parser decodes a stored record. If the data ends too early, parser.short is set.
 type parser struct {
 	rest  []byte
 	short bool

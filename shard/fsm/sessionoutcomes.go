@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// storedOutcome locates the outcome of one write of a session.
+// storedOutcome says where the outcome of one write is kept for retries: in which session record (slot), and at which
+// bytes.
 type storedOutcome struct {
 	sequence  uint64
 	slot      *slot
@@ -17,7 +18,7 @@ type storedOutcome struct {
 // end and removed at the front, which makes a slice cheaper than a map.
 type storedOutcomes []storedOutcome
 
-// search returns the position of the first outcome at or above a sequence.
+// search returns the index of the first outcome whose sequence number is at least the given one.
 func (o *storedOutcomes) search(sequence uint64) int {
 	all := *o
 	if len(all) == 0 || all[len(all)-1].sequence < sequence {

@@ -13,16 +13,18 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// sessions is the table by which a retried write takes effect once and returns its first outcome (R36). The shard
-// stores the outcome of each (client, sequence) until the client acknowledges that outcome. It also stores each
-// client's latest acknowledgement. There is one record per log entry, under keys.Session; sessionlog.go has the
-// format.
+// sessions is the table that makes a retried write take effect once, and return its first outcome (R36). The shard
+// stores the outcome of each (client, sequence number) until the client acknowledges it. It also stores each client's
+// latest acknowledgement. All of this is kept in one record per log entry, under keys.Session; sessionlog.go has the
+// format. A record is deleted once nothing in it is needed.
 //
-// A record is deleted when it holds neither a live outcome nor a client's latest acknowledgement. The table is
-// bounded. Above the byte limit, the oldest outcomes are emptied but their sequence numbers stay, which still
-// prevents a second apply. Above the count limits, the oldest record is evicted, and the field floor rises to the
-// newest first_sent time in that record. A write with an unknown sequence number is not applied if it was first sent
-// at or before that time. Eviction can thus make an outcome unknown, but never wrong.
+// The table is bounded in two ways. If it has too many bytes, the oldest outcomes are discarded. Their sequence
+// numbers stay, so a retry is still not applied again. If it has too many outcomes or clients, the oldest record is
+// evicted whole.
+//
+// The retry of an evicted write would look like a new write. So every write carries the time at which it was first
+// sent, and sessions.floor is the latest such time among the evicted writes. A write that is not in the table is
+// applied only if it was first sent after that time. Eviction can thus make an outcome unknown, but never wrong.
 //
 // The table depends only on the applied entries, and is the same after a reload. Otherwise replicas would diverge.
 type sessions struct {
@@ -30,55 +32,61 @@ type sessions struct {
 	level   level.Level // the shard's feature level
 	floor   uint64
 	clients map[uint64]*sessionClient
-	// slots holds the session records, oldest first. A record counts as deleted if its position is below the field
-	// head, or if it has no references.
+	// slots holds the records of outcomes that are kept for retries, one per log entry, oldest first. The records in
+	// slots[:head] count as deleted, and so do those whose slot.refs is zero.
 	slots []*slot
 	head  int
-	// bare is a position in the field slots. The outcomes of all records before that position have been emptied to
-	// save bytes.
+	// To save memory, the oldest slots are stripped bare: they lose their outcomes, and keep only their writes'
+	// sequence numbers. This has been done to slots[:bare].
 	bare int
-	// outcomes is the number of live outcomes, and the field bytes is their total size.
+	// outcomes is the number of write outcomes that are kept for retries, and "bytes" is their total size.
 	outcomes, bytes int
 
-	// current is the record of the entry that is being applied. It is nil until that entry has a write with a
-	// session.
-	current      *slot
-	writes       int // the number of writes in the entry that is being applied
-	scratch      []byte
-	fresh        []*slot  // the records to write at the next flush
-	dead         []uint64 // indexes of records to delete at the next flush
-	floorChanged bool     // set if the field floor has risen since the last flush
+	// current collects the outcomes of the log entry that is being applied. It is nil until that entry has a write
+	// with a session.
+	current *slot
+	writes  int // the number of writes in the entry that is being applied
+	scratch []byte
+	fresh   []*slot  // the session records to write at the next flush
+	dead    []uint64 // the log indexes of the session records to delete at the next flush
+	// floorChanged tells the next flush to store sessions.floor. That is a cutoff time: writes first sent at or
+	// before it are no longer applied.
+	floorChanged bool
 }
 
-// sessionLimits bound the session table of a shard. The limits affect the outcomes of writes, so all replicas must
-// use the same values. Like the limits of commands, they are part of the entry format.
+// sessionLimits holds the limits of a shard's session table. They affect the outcomes of writes, so replicas with
+// different limits would diverge. Changing a limit therefore needs a new feature level.
 type sessionLimits struct {
 	outcomes, bytes, clients int
-	// retention is the age at which a record is evicted, in ms of the shard's time. A write that was first sent more
-	// than retention/2 ago is not applied.
+	// retention is how long the outcome of a write is kept for retries at most, in ms of the shard's time. A later
+	// retry would look like a new write, and could run twice. To prevent that with a safety margin, an unknown write
+	// is refused once its first try is older than retention/2.
 	retention uint64
 }
 
 var defaultSessionLimits = sessionLimits{outcomes: 32 << 10, bytes: 8 << 20, clients: 8 << 10, retention: SessionRetention}
 
-// sessionClient is the latest state of a client.
+// sessionClient holds what a shard remembers about one client, to recognize and answer its retries.
 type sessionClient struct {
 	acknowledged uint64 // the client will not retry lower sequence numbers
-	last         uint64 // the highest first_sent that the client has used
+	last         uint64 // the highest Session.FirstSent time among the client's writes
 	latest       *slot  // the session record that stores the two fields above
 	outcomes     storedOutcomes
 }
 
-// slot is the session record of one log entry.
+// slot is a session record. It holds the outcomes of one log entry's writes, to answer their retries.
 type slot struct {
 	index uint64
-	time  uint64 // the shard's time at the entry
-	data  []byte // the encoded record
-	// refs counts the record's live outcomes, plus the clients for which this is the latest record.
-	refs      int
-	bytes     int // the total size of the record's live outcomes
+	time  uint64 // the shard's time when the log entry was applied
+	data  []byte // the slot's encoding, as it is stored in the engine
+	// refs is the session record's reference count. Each unacknowledged outcome in the record holds one reference. So
+	// does each client whose sessionClient.latest points to the record.
+	refs int
+	// The field "bytes" is the total size of this slot's outcomes, except those whose receipt the clients have
+	// acknowledged.
+	bytes     int
 	writes    []sequenceOf
-	persisted bool // written to the space
+	persisted bool // set once the record has been written to the engine
 }
 
 type sequenceOf struct{ client, sequence uint64 }
@@ -87,8 +95,9 @@ func newSessions(l sessionLimits) sessions {
 	return sessions{limits: l, clients: map[uint64]*sessionClient{}}
 }
 
-// lookup finds an earlier attempt of a write, and returns that attempt's outcome. It returns the refusal
-// SessionExpired if such an outcome may have been removed from the table.
+// lookup checks whether a write is a retry, and if so returns the outcome of the earlier attempt. If the write is so
+// old that the table may have forgotten it, the result is the refusal SessionExpired. "known" is false only for a new
+// write.
 func (s *sessions) lookup(retry *command.Command, now uint64) (out effect.Outcome, known bool) {
 	of := &retry.Session
 	c := s.clients[of.Client]
@@ -132,20 +141,22 @@ func (s *sessions) encode(c *command.Command, out *effect.Outcome) []byte {
 	if c.Kind == command.TxnDecide {
 		s.scratch = appendAttempt(s.scratch, c, out)
 	}
-	if len(s.scratch) > MaxOutcomeBytes { // otherwise each replica would keep this large buffer
+	// If the outcome is too large to store, drop the buffer, so that the result is nil. Keeping such a large buffer
+	// for reuse would waste memory on every replica.
+	if len(s.scratch) > MaxOutcomeBytes {
 		s.scratch = nil
 	}
 	return s.scratch
 }
 
-// keeps reports whether an outcome is small enough to be stored, and whether the record of the current
-// entry has room for it.
+// keeps reports whether an outcome can be stored for retries. The first result says that the outcome is within its
+// own size limit. The second says that it also fits beside the other outcomes of the current log entry.
 func (s *sessions) keeps(c *command.Command, out *effect.Outcome) (small, room bool) {
 	bytes := len(s.encode(c, out))
 	return bytes > 0, s.current == nil || len(s.current.data)+maxEntryHeadBytes+bytes <= maxSlotBytes
 }
 
-// insert adds one write of a session record to the table.
+// insert adds the write e to the in-memory session table. "at" is the session record that stores the write's outcome.
 func (s *sessions) insert(at *slot, e *sessionEntry) {
 	c := s.clients[e.client]
 	if c == nil {
@@ -178,7 +189,7 @@ func (s *sessions) acknowledge(c *sessionClient, below uint64) {
 	}
 }
 
-// drop removes the outcome at a position.
+// drop removes the stored outcome at the given index of c.outcomes.
 func (s *sessions) drop(c *sessionClient, position int) {
 	k := c.outcomes.remove(position)
 	s.outcomes--
@@ -187,7 +198,8 @@ func (s *sessions) drop(c *sessionClient, position int) {
 	s.unref(k.slot)
 }
 
-// unref releases one reference to a slot.
+// unref releases one reference to a slot, the record that keeps one log entry's outcomes for retries. Once a slot has
+// no references, the next flush deletes it from the engine.
 func (s *sessions) unref(at *slot) {
 	if at == nil {
 		return
@@ -198,7 +210,8 @@ func (s *sessions) unref(at *slot) {
 	}
 }
 
-// finishEntry closes the session record of the current log entry, and enforces the limits of the table.
+// finishEntry is called after the last command of a log entry. It queues the entry's outcomes for the next flush,
+// which stores them for retries. It also drops old outcomes if the session table exceeds its limits.
 func (s *sessions) finishEntry(now uint64) {
 	if s.current == nil {
 		return
@@ -228,7 +241,7 @@ func (s *sessions) shrink(now uint64) {
 	}
 }
 
-// sweep removes deleted records from s.slots once enough of them have accumulated.
+// sweep compacts s.slots once enough of the session records in it are no longer needed.
 func (s *sessions) sweep() {
 	if s.head < 64 || s.head < len(s.slots)/2 {
 		s.thin()
@@ -238,7 +251,8 @@ func (s *sessions) sweep() {
 	s.head, s.bare = 0, 0
 }
 
-// thin removes the unreferenced records from the middle of s.slots, once they are the majority.
+// thin compacts s.slots by removing the session records that are no longer needed. It does so only once they make up
+// at least half of the slice.
 func (s *sessions) thin() {
 	if live := s.outcomes + len(s.clients); len(s.slots)-s.head < 2*live+64 {
 		return
@@ -254,7 +268,8 @@ func (s *sessions) thin() {
 	s.bare = 0
 }
 
-// strip empties the oldest outcomes until the table is within its byte limit.
+// strip discards the results of the oldest writes until the session table is within its byte limit. Their sequence
+// numbers stay, so that retries are still recognized.
 func (s *sessions) strip() {
 	for s.bare = max(s.bare, s.head); s.bytes > s.limits.bytes && s.slots[s.bare] != s.current; s.bare++ {
 		if at := s.slots[s.bare]; at.bytes > 0 {
@@ -285,7 +300,11 @@ func (s *sessions) stripOne(at *slot) {
 	}
 }
 
-// evict removes a record that is still referenced. It also forgets each client whose latest record this is.
+// evict removes a slot (the stored outcomes of one log entry), even if clients may still retry its writes. It also
+// forgets each client whose latest write is in that slot.
+//
+// A retry of a forgotten write must not be applied again. So evict raises the cutoff time s.floor. The shard refuses
+// unknown writes that were first sent at or before that time.
 func (s *sessions) evict(at *slot) {
 	for _, m := range at.writes {
 		c := s.clients[m.client]
@@ -330,8 +349,8 @@ func (m *Machine) applyOnce(c *command.Command, index uint64) (effect.Outcome, e
 	return out, err
 }
 
-// flushSessions writes the table's changes. Records created and deleted within the batch are
-// never written.
+// flushSessions adds the session table's changes to the engine batch. A session record that was both created and
+// deleted since the last flush is never written.
 func (m *Machine) flushSessions(b engine.Batch) {
 	s, space := &m.sessions, m.view.Space()
 	for _, at := range s.fresh {
@@ -378,7 +397,7 @@ func (m *Machine) loadSessions() error {
 	return it.Err()
 }
 
-// read adds a stored record to the table.
+// read decodes a session record from the engine, and adds its outcomes to the in-memory session table.
 func (s *sessions) read(key, value []byte) error {
 	at, entries, err := parseSlot(key, value)
 	if err != nil {

@@ -9,11 +9,12 @@ import (
 // Children is the number of shards that replace a parent.
 const Children = 2
 
-// Cut is the point at which a split divides a shard: the last hash of the first child.
+// Cut is the point at which a split divides a shard's hash range. Hashes up to and including the Cut go to the first
+// child shard, and higher ones to the second.
 type Cut partition.Hash
 
-// childOf returns which child of a split gets an engine key. The second result is false if the key belongs to no
-// hash.
+// childOf returns which child of a split gets an engine key. The second result is false for a key that belongs to the
+// shard as a whole, such as metadata.
 func (c Cut) childOf(key []byte) (child int, hashed bool) {
 	hash, hashed := keys.HashOf(key)
 	return c.childOfHash(hash), hashed
@@ -26,9 +27,10 @@ func (c Cut) childOfHash(hash partition.Hash) int {
 	return 0
 }
 
-// recipientsOf returns which children of a split get an engine key, both during the copy and when later writes are
-// replayed. A record with a hash goes to one child. A record of the history goes to both, unchanged, so that a
-// watch's position in the parent is valid in each child (S21).
+// recipientsOf decides which child shards get a record during a split. The argument is the record's engine key.
+//   - A user key's data goes to the child that owns the key's hash.
+//   - The history of recent writes goes to both children, so that a watch on the parent can continue in each (S21).
+//   - Other records go to neither.
 func (c Cut) recipientsOf(key []byte) (recipients [Children]bool) {
 	if keys.History.Has(key) {
 		return [Children]bool{true, true}
@@ -45,27 +47,32 @@ type CopySummary struct {
 	Sum               uint64 // the sum of the hashes of all records
 }
 
-// Copy copies a parent shard's space to the importers of its children during a split (S8). It copies the records that
-// belong to a hash, and the change history. It works in steps, so that the caller can pace and cancel the copy. Only
-// one record is in memory at a time.
+// Copy copies a shard's data to its two children during a split (S8). Each record goes to the child that owns its
+// key's hash, and the change history goes to both. Copy works in steps, so that the caller can pace and cancel it.
+// Only one record is in memory at a time.
 type Copy struct {
 	Export engine.Iterator
 	Cut    Cut
-	// To holds the importer of each child. A child whose importer is nil is skipped.
+	// To holds the destinations of the copy: one importer for each child shard of the split. If an importer is nil,
+	// nothing is copied for that child.
 	To [Children]engine.Importer
 
 	Summaries [Children]CopySummary
 	// Keys counts the user keys that were read.
 	Keys  uint64
 	begun bool
-	// cursor says how far the parent has counted its records. The field tallies holds the counters of each child.
+	// While it copies, the split counts the keys and bytes of each namespace. "tallies" holds these counts for each
+	// child shard.
+	//
+	// The parent may still be building its own counters with a scan, and "cursor" is the position of that scan. Keys
+	// that the scan has not reached are left out, because the children will continue the scan.
 	cursor  keys.Cursor
 	tallies [Children]tally
 	excess  excessNamespaces
 }
 
-// Step copies records until it has read about as many bytes as the limit. It returns the bytes read, and whether the
-// export is exhausted.
+// Step copies records until it has read about "limit" bytes. It returns the bytes read, and whether the copy is
+// complete.
 func (c *Copy) Step(limit int) (bytes int, done bool, err error) {
 	it := c.Export
 	if !c.begun {
@@ -85,7 +92,10 @@ func (c *Copy) Step(limit int) (bytes int, done bool, err error) {
 	return bytes, !it.Valid(), it.Err()
 }
 
-// visit handles the record at the iterator, and advances the iterator.
+// visit copies the iterator's current record to the children of the split, and advances the iterator.
+//
+// A shard with very many namespaces needs a second pass over its keys, to compute the size of each namespace. During
+// that pass, visit counts the record instead of copying it.
 func (c *Copy) visit(key, value []byte) error {
 	switch {
 	case c.excess.counting:
@@ -142,7 +152,8 @@ func (s *CopySummary) add(key, value []byte) {
 	}
 }
 
-// Complete adds to the batch what the imported space of a child lacks: its count of expiries, and its counters.
+// Complete finishes the copy for one child shard of a split. During the copy, the child's expiring records were
+// counted, as were the keys and bytes of each namespace. Complete writes these totals into the batch.
 func (c *Copy) Complete(b engine.Batch, child int, space engine.Space) {
 	putExpiryCount(b, space, c.Summaries[child].Expiries)
 	c.tallies[child].put(b, space)

@@ -10,12 +10,17 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A namespace may have keys in both children of a split, so its counters cannot simply be copied to one child (R56).
-// Instead the copy adds up the records that each child gets. Each later change of a counter is stored with its hash
-// in the track, the list of writes that are replayed to the children. The children inherit the parent's last
-// keys.Cursor, which says how far the data is counted.
+// Each shard counts the keys and bytes of every namespace. A split must divide these counters between the two child
+// shards (R56).
+//
+// To do so, the split adds up the records that it copies to each child. Meanwhile the parent keeps accepting writes,
+// and queues their counter changes (see Track). Each change is later applied to the child that owns the written key.
+//
+// The parent's counters may be incomplete, because a scan is still counting data that predates them. The children
+// then continue that scan from the same key (keys.Cursor).
 
-// tally holds additions to the counters of one child, by the engine key of each namespace.
+// During a split, a tally counts the keys and bytes that one child shard receives. It has one entry per namespace.
+// The map key is the engine key under which that namespace's counters are stored.
 type tally map[string]*keys.Counters
 
 func (t *tally) of(key []byte) *keys.Counters {
@@ -30,7 +35,10 @@ func (t *tally) of(key []byte) *keys.Counters {
 	return c
 }
 
-// contributionOf returns what a record adds to the parent's counters, given how far the parent has counted.
+// contributionOf returns how much one engine record adds to the size of its namespace, and to which counter.
+//
+// The shard may still be building its counters with a scan, and "cursor" is the position of that scan. A user key
+// that the scan has not reached adds nothing, because the scan will count it later.
 func contributionOf(key, value []byte, cursor keys.Cursor) (keys.Counter, keys.Amount, error) {
 	if node, inTree := keys.ParseTreeKey(key); inTree && node.IsNodeSum() {
 		_, data, err := keys.ParseNode(value)
@@ -55,7 +63,8 @@ func contributionOf(key, value []byte, cursor keys.Cursor) (keys.Counter, keys.A
 	return counter, amount, err
 }
 
-// addStored adds to the tally the counters that are already stored in a child's space.
+// Before the call, t holds changes to a child shard's counts of keys and bytes. addStored adds the counts that the
+// child has stored so far. Afterwards, t holds the new totals.
 func (t tally) addStored(child engine.View) error {
 	for _, key := range slices.Sorted(maps.Keys(t)) {
 		stored, err := readCounters(child, []byte(key))
@@ -73,16 +82,17 @@ func (t tally) put(b engine.Batch, child engine.Space) {
 	}
 }
 
-// appendTo encodes a counter change for replay in the children of a split. The encoding is the hash (u32), followed
-// by a keys.Counters that holds only the added amount.
+// appendTo encodes a change of a namespace counter, so that a split can apply it to the right child later. The
+// encoding is the written key's hash (u32), followed by a keys.Counters that holds only the difference.
 func (c *counterChange) appendTo(b []byte) []byte {
 	var added keys.Counters
 	added[c.database] = c.amount
 	return keys.AppendCounters(binary.LittleEndian.AppendUint32(b, uint32(c.hash)), &added)
 }
 
-// replayCount adds a counter change that was recorded during a split to the tally of the child that owns its hash. It
-// reports whether the value was well formed.
+// During a split, writes keep changing the parent's counts of keys and bytes per namespace. replayCount credits one
+// such change to the child shard that owns the written key. "value" holds the hash of that key, followed by the
+// encoded change. The result is false if the value is malformed.
 func replayCount(key, value []byte, cut Cut, tallies *[Children]tally) bool {
 	if len(value) < 4 {
 		return false

@@ -15,26 +15,32 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// End describes the log entry with which a shard ended in a split (S12). The children begin with the shard's state at
-// that entry, so no later entry may change anything but the applied position.
+// End describes the log entry at which a splitting shard hands over to its children (S12). The children begin with
+// the shard's state at that entry, so no later entry may change anything but the applied position.
 type End struct {
 	At raftlog.Position
-	// Split is the value of the EndShard command. Only the store reads it.
+	// Split is the encoded description of the split, from the EndShard command that completed it. The state machine
+	// saves these bytes without decoding them.
 	Split []byte
 }
 
 const (
-	endFormat    = 1 // u8 format, u64 index, u64 term, the command's value
+	// A shard that has completed a split stores an End record. The record begins with the byte endFormat. Next come
+	// End.At.Index and End.At.Term, each as u64, and finally the bytes of End.Split.
+	endFormat    = 1
 	endHeadBytes = 1 + 2*8
 )
 
-// applySplit applies a Mark or an EndShard, which begin and end a split. Like a membership change, either has no
-// effect if its fence or configuration index is outdated, or if the configuration is joint (R23).
+// applySplit applies a Mark command, which begins a split, or an EndShard command, which completes one. Like a
+// membership change, the command has no effect if its fence or configuration index is outdated, or if the Raft
+// configuration is joint (R23).
 func (m *Machine) applySplit(c *command.Command, e *raftpb.Entry, run *Run) {
 	if c.Fence.Less(m.conf.Fence) || uint64(c.Number) != m.conf.Index || m.conf.Joint() {
 		return
 	}
-	if c.Kind == command.EndShard && m.hasParts() { // A split never divides a prepared transaction and its locks (X11).
+	// Do not complete the split while a transaction is prepared, because its locks cannot be divided between the
+	// children (X11).
+	if c.Kind == command.EndShard && m.hasParts() {
 		return
 	}
 	m.raiseFence(c.Fence, run)
@@ -47,7 +53,8 @@ func (m *Machine) applySplit(c *command.Command, e *raftpb.Entry, run *Run) {
 	run.Changes = append(run.Changes, Reconfiguration{Conf: m.conf})
 }
 
-// refuseAfterEnd refuses the proposals of an entry that is applied after a split has ended the shard.
+// A shard ends when a split hands its keys over to its children. Later entries in its log are not executed.
+// refuseAfterEnd refuses the proposals that wait for such an entry.
 func refuseAfterEnd(proposals []*Proposal) {
 	for _, p := range proposals {
 		p.Outcome = effect.Outcome{Refusal: effect.ShardEnded}
@@ -60,7 +67,8 @@ func (e *End) encode() []byte {
 	return append(b, e.Split...)
 }
 
-// loadEnd reads the End that is stored in a space. It returns nil if the shard has not ended in a split.
+// loadEnd reads the End record, which says at which log entry the shard was replaced by the children of its split. It
+// returns nil if the shard has not completed a split.
 func loadEnd(view engine.View) (*End, error) {
 	b, ok, err := view.Get(keys.End)
 	if err != nil || !ok {

@@ -6,26 +6,31 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// excessNamespaces handles the namespaces beyond maxTalliedNamespaces, whose counters a Copy does not hold in memory
-// (R56).
+// A split counts the keys and bytes of each namespace while it copies them to the children (R56). It has memory for
+// only maxTalliedNamespaces namespaces. excessNamespaces counts the remaining namespaces in a second pass.
 //
-// When the copy reaches the engine keys of the counters, it makes a second pass over the user keys of these
-// namespaces. It counts one namespace at a time, and imports the counters before it goes on. This works because the
-// keys of a namespace are adjacent, and namespaces sort in the same order as their counters.
+// The children's records must be written in key order, and the counters sort after the user keys. So when the
+// counters are due to be written, the copy rereads the keys of the remaining namespaces. It counts one namespace at a
+// time, and writes the result immediately. This works because the keys of a namespace are adjacent, and namespaces
+// sort in the same order as their counters.
 type excessNamespaces struct {
-	// met counts the namespaces that the first pass has found. The field first is the prefix of the first namespace
-	// beyond maxTalliedNamespaces.
+	// A split counts the size of each namespace while it copies keys, but has memory for only maxTalliedNamespaces
+	// namespaces. "met" is the number of namespaces seen so far. "first" is the key prefix of the first namespace
+	// that did not fit. A second pass over the keys starts there, and counts the rest.
 	met   int
 	first []byte
-	// counting is set during the second pass.
+	// counting is set during a split's second pass over the keys. That pass handles the namespaces whose key and byte
+	// counters did not fit in memory during the first pass.
 	counting bool
-	// current is the prefix of the namespace whose keys are being read. During the second pass, the field counters
-	// holds that namespace's totals for each child.
+	// current is the key prefix of the namespace that the split is reading. If that namespace is being counted in a
+	// second pass, "counters" holds its running totals for each child shard.
 	current  []byte
 	counters [Children]keys.Counters
 }
 
-// meet notes the namespace of a user key in the first pass.
+// A split counts the size of each namespace while it copies keys, but has memory for only maxTalliedNamespaces
+// namespaces. meet is called with the namespace of each copied key, and notes the first namespace that does not fit.
+// A second pass over the keys later starts there, and counts the rest.
 func (e *excessNamespaces) meet(namespace []byte) {
 	if e.first != nil || bytes.Equal(namespace, e.current) {
 		return
@@ -41,14 +46,17 @@ func (e *excessNamespaces) has(namespace []byte) bool {
 	return e.first != nil && bytes.Compare(namespace, e.first) >= 0
 }
 
-// beginExcess starts the copy's second pass, which counts the namespaces beyond maxTalliedNamespaces.
+// A split counts the size of each namespace while it copies keys. The namespaces whose counters do not fit in memory
+// are called excess, and are counted in a second pass. beginExcess starts that pass, by moving the iterator back to
+// the first excess namespace.
 func (c *Copy) beginExcess() {
 	c.excess.counting = true
 	c.Export.SeekGE(keys.AppendData(nil, c.excess.first))
 }
 
-// countExcess counts one record in the copy's second pass (see excessNamespaces). After the last user key, it resumes
-// the first pass.
+// A split counts the size of each namespace while it copies keys. The namespaces whose counters do not fit in memory
+// are called excess, and are counted in a second pass. countExcess counts one record in that pass. After the last
+// user key, it ends the pass, and moves the iterator to where copying continues.
 func (c *Copy) countExcess(key, value []byte) error {
 	if !keys.Data.Has(key) {
 		c.excess.counting = false
@@ -75,8 +83,9 @@ func (c *Copy) countExcess(key, value []byte) error {
 	return err
 }
 
-// passKey moves the iterator past a counted user key. If the key holds a collection with tree nodes, passKey returns
-// their size from the collection's keys.NodeSum.
+// passKey moves the iterator c.Export past the given user key. A large collection keeps its elements in separate
+// B+tree nodes, which count towards the size of its namespace. For such a key, passKey also returns the total size of
+// those nodes.
 func (c *Copy) passKey(key, value []byte) (keys.Amount, error) {
 	record, err := keys.ParseRecord(value)
 	if err != nil || !hadNodes(&record) {
@@ -97,7 +106,8 @@ func (c *Copy) passKey(key, value []byte) (keys.Amount, error) {
 	return amount, err
 }
 
-// importExcess gives each child its counters of the current namespace.
+// importExcess stores the key and byte counters of the namespace c.excess.current in each child of the split. It then
+// zeroes the counters in memory, ready for the next namespace.
 func (c *Copy) importExcess() error {
 	for child := range c.excess.counters {
 		counters := &c.excess.counters[child]

@@ -12,11 +12,12 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Inherit writes everything that a split's child gets from its parent, except the copied records, into the child's
-// space (S14). It returns the child's first state and configuration.
+// Inherit copies this shard's metadata and sessions to one child of a split, using the batch b (S14). The user data
+// is copied separately. Inherit returns the child's first state and configuration, and is idempotent. Call it only
+// when all applied writes have been committed to the engine.
 //
-// The child begins at the entry that ended the parent. In a forced recovery the parent may not have ended on this
-// store, and the child then begins at the applied position. No batch may be open. Inherit is idempotent.
+// The child's log begins at the entry that completed the split. In a forced recovery, this replica may not have
+// applied that entry. The child's log then begins at the replica's applied position.
 func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.PeerID) (State, Configuration, error) {
 	if err := m.Load(); err != nil {
 		return State{}, Configuration{}, err
@@ -24,7 +25,9 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 	state := State{
 		Generation: m.state.Generation + 1, Applied: m.state.Applied,
 		Sequence: m.state.Sequence, Time: m.state.Time, Level: m.state.Level,
-		// The child continues the parent's versions without a jump, even if the parent's VersionBase is zero (S5).
+		// The child's versions must continue exactly where the parent's stopped (S5). So compute VersionBase instead
+		// of copying it. The parent's field may be zero, which means "derive the base from the generation". The child
+		// has a higher generation, so a copied zero would make its versions jump.
 		VersionBase: m.state.Version() - m.state.Sequence,
 		Mode:        m.state.Mode,
 	}
@@ -46,8 +49,8 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 	return state, conf, Bootstrap(b, child, state, conf)
 }
 
-// inheritHistory gives the child the bounds of the parent's history of changes, so that the child continues that
-// history. The history's records have been copied already (S21).
+// inheritHistory copies the metadata of the parent's change history to a child of a split, so that the child
+// continues that history. The history's records have been copied already (S21).
 func (m *Machine) inheritHistory(b engine.Batch, child engine.Space) {
 	if m.feed.hasRecorded() {
 		b.Put(child, keys.HistoryBounds, m.feed.encodeBounds())
@@ -68,11 +71,13 @@ func (m *Machine) inheritSessions(b engine.Batch, child engine.Space) {
 	}
 }
 
-// divisible reports whether the retry of a command may be divided between the children of a split.
+// divisible reports whether c is a non-atomic batch. If such a batch is retried after a split, each child shard gets
+// only the writes for its own keys.
 func divisible(c *command.Command) bool { return c.Kind == command.Batch && !c.Atomic }
 
-// appendHashes appends the hash of each key to the stored outcome of a non-atomic batch. After a split, each child
-// uses the hashes to find the results of its own keys.
+// appendHashes appends the hash of each key to the stored outcome of a non-atomic batch. If the shard splits and the
+// batch is then retried, each child shard gets only its own share of the writes. The hashes let the child pick the
+// matching results from the stored outcome.
 func appendHashes(outcome []byte, c *command.Command, l level.Level) []byte {
 	if l < level.Split || !divisible(c) {
 		return outcome
@@ -84,13 +89,16 @@ func appendHashes(outcome []byte, c *command.Command, l level.Level) []byte {
 	return outcome
 }
 
-// parseRetry decodes the stored outcome for a retry. After a split, the retry of a batch has only
-// the writes in the child's range, and gets only their results.
+// parseRetry decodes the stored outcome of a write, to answer its retry. If the shard has split since the first try,
+// a retried batch holds only the writes for this child shard. parseRetry then returns only the results of those
+// writes.
 func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Outcome {
 	if retry.Step != nil {
 		return parseStepRetry(stored)
 	}
-	// The outcome of a transaction over several shards has only the results of the shard that decided it.
+	// A transaction may first run over several shards, and then be retried as a single-shard command. In that case,
+	// report the outcome as unknown. This shard cannot give a full answer, because the other shards' results are
+	// stored in a format that only routers decode.
 	if len(stored) > 0 && stored[0]&outcomeAttempt != 0 {
 		return effect.Outcome{Refusal: effect.SessionExpired}
 	}
@@ -101,7 +109,10 @@ func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Out
 	switch {
 	case len(writes) <= len(retry.Writes):
 		return parseOutcome(stored, retry)
-	case stored[0]&outcomeHashes == 0: // the outcome was stored at a feature level without splits
+	// The shard has split since the batch first ran, so the retry holds only some of the original writes. Their
+	// results are found by key hash. If no hashes were stored, as at feature levels below level.Split, report the
+	// outcome as unknown.
+	case stored[0]&outcomeHashes == 0:
 		return effect.Outcome{Refusal: effect.SessionExpired}
 	}
 	retried := make([]partition.Hash, len(retry.Writes))
@@ -118,7 +129,8 @@ func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Out
 	return out
 }
 
-// splitOutcome decodes a stored outcome up to its writes, which it returns undecoded.
+// splitOutcome decodes the stored outcome of a batch. The results of the individual writes are returned separately,
+// still encoded.
 func splitOutcome(stored []byte) (out effect.Outcome, writes [][]byte) {
 	r := parser{rest: stored}
 	out = r.outcomeHead(command.Batch)

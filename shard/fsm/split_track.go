@@ -9,30 +9,32 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Track is a durable queue of a parent shard's writes since the mark, the log entry that begins a split (S7, S10).
+// Track is a durable queue of the writes that a splitting shard has yet to pass on to its children (S7, S10).
 //
-// The children are copied from the state at the mark while the parent keeps serving. Each batch that writes the
-// parent's hashed records or history also appends those writes to the track. A later batch replays the writes into
-// the children, and removes them from the track. After any crash, copy plus track is therefore exactly the parent.
+// The children are copied from the parent's state at the log entry that begins the split, while the parent keeps
+// serving. Each later batch that writes the parent's data or change history also appends those writes to the queue.
+// Replay applies them to the children, and removes them from the queue in the same batch. So after any crash, the
+// children plus the queue equal the parent.
 //
-// The track's records are numbered and read one by one, because an iterator would sort the memtable and step over the
+// The queue's records are numbered and read one by one, because an iterator would sort the memtable and step over the
 // tombstones of all earlier records. They have a space of their own, which is not part of the replicated state:
 //
-//	'p'            the position: u64 first and next number, u64 bytes between them
-//	'w' + number   writes, each as u8 kind, sized key and, for a put or a change of counters, sized value
+//	'p'            the fields first, next and backlog, each as u64
+//	'w' + number   writes: kind (u8), length and key, and except for a delete, length and value
 //
 // A Track belongs to the parent's applier. Each method updates the Track at once, without waiting for the batch to be
 // committed.
 type Track struct {
 	space       engine.Space
 	first, next uint64
-	backlog     uint64 // the bytes of the writes that have not been replayed yet
+	backlog     uint64 // the total size of the writes in the queue, in bytes
 }
 
 var trackPositionKey = []byte{'p'}
 
 const (
-	// trackRecordBytes is the size at which a Track closes its current record and begins the next.
+	// During a split, the parent shard queues its new writes for the child shards (see Track). The queue packs writes
+	// into engine records. A record is full once it reaches trackRecordBytes.
 	trackRecordBytes = 256 << 10
 
 	trackedPut    = 1
@@ -40,7 +42,8 @@ const (
 	trackedCount  = 3
 )
 
-// OpenTrack opens the Track that is stored in a space. An empty space yields an empty Track.
+// OpenTrack opens the queue of writes that a split has yet to apply to its children. If the given space is empty, so
+// is the queue.
 func OpenTrack(view engine.View) (*Track, error) {
 	t := &Track{space: view.Space()}
 	b, ok, err := view.Get(trackPositionKey)
@@ -55,11 +58,11 @@ func OpenTrack(view engine.View) (*Track, error) {
 	return t, nil
 }
 
-// Backlog is the size of the writes that have not been replayed, in bytes.
+// Backlog is the size in bytes of the writes that the split has yet to apply to its children.
 func (t *Track) Backlog() uint64 { return t.backlog }
 
-// Flush replaces Machine.Flush while the shard is being split. It flushes the machine, and also queues the machine's
-// writes for replay in the children.
+// Flush must be called instead of Machine.Flush while the shard is being split. It flushes the machine, and also
+// queues the machine's writes, to be applied to the child shards later.
 func (t *Track) Flush(m *Machine, b engine.Batch) error {
 	tracked := &trackedBatch{Batch: b, track: t}
 	before := t.next
@@ -78,8 +81,8 @@ func (t *Track) Flush(m *Machine, b engine.Batch) error {
 	return nil
 }
 
-// trackedBatch wraps the engine batch of a shard that is being split. It forwards all writes, and also appends to the
-// Track those writes that a child needs.
+// trackedBatch wraps the engine batch of a shard that is being split. It forwards all writes, and also queues those
+// that must later be applied to the children.
 type trackedBatch struct {
 	engine.Batch
 	track  *Track
@@ -134,9 +137,12 @@ func (t *Track) putPosition(b engine.Batch) {
 	b.Put(t.space, trackPositionKey, position)
 }
 
-// Replay applies the track's oldest writes to the children, in batch b. It stops when their bytes reach the limit, or
-// the track is empty. The parameter own is a view of the track's space. A child whose view is nil is skipped. All
-// earlier batches must be committed.
+// Replay brings the children of a split up to date. The parent keeps serving while its data is copied, and queues its
+// new writes. Replay applies the oldest of these to the children, in the batch b. It stops after about "limit" bytes,
+// or when the queue is empty.
+//
+// "own" is a view of the space that stores the queue. A child whose view is nil is skipped. All earlier batches must
+// be committed.
 func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Children]engine.View, limit int) error {
 	var expiries [Children]int64 // the change in each child's number of expiring records
 	var tallies [Children]tally
@@ -176,9 +182,11 @@ func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Child
 	return nil
 }
 
-// replayRecord applies the writes in one record of the track to the children, and reports whether the record was well
-// formed. It counts each child's expiries from the puts and deletes in the expiry index. That count is exact, because
-// a machine puts only absent index entries and deletes only present ones.
+// During a split, the parent shard queues its new writes in records. replayRecord applies the writes of one record to
+// the child shards. It returns false if the record is malformed.
+//
+// It also updates each child's count of expiring keys. A put in the expiry index adds one, and a delete subtracts
+// one. No lookup is needed, because the parent never overwrites an index entry or deletes a missing one.
 func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]engine.View, expiries *[Children]int64, tallies *[Children]tally) bool {
 	r := parser{rest: record}
 	for len(r.rest) > 0 {
@@ -203,8 +211,8 @@ func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]eng
 	return true
 }
 
-// replayWrite adds one put or delete for a child to the batch. It returns the change in the number of entries in the
-// child's expiry index.
+// replayWrite repeats one put or delete of a splitting shard in a child shard, using the batch b. It returns the
+// change in the number of entries in the child's expiry index: +1, -1 or 0.
 func replayWrite(b engine.Batch, child engine.Space, kind byte, key, value []byte) int64 {
 	change := int64(1)
 	if kind == trackedPut {

@@ -14,15 +14,19 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// The stored formats. A newer format is refused with an error that says so.
+// These constants describe how State and Configuration are stored. If the stored format is too new for this build,
+// loading returns an error.
 const (
-	// StateFormat is the newest format of the applied state: u8 format, u32 generation, u64 index, term, sequence,
-	// time, last leader's term and ID, version base, u16 level, the mode. Older formats are shorter:
-	//   - Format 3 ends before the mode. A shard writes it until it gets a mode.
-	//   - Format 2, used at the first feature level, ends before the version base.
-	//   - Format 1 ends before the last leader.
+	// StateFormat is the number of the newest encoding of State. That encoding holds this number (u8), Generation
+	// (u32), Applied.Index, Applied.Term, Sequence, Time, LastLeader.Term, LastLeader.Leader, VersionBase (each u64),
+	// Level (u16) and Mode. Older formats are shorter:
+	//   - Format 3 ends before Mode. It is still written if Mode has never been set.
+	//   - Format 2, used at the first feature level, ends before VersionBase.
+	//   - Format 1 ends before LastLeader.
 	StateFormat = 4
-	confFormat  = 1 // u8 format, uvarints: index, fence, count and IDs of departed; raftpb.ConfState
+	// confFormat is the first byte of an encoded Configuration. These uvarints follow: Index, Fence.Term,
+	// Fence.Number, len(Departed), and each replica ID in Departed. The raftpb.ConfState comes last.
+	confFormat  = 1
 	stateBytes  = stateBytes2 + 8 + 2
 	stateBytes2 = 1 + 4 + 6*8
 	stateBytes1 = 1 + 4 + 4*8
@@ -38,16 +42,18 @@ type State struct {
 	LastLeader LastLeader // the last known leader in this generation
 	// Level is the shard's feature level. A command's effect depends on it, never on the binary's version (L3).
 	Level level.Level
-	// VersionBase is added to the field Sequence to form a version. It is zero in a shard that was created at the
-	// first feature level, which derives its versions from the generation instead.
+	// VersionBase is an offset: adding State.Sequence to it gives the version of the newest write. It is zero in a
+	// shard that was created at the first feature level. Such a shard derives the offset from its generation instead.
 	VersionBase uint64
-	// Mode says who may write (B12).
+	// Mode says whether the shard is read-write, read-only or a standby (B12).
 	Mode command.Mode
 }
 
-// LastLeader is the newest term whose leader is known from the applied entries, and that leader. A recovery that goes
-// ahead without one of the stores must know whether that store was the last leader (R22). Only leaders propose, so
-// the proposer in an entry's header was the leader in the entry's term (R4).
+// LastLeader names the leader that proposed the most recently applied entry, and that leader's term. The ID comes
+// from the entry's header, since only leaders propose (R4).
+//
+// A recovery needs this if a store is missing. The last leader may hold acknowledged writes that no other store has,
+// so the recovery must wait for that leader (R22).
 type LastLeader struct {
 	Term   uint64
 	Leader ident.PeerID
@@ -147,8 +153,11 @@ func parseConfiguration(b []byte) (Configuration, error) {
 	return c, nil
 }
 
-// Bootstrap initializes a generation in a space with its first applied position and members. Existing data stays. If
-// the shard has never had a write, its namespace counters start out as complete (R55).
+// Bootstrap writes the state and Raft configuration with which a replica begins a generation. Existing data in the
+// space stays.
+//
+// A shard normally scans its data once, to count the keys and bytes of each namespace (R55). If the shard has never
+// had a write, Bootstrap marks that scan as done.
 func Bootstrap(b engine.Batch, space engine.Space, s State, c Configuration) error {
 	conf, err := c.encode()
 	if err != nil {
@@ -184,7 +193,8 @@ func Load(view engine.View) (State, Configuration, error) {
 	return s, c, err
 }
 
-// LoadAt is like Load, but reads from an iterator over the whole space. It does not load Configuration.End.
+// LoadAt reads a replica's applied state and Raft configuration through an iterator, which must cover the replica's
+// whole space. Unlike Load, it does not fill in Configuration.End, the record of a completed split.
 func LoadAt(it engine.Iterator) (State, Configuration, error) {
 	value := func(key []byte) ([]byte, error) {
 		if it.SeekGE(key) && bytes.Equal(it.Key(), key) {

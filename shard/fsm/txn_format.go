@@ -17,12 +17,12 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A prepared part of a transaction is stored in the format of a log entry. That entry holds the TxnPrepare without
-// its session, and the header has the shard's time and feature level. The bytes are cut into pieces, because each
-// record must fit into one message of a snapshot.
+// A prepared transaction is stored in the format of a log entry. That entry holds the TxnPrepare command without its
+// session, and the header has the shard's time and feature level. The bytes are divided into records of pieceBytes,
+// because each record must fit into one message of a snapshot.
 //
-// A decision is stored as: format u8, flags u8 (1 committed, 2 else), the attempt's deadline and the shard's time
-// (uvarints), and then one u32 for each participant.
+// A decision to commit or abort is stored as: format u8, flags u8 (1 committed, 2 the else branch ran), the attempt's
+// deadline and the shard's time (uvarints), and one key hash (u32) for each other shard that takes part.
 const (
 	pieceBytes = 1 << 20
 
@@ -34,7 +34,7 @@ const (
 func encodePart(c *command.Command, nowMs uint64, l level.Level) []byte {
 	stored := *c
 	stored.Session = command.Session{}
-	var room [512]byte // Most parts fit into this buffer, and then need only one allocation of their exact size.
+	var room [512]byte // Most commands fit into this buffer, so that the only allocation is the final copy.
 	return bytes.Clone(stored.AppendTo(command.AppendHeader(room[:0], command.Header{Time: nowMs, Count: 1, Level: l})))
 }
 
@@ -47,7 +47,7 @@ func decodePart(data []byte, buffers *command.Buffers) (h command.Header, c comm
 	return h, c, err
 }
 
-// parsePart decodes a stored part of a transaction. The result keeps a reference to the given bytes.
+// parsePart decodes a prepared transaction from its stored form. The result keeps a reference to the given bytes.
 func (m *Machine) parsePart(data []byte) (*Part, error) {
 	h, c, err := decodePart(data, nil)
 	if err != nil {
@@ -56,8 +56,8 @@ func (m *Machine) parsePart(data []byte) (*Part, error) {
 	return m.newPart(&c, data, h.Time, h.Level)
 }
 
-// newPart creates the Part for a TxnPrepare command. The argument data is the command's stored form. The result keeps
-// no reference to c.
+// newPart builds the in-memory state of a prepared transaction, including its locks, from the TxnPrepare command c.
+// "data" is the encoding of c that is stored in the engine. The result keeps no reference to c.
 func (m *Machine) newPart(c *command.Command, data []byte, preparedMs uint64, l level.Level) (*Part, error) {
 	p := &Part{Attempt: c.Step.Attempt, PreparedMs: preparedMs, Hash: partition.Of(c.Writes[0].Key), data: data, level: l}
 	return p, m.findLocks(p, c)
@@ -96,7 +96,8 @@ func parseDecision(a command.Attempt, value []byte) (*Decision, error) {
 	return d, nil
 }
 
-// decisionChange is a decision to write or delete.
+// decisionChange is a buffered write or deletion of a Decision, the record of whether a transaction has committed.
+// The next Flush adds it to the engine batch.
 type decisionChange struct {
 	*Decision
 	removed bool
@@ -163,8 +164,8 @@ func (m *Machine) loadTxns() error {
 	return nil
 }
 
-// readTxns adds the stored decisions to the table of open transactions, and returns the stored bytes of each prepared
-// transaction.
+// readTxns reads the shard's transaction records from the engine. It adds the commit and abort decisions to the
+// in-memory table, and returns the prepared transactions, still encoded.
 func (m *Machine) readTxns() (parts [][]byte, err error) {
 	it, err := m.view.Iterate(keys.Txn.Bounds())
 	if err != nil {
@@ -192,13 +193,17 @@ func (m *Machine) readTxns() (parts [][]byte, err error) {
 	return parts, it.Err()
 }
 
-// appendAttempt completes the stored outcome of a TxnDecide with the attempt's ID and the results from the
-// transaction's other shards. If those results are missing, a retry cannot be answered, and so only the sequence
-// number is stored.
+// The outcome of a TxnDecide is stored to answer retries. appendAttempt appends two things to that encoded outcome:
+// the attempt's ID, and the results from the transaction's other shards.
+//
+// If the router has not sent those results, a retry cannot get a full answer. appendAttempt then returns an empty
+// outcome, so the session only remembers that the command has run.
 func appendAttempt(outcome []byte, c *command.Command, out *effect.Outcome) []byte {
 	others := c.Step.OthersOf(out.Else).Results
 	switch {
-	case out.Refusal == effect.ResultNotKept: // a retry must learn this refusal, which has no results
+	// If the transaction was refused because its results are too large, leave the results out. The refusal itself is
+	// still stored, so that a retry gets the same answer.
+	case out.Refusal == effect.ResultNotKept:
 		others = nil
 	case len(others) == 0:
 		return outcome[:0]
@@ -207,9 +212,11 @@ func appendAttempt(outcome []byte, c *command.Command, out *effect.Outcome) []by
 	return append(append(outcome, c.Step.ID[:]...), others...)
 }
 
-// parseStepRetry decodes a stored outcome for a retried step of a transaction over several shards. The first try may
-// have run in one shard before a split, as a Txn or a Batch. Its outcome then covers operations that the step does
-// not name (X10).
+// parseStepRetry answers the retry of a transaction over several shards. It decodes the outcome that this shard
+// stored for the first try (X10).
+//
+// The first try may have run in a single shard that has since split. The retry then has fewer operations in this
+// shard, but parseStepRetry still returns all stored results.
 func parseStepRetry(stored []byte) effect.Outcome {
 	if len(stored) == 0 {
 		return effect.Outcome{Refusal: effect.SessionExpired}

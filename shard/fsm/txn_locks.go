@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// hasParts reports whether the shard has prepared parts of transactions. If it has none, no lock can block a command.
+// hasParts reports whether any transaction is prepared on this shard. If none is, no lock can block a command.
 func (m *Machine) hasParts() bool { return len(m.txns.table.prepared) > 0 }
 
 // conflict returns a lock that blocks a command, or nil. It checks the keys of both the then and the else branch, so
@@ -25,8 +25,8 @@ func (m *Machine) conflict(c *command.Command) *lock {
 	return m.firstLockInRanges(c)
 }
 
-// lockOn returns a lock that blocks an access to a key, or nil. The argument changes is true for a write and false
-// for a read.
+// lockOn returns a lock that blocks access to a key, or nil. "changes" is true if the access is a write, and false if
+// it is a read.
 func (m *Machine) lockOn(key []byte, changes bool) *lock {
 	for l := m.txns.table.locks[string(key)]; l != nil; l = l.next {
 		if !l.part.finished && (changes || l.excludesReaders(m.state.Time)) {
@@ -73,13 +73,17 @@ func (m *Machine) findLocks(p *Part, c *command.Command) error {
 		if l.exclusive {
 			continue
 		}
-		// A locked record does not change, so a reload finds the same expiry.
+		// For a shared lock, look up when the record expires. From then on, the lock must block readers. They would
+		// otherwise see the key as absent, while the transaction still treats it as present. A locked record cannot
+		// change, so this lookup gives the same time after a restart.
 		r, err := m.read(a.key)
 		if err != nil {
 			return err
 		}
 		if r != nil && !r.Expired(p.PreparedMs) {
-			l.expiry = r.Due() // Expiring hash fields count too, because a reader would have to remove them.
+			// Make the lock block readers as soon as the record, or any of its hash fields, expires. Fields matter
+			// because a read removes expired fields, which would change the locked record.
+			l.expiry = r.Due()
 		}
 	}
 	return nil

@@ -8,12 +8,14 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// rangeSum summarises a range of keys, so that a commit can check that the range is unchanged since a script read it
-// (X30).
+// rangeSum summarises a range of keys that a script has read. The script's commit uses it to check that the range is
+// unchanged (X30). It holds the number of unexpired records, and the sum of their versions.
 //
-// Any change alters either the number of live records or the sum of their versions. If the number stays the same, new
-// records have replaced old records. Each write has a higher version than all earlier writes, so the sum has then
-// grown. A key that was created and deleted again leaves no trace, as with the comparison of one absent key.
+// These two numbers are enough. If a change leaves the count the same, new records have replaced old ones. New
+// records have higher versions, so the sum has grown.
+//
+// The check misses only a key that was created and then deleted again. The version check for a single key misses that
+// case too.
 type rangeSum struct {
 	records  int64
 	versions uint64 // the sum of the records' versions, modulo 2^64
@@ -26,8 +28,9 @@ func (s *rangeSum) add(r *keys.Record, nowMs uint64) {
 	}
 }
 
-// rangesHold reports whether all compared ranges are unchanged. It merges the engine with the overlay, so
-// the result does not depend on where a replica ends its batches.
+// rangesHold reports whether the key ranges that a transaction has read are all unchanged. It looks at buffered
+// writes as well as at the engine. Replicas commit their buffered writes at different moments, so they could
+// otherwise get different answers.
 func (m *Machine) rangesHold(compares []command.Command) (bool, error) {
 	overlaid := m.overlaid(nil, nil)
 	slices.SortFunc(overlaid, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })
@@ -48,8 +51,9 @@ func (m *Machine) rangesHold(compares []command.Command) (bool, error) {
 	return true, nil
 }
 
-// sumStored adds up the records that the open batch has not written. It stops once it has found more records
-// than the command expects.
+// A CompareRange command detects changes in a key range from two numbers: the count of records, and the sum of their
+// versions. sumStored computes both for the records in the engine. It skips keys with buffered writes, which the
+// caller must account for. It stops early once the count exceeds the expected count, c.Number.
 func (m *Machine) sumStored(c *command.Command) (sum rangeSum, err error) {
 	it, err := m.view.Iterate(keys.DataBounds(c.Key, endOfRange(c)))
 	if err != nil {
@@ -72,8 +76,11 @@ func (m *Machine) sumStored(c *command.Command) (sum rangeSum, err error) {
 	return sum, it.Err()
 }
 
-// firstLockInRanges returns a lock in a range that a command compares, or nil. A lock on an absent key counts too:
-// the transaction that creates the key may already be visible on all other shards (X6).
+// firstLockInRanges looks for locks in the key ranges of the command's CompareRange comparisons. It returns the first
+// lock that it finds, or nil.
+//
+// A lock on an absent key counts too. The lock's holder may have committed already, and be about to create the key in
+// this shard (X6).
 func (m *Machine) firstLockInRanges(c *command.Command) *lock {
 	for i := range c.Writes {
 		if part := &c.Writes[i]; part.Kind == command.CompareRange {
@@ -85,5 +92,6 @@ func (m *Machine) firstLockInRanges(c *command.Command) *lock {
 	return nil
 }
 
-// endOfRange is the first key after the range of a CompareRange.
+// endOfRange returns the exclusive end of the key range that a CompareRange command checks. The command itself holds
+// the inclusive end, in c.Value.
 func endOfRange(c *command.Command) []byte { return append(slices.Clip(c.Value), 0) }

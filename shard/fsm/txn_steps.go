@@ -11,16 +11,17 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// txns is a shard's side of transactions over shards (docs/internals/transactions.md).
+// txns is a shard's state for transactions over several shards (docs/internals/transactions.md). The shard can have
+// one of two roles in such a transaction.
 //
-// As a participant, the shard stores its part of a transaction at TxnPrepare, and locks the part's keys until
-// TxnFinish. As the deciding shard (the home), it decides an attempt in one log entry. That entry is a TxnDecide that
-// commits, or the first TxnDecide or TxnAbort that aborts. Every later step for that attempt gets the same answer.
+// As a participant, it stores its own operations at TxnPrepare, and locks their keys until TxnFinish. As the deciding
+// shard (the home), it commits or aborts an attempt in one log entry: a TxnDecide can do either, and a TxnAbort
+// aborts. The first decision is final, and later commands for that attempt get the same answer.
 //
 // Invariants:
 //
-//   - No command changes a locked key, and a part runs with the time and feature level at which it was prepared. The
-//     part therefore has the results that TxnPrepare reported.
+//   - No command changes a locked key, and prepared operations run with the time and feature level of their
+//     TxnPrepare. They therefore have the results that TxnPrepare reported.
 //   - An attempt that was reported as aborted never commits. Until the attempt's deadline, a stored decision prevents
 //     the commit. After that, the deadline itself prevents it.
 //   - A decision to commit is deleted only by TxnForget.
@@ -28,32 +29,41 @@ import (
 type txns struct {
 	table  *Txns
 	limits txnLimits
-	// aborts are the decisions to abort, ordered by the attempts' deadlines (Attempt.Limit), earliest first.
+	// The slice "aborts" holds the stored decisions of aborted transaction attempts. Each is deleted at its attempt's
+	// deadline (Attempt.Limit), so the slice is sorted by deadline, earliest first.
 	aborts []*Decision
-	// firstSkipped is the earliest expiry time that Machine.Due has skipped because the key was locked, or zero.
+	// firstSkipped is the earliest expiry time of any key that could not be removed because it was locked, or zero.
+	// When locks are released, the scan for expired keys starts again from this time.
 	firstSkipped uint64
 
-	// The following fields say what the next Flush must write and delete.
+	// These three fields hold work for the next Flush:
+	//   - "fresh" lists newly prepared transactions, which must be stored.
+	//   - "finished" lists finished transactions, whose records must be deleted.
+	//   - "decisions" lists the commit and abort decisions to store or delete.
 	fresh, finished []*Part
 	decisions       []decisionChange
-	// flushed holds the finished parts whose writes are in the open batch. Machine.Committed releases their locks.
+	// The slice "flushed" holds finished transactions whose writes Flush has added to an engine batch. Once that
+	// batch is committed, Machine.Committed releases their locks.
 	flushed []*Part
 }
 
-// txnLimits bound a shard's table of open transactions (X3). The limits affect outcomes, so changing a limit needs a
-// new feature level.
+// txnLimits holds three limits for a shard: the number of prepared transactions, their total size, and the number of
+// stored commit decisions (X3). The limits affect outcomes, so changing one needs a new feature level.
 //
-// Decisions to abort do not count. They cannot be refused, and expire within seconds. If they could fill the table,
-// each TxnDecide that was refused for lack of room would lead to yet another abort.
+// Stored abort decisions have no limit. An abort must never be refused, and its record expires within seconds.
+//
+// Aborts do not count towards the limit on commits either. A transaction that is refused at that limit gets aborted.
+// If those aborts counted, they could keep the shard at the limit.
 type txnLimits struct{ parts, partBytes, commits int }
 
 var defaultTxnLimits = txnLimits{parts: 4096, partBytes: 64 << 20, commits: 65536}
 
-// Txns returns the table of open transactions, which stays the same for the life of the machine.
+// Txns returns the table of the shard's open transactions. Every call returns the same pointer, so the caller may
+// keep it.
 func (m *Machine) Txns() *Txns { return m.txns.table }
 
-// applyStep applies one step of a transaction over several shards, in place of applyOnce. Each kind of step uses the
-// session table in its own way to recognize retries (X10).
+// applyStep applies one step, such as TxnPrepare, of a transaction over several shards. These commands bypass the
+// general check for retries in applyOnce, because each kind of step recognizes retries in its own way (X10).
 func (m *Machine) applyStep(c *command.Command, index uint64) (out effect.Outcome, err error) {
 	if m.exceedsEntryBudget(c) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
@@ -75,7 +85,9 @@ func (m *Machine) applyStep(c *command.Command, index uint64) (out effect.Outcom
 	}
 	m.overlay.accept()
 	m.bytesReturned += out.BytesReturned()
-	if c.Kind == command.TxnFinish { // the router already got the values from the prepare
+	// The response to a TxnFinish needs no values, so drop them. The router has already received the values of the
+	// transaction's reads in the response to TxnPrepare.
+	if c.Kind == command.TxnFinish {
 		for i := range out.Writes {
 			out.Writes[i].OmitValue()
 		}
@@ -83,8 +95,9 @@ func (m *Machine) applyStep(c *command.Command, index uint64) (out effect.Outcom
 	return out, err
 }
 
-// prepare applies a TxnPrepare (X3). The results are not stored in the session table, because a retry can compute
-// them again as long as the part is prepared.
+// prepare applies a TxnPrepare, which stores this shard's operations of a transaction and locks their keys (X3). It
+// returns the results that the operations will have. These results are not stored for retries: the locked keys cannot
+// change, so a retry simply computes the results again.
 func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, error) {
 	t := &m.txns
 	if p := t.table.prepared[c.Step.ID]; p != nil {
@@ -117,9 +130,14 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	return m.try(c)
 }
 
-// try makes a dry run of a newly prepared part of a transaction. A dry run changes nothing but the work budget of the
-// log entry. A replica that need not return the results therefore skips the dry run, unless a later command depends
-// on that budget. Plain writes are not charged to the budget, because their size bounds their work.
+// try computes the results of a newly prepared transaction in a dry run. Only the replica that answers the router
+// needs the results, so other replicas skip the dry run if they can.
+//
+// A dry run normally counts towards the log entry's limit on work. All replicas must reach that limit at the same
+// command. Skipping is therefore safe in only two cases:
+//   - No further command follows in the entry.
+//   - The transaction has only simple writes, whose work is bounded by their own size. No replica counts such a dry
+//     run towards the limit.
 func (m *Machine) try(c *command.Command) (effect.Outcome, error) {
 	counts := c.PartMayAmplify()
 	if m.outcomeUnused && (m.lastCommand || !counts) {
@@ -133,7 +151,7 @@ func (m *Machine) try(c *command.Command) (effect.Outcome, error) {
 	return out, err
 }
 
-// decide applies a TxnDecide (X4).
+// decide applies a TxnDecide, which settles whether a transaction over several shards commits or aborts (X4).
 func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, error) {
 	decided, known := m.recall(c)
 	if known || c.Step.Limit <= m.state.Time {
@@ -153,7 +171,9 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 	if err != nil {
 		return effect.Outcome{}, err
 	}
-	if result.Refusal == effect.EntryBudgetExceeded { // the attempt stays undecided
+	// Earlier commands may have used up this log entry's budget for work or for stored outcomes. If so, leave the
+	// transaction undecided, so that the command can be retried in a later entry.
+	if result.Refusal == effect.EntryBudgetExceeded {
 		return effect.Outcome{Refusal: result.Refusal}, nil
 	}
 	m.bytesReturned += result.BytesReturned()
@@ -170,8 +190,8 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 	return m.abortUnlessCommitted(c, decided), nil
 }
 
-// runAtHome runs in the shard that decides a transaction, its home. It chooses the branch for the whole transaction,
-// and runs this shard's operations of that branch.
+// runAtHome runs a transaction's operations on the shard that decides whether it commits, called its home. It takes
+// the "then" branch if the comparisons hold on all shards, and otherwise the "else" branch.
 func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 	if done, err := m.reapFieldsOf(c); !done {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, err
@@ -194,8 +214,12 @@ func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 	return result, nil
 }
 
-// recall looks up the attempt of a TxnDecide or TxnAbort in the session and among the stored decisions, and
-// reports whether either knows it. After TxnForget, only the session still knows of a commit (X10).
+// recall looks up whether the transaction attempt in a TxnDecide or TxnAbort has already committed or aborted. It
+// checks the shard's stored decisions. It also checks the client's session, because TxnForget may already have
+// deleted the decision (X10).
+//
+// "known" is true if the attempt must not run. That is so if it is already decided, if the session holds an outcome
+// for the request, or if the session has expired.
 func (m *Machine) recall(c *command.Command) (decided *effect.StepOutcome, known bool) {
 	stored, known := m.lookupStep(c)
 	decided = stored.Step
@@ -219,8 +243,9 @@ func (m *Machine) lookupStep(c *command.Command) (stored effect.Outcome, known b
 	return m.sessions.lookup(c, m.state.Time)
 }
 
-// abortUnlessCommitted completes a TxnDecide or TxnAbort. It makes sure that an attempt which has
-// not committed never will.
+// abortUnlessCommitted aborts a transaction attempt unless it has committed, and returns the outcome for the
+// TxnDecide or TxnAbort. It stores the decision to abort, so that the attempt cannot commit later. That is
+// unnecessary if a decision is already stored, or if the attempt's deadline has passed.
 func (m *Machine) abortUnlessCommitted(c *command.Command, decided *effect.StepOutcome) effect.Outcome {
 	if !decided.Committed && c.Step.Limit > m.state.Time && m.txns.table.decision(c.Step.ID) == nil {
 		m.addDecision(&Decision{Attempt: c.Step.Attempt, DecidedMs: m.state.Time})
@@ -228,7 +253,8 @@ func (m *Machine) abortUnlessCommitted(c *command.Command, decided *effect.StepO
 	return effect.Outcome{Applied: true, Time: m.state.Time, Step: decided}
 }
 
-// finish applies a TxnFinish (X5).
+// finish applies a TxnFinish, which commits or discards the operations that a transaction has prepared on this shard
+// (X5).
 func (m *Machine) finish(step *command.Step) (effect.Outcome, error) {
 	p := m.txns.table.prepared[step.ID]
 	if p == nil {
@@ -244,8 +270,8 @@ func (m *Machine) finish(step *command.Step) (effect.Outcome, error) {
 	})
 }
 
-// evaluatePart decodes the command of a prepared part, and passes it to the callback together with an evaluator. That
-// evaluator uses the time and feature level at which the part was prepared.
+// evaluatePart decodes the stored command of a prepared transaction, and passes it to the callback together with an
+// evaluator to run it. The evaluator uses the time and feature level at which the transaction was prepared.
 func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Command) (effect.Outcome, error)) (effect.Outcome, error) {
 	buffers := command.BorrowBuffers()
 	defer buffers.Release()
@@ -276,7 +302,7 @@ func (s recordsAt) Get(key []byte) (r *keys.Record, expired bool, err error) {
 func (s recordsAt) Now() uint64        { return s.nowMs }
 func (s recordsAt) Level() level.Level { return s.level }
 
-// forget applies a TxnForget (X8).
+// forget applies a TxnForget, which deletes the stored commit decisions of completed transactions (X8).
 func (m *Machine) forget(attempts []command.Attempt) effect.Outcome {
 	for i := range attempts {
 		if d := m.txns.table.commits[attempts[i].ID]; d != nil {
@@ -286,8 +312,9 @@ func (m *Machine) forget(attempts []command.Attempt) effect.Outcome {
 	return effect.Outcome{Applied: true}
 }
 
-// dropLapsedAborts deletes the decisions to abort whose deadline (Attempt.Limit) has passed. They are no longer
-// needed, because the shard refuses to commit an attempt after its deadline (X8).
+// The shard keeps a record of each aborted transaction attempt, so that the attempt cannot commit later.
+// dropLapsedAborts deletes such a record once the attempt's deadline (Attempt.Limit) has passed. From then on, the
+// deadline alone prevents a commit (X8).
 func (m *Machine) dropLapsedAborts() {
 	t := &m.txns
 	for len(t.aborts) > 0 && t.aborts[0].Limit <= m.state.Time {
@@ -302,7 +329,8 @@ func (m *Machine) addDecision(d *Decision) {
 	m.txns.decisions = append(m.txns.decisions, decisionChange{Decision: d})
 }
 
-// index adds a decision to the table.
+// index adds a transaction's decision (commit or abort) to the in-memory table. An abort also goes into t.aborts,
+// which is sorted by deadline.
 func (t *txns) index(d *Decision) {
 	t.table.addDecision(d)
 	if !d.Committed {
@@ -316,8 +344,8 @@ func (m *Machine) removeDecision(d *Decision) {
 	m.txns.decisions = append(m.txns.decisions, decisionChange{Decision: d, removed: true})
 }
 
-// releaseParts unlocks the keys of the transactions that a committed batch has finished. Records that expired while
-// they were locked can then be reaped (X6).
+// releaseParts runs after an engine commit, and unlocks the keys of the transactions that finished in that batch.
+// Records that expired while they were locked can then be removed (X6).
 func (m *Machine) releaseParts() {
 	t := &m.txns
 	t.table.release(t.flushed)
@@ -329,8 +357,8 @@ func (m *Machine) releaseParts() {
 	}
 }
 
-// skipsLocked reports whether Machine.Due must skip an expired key because the key is locked. It remembers the
-// expiry, so that Machine.Due finds the key again once the lock is released.
+// skipsLocked reports whether an expired key is locked, and so cannot be removed yet. It remembers the expiry, so
+// that the scan for expired keys returns to the key once the lock is released.
 func (m *Machine) skipsLocked(key []byte, expiry uint64) bool {
 	if m.lockOn(key, true) == nil {
 		return false

@@ -15,67 +15,71 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Txns is the table of a shard's open transactions: its prepared parts with their locks, and its
-// decisions. It is the one piece of a Machine that other goroutines may use.
+// Txns is the table of a shard's open transactions. It holds the prepared transactions with their locks, and the
+// shard's decisions to commit or abort. It is the only piece of a Machine that other goroutines may use.
 //
-// A read does not pass through the applier, and yet must not see the old value of a key whose
-// transaction has committed elsewhere. The table is therefore ahead of the engine for locks and
-// behind it for releases (X6):
+// A transaction commits on another shard some time before its writes reach this shard's engine. In between, reads
+// must not return the old values. Reads therefore check the locks, which are held for all of that time (X6):
 //
-//   - A lock is visible from Apply on, before its batch is committed and its TxnPrepare answered.
-//   - A release is visible from Committed on, when the engine has the part's writes.
+//   - A lock appears during Machine.Apply, before its batch is committed and its TxnPrepare answered.
+//   - A lock disappears in Machine.Committed, when the engine has the transaction's writes.
 //
-// Between its TxnFinish and Committed a part is *finished*. It still blocks readers, but no longer
-// the machine's own commands, whose outcomes must not depend on where a batch ends (R38).
+// Between its TxnFinish and Machine.Committed, a transaction is called finished. Its locks still block readers. They
+// no longer block commands from the log, because the outcome of a command would otherwise depend on when a replica
+// commits its batch (R38).
 //
-// Only the applier writes, under mu. It reads without mu.
+// Only the applier changes the table. It holds mu to do so, but reads without mu.
 type Txns struct {
 	loaded   atomic.Bool
-	locked   atomic.Bool // set while the field parts is not empty
+	locked   atomic.Bool // set while any transaction holds locks in this shard
 	removals removals
-	// lastWrite is the shard's version. Like the locks, it is updated before the engine commits the batch.
+	// lastWrite is the version of the shard's newest write. It is updated before the engine commits that write.
 	lastWrite atomic.Uint64
 
 	mu        sync.RWMutex
-	parts     []*Part                 // the parts whose locks are not released yet, oldest first
+	parts     []*Part                 // the transactions that still hold locks, oldest first
 	locks     map[string]*lock        // the oldest lock on each key
-	prepared  map[command.TxnID]*Part // the parts that have had no TxnFinish yet
-	partBytes int                     // the total size of the prepared parts
+	prepared  map[command.TxnID]*Part // the transactions that still await their TxnFinish
+	partBytes int                     // the total size of the prepared transactions
 	commits   map[command.TxnID]*Decision
 	aborts    map[command.TxnID]*Decision
 }
 
-// Part is a prepared part of a transaction. Its exported fields do not change.
+// Part is this shard's part of a prepared transaction over several shards. It holds the operations to run here, and
+// the locks on their keys. The exported fields never change.
 type Part struct {
 	command.Attempt
-	// PreparedMs is the shard's time at the prepare.
+	// PreparedMs is the time on the shard's clock at which the transaction was prepared.
 	PreparedMs uint64
-	// Hash is the hash of one of the part's keys.
+	// Hash is the hash of one of the transaction's keys in this shard.
 	Hash partition.Hash
 
 	data     []byte // the encoded TxnPrepare, as the engine stores it
 	locks    []lock // sorted by key
 	released atomic.Bool
 
-	// Owned by the applier.
+	// Only the goroutine that applies the shard's entries may use the following fields.
 	persisted, finished bool
-	level               level.Level // the shard's feature level when the part was prepared
+	level               level.Level // the shard's feature level when the transaction was prepared
 }
 
 // lock is the lock that a prepared transaction holds on one key.
 type lock struct {
 	key       string
 	part      *Part
-	next      *lock // next is the next younger lock on the same key. It is guarded like Txns.locks.
+	next      *lock // next links the locks on one key, from oldest to newest. It is guarded by Txns.mu.
 	exclusive bool
-	// expiry is when the record under a shared lock expires. It is zero if the record never expires, or had expired
-	// before the part was prepared.
+	// expiry is the time at which the record under a shared lock expires. From then on, the lock blocks readers too.
+	// They would otherwise see the key as absent, while the transaction still treats it as present.
+	//
+	// The field is zero for an exclusive lock. It is also zero if the record never expires, or had expired before the
+	// transaction was prepared.
 	expiry uint64
 }
 
 // excludesReaders reports whether the lock blocks reads at the given time. An exclusive lock always does. A shared
-// lock does once its record has expired: the lock's holder has seen the record alive, so no other transaction may
-// find the record expired (X3).
+// lock does once the locked key has expired (X3). Otherwise a reader could see the key vanish, and the transaction
+// could commit afterwards as if the key still existed.
 func (l *lock) excludesReaders(nowMs uint64) bool {
 	return l.exclusive || l.expiry != 0 && l.expiry <= nowMs
 }
@@ -85,32 +89,34 @@ func (l *lock) blocker() Blocker {
 	return Blocker{Part: l.part, Hash: partition.Of(key), key: key}
 }
 
-// Released reports whether the part's locks are gone and its writes, if any, are readable.
+// Released reports whether the transaction has released its locks in this shard. If so, readers can already see all
+// writes that it made here.
 func (p *Part) Released() bool { return p.released.Load() }
 
-// Keys is the number of keys that the part locks.
+// Keys is the number of keys that the transaction locks in this shard.
 func (p *Part) Keys() int { return len(p.locks) }
 
-// lockBytes is the approximate memory of one lock. It counts towards txnLimits, so changing it needs a new feature
-// level.
+// lockBytes estimates the memory of one lock. The estimate helps to decide when a shard refuses further transactions
+// (txnLimits). All replicas must decide alike, so changing it needs a new feature level.
 const lockBytes = 128
 
-// Bytes returns the approximate memory that the part holds.
+// Bytes returns the approximate memory that the prepared transaction and its locks take.
 func (p *Part) Bytes() int { return len(p.data) + lockBytes*len(p.locks) }
 
-// locksFrom returns the part's locks on the given key and all later keys.
+// locksFrom returns those locks of the prepared transaction whose keys are >= start.
 func (p *Part) locksFrom(start string) []lock {
 	at, _ := slices.BinarySearchFunc(p.locks, start, func(l lock, key string) int { return cmp.Compare(l.key, key) })
 	return p.locks[at:]
 }
 
-// Decision records whether an attempt at a transaction has committed. The deciding shard stores it, and it never
-// changes.
+// Decision records whether an attempt at a transaction over several shards has committed or aborted. Just one of
+// those shards makes and stores the decision, which never changes.
 type Decision struct {
 	command.Attempt
 	DecidedMs       uint64
 	Committed, Else bool
-	// Participants identifies the other shards of a committed transaction, by one key hash for each.
+	// Participants lists the other shards of a committed transaction. Each shard is identified by the hash of one of
+	// its keys.
 	Participants []partition.Hash
 }
 
@@ -122,7 +128,7 @@ type Blocker struct {
 	key  []byte
 }
 
-// Lock describes the blocker to a router.
+// Lock returns a description of the blocking transaction and its locked key, to be sent to a router.
 func (b Blocker) Lock() *effect.Lock {
 	return &effect.Lock{Attempt: b.Part.Attempt, PreparedMs: b.Part.PreparedMs, Hash: b.Hash, Key: b.key}
 }
@@ -134,15 +140,17 @@ func (t *Txns) Loaded() bool { return t.loaded.Load() }
 // Locked reports whether any key is locked. It costs one atomic load.
 func (t *Txns) Locked() bool { return t.locked.Load() }
 
-// LastRemoval returns a version since which a key has not been removed. That version stands in for the version of an
-// absent key. Call LastRemoval after reading the key from the engine (X12).
+// LastRemoval returns an upper bound on the version at which a key was last removed. An absent key has no version of
+// its own, so readers use this one to tell whether it has changed. Call LastRemoval after reading the key from the
+// engine (X12).
 func (t *Txns) LastRemoval(key []byte) uint64 { return t.removals.last(key) }
 
-// LastWrite returns an upper bound on the versions of all readable writes (X12).
+// LastWrite returns the version of the shard's newest write, which may not be readable yet. No readable write has a
+// higher version (X12).
 func (t *Txns) LastWrite() uint64 { return t.lastWrite.Load() }
 
-// BlockingRead appends to the given slice the prepared transactions for which a read of a key must wait. The argument
-// nowMs is the shard's time.
+// BlockingRead finds the prepared transactions whose locks block a read of the key. It appends them to "into", and
+// returns that slice. nowMs is the shard's time.
 func (t *Txns) BlockingRead(key []byte, nowMs uint64, into []Blocker) []Blocker {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -154,8 +162,8 @@ func (t *Txns) BlockingRead(key []byte, nowMs uint64, into []Blocker) []Blocker 
 	return into
 }
 
-// BlockingRange is BlockingRead for all keys in [start, end), present or absent. An empty bound is
-// open. It appends each part once.
+// BlockingRange finds the prepared transactions whose locks block a read of the key range [start, end). It appends
+// each of them once to "into". Locks on absent keys count too. An empty start or end means no limit on that side.
 func (t *Txns) BlockingRange(start, end []byte, nowMs uint64, into []Blocker) []Blocker {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -175,8 +183,8 @@ func (t *Txns) BlockingRange(start, end []byte, nowMs uint64, into []Blocker) []
 // below reports whether a key precedes an upper bound, which is open if it is empty.
 func below(key, end string) bool { return end == "" || key < end }
 
-// Part returns the prepared part of an attempt, or nil if there is none or it has been finished. A finished part
-// blocks no new command.
+// Part returns the prepared transaction with the given ID. It returns nil if there is none, or if the transaction's
+// TxnFinish has already been applied.
 func (t *Txns) Part(id command.TxnID) *Part {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -190,7 +198,8 @@ func (t *Txns) Parts() []*Part {
 	return slices.Clone(t.parts)
 }
 
-// commitsUntil returns the decisions to commit that were made at or before the given time, oldest first.
+// commitsUntil returns the stored decisions of the transactions that committed at or before the given time. The
+// oldest comes first.
 func (t *Txns) commitsUntil(ms uint64) (found []*Decision) {
 	t.mu.RLock()
 	for _, d := range t.commits {
@@ -208,7 +217,8 @@ func (t *Txns) commitsUntil(ms uint64) (found []*Decision) {
 // TxnCounts is the size of a shard's table of open transactions.
 type TxnCounts struct{ Parts, Commits, Aborts, PartBytes int }
 
-// Counts returns the size of the table without scanning it.
+// Counts returns how many prepared transactions, commit decisions and abort decisions the shard holds. It takes
+// constant time.
 func (t *Txns) Counts() TxnCounts {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -239,7 +249,8 @@ func (t *Txns) List(shard ident.ShardID, nowMs uint64, r *kvpb.OpenTxnsRequest) 
 	return list
 }
 
-// listed is an item in the answer of List: a prepared part, or a decision to commit.
+// The type "listed" is one item in the result of Txns.List. Either "part" is set, for a prepared transaction, or
+// "commit" is set, for a committed one.
 type listed struct {
 	sinceMs uint64
 	part    *Part
@@ -263,7 +274,7 @@ func (l listed) message(shard ident.ShardID, nowMs uint64) *kvpb.OpenTxn {
 	return m
 }
 
-// The methods below belong to the applier.
+// Only the goroutine that applies the shard's entries may call the methods below.
 
 func newTxns(version uint64) *Txns {
 	t := &Txns{
@@ -275,7 +286,7 @@ func newTxns(version uint64) *Txns {
 	return t
 }
 
-// addPart publishes the locks of a part.
+// addPart adds a prepared transaction to the table, which makes its locks visible to readers.
 func (t *Txns) addPart(p *Part) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -288,8 +299,8 @@ func (t *Txns) addPart(p *Part) {
 	t.locked.Store(true)
 }
 
-// finishPart makes a part's locks stop blocking the machine's own commands. The locks still block readers until
-// Txns.release is called.
+// finishPart marks a prepared transaction as finished. Later commands in the log then ignore its locks. Readers must
+// still wait, because the transaction's writes are not in the engine yet. Txns.release unblocks them.
 func (t *Txns) finishPart(p *Part) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -298,7 +309,7 @@ func (t *Txns) finishPart(p *Part) {
 	t.partBytes -= p.Bytes()
 }
 
-// release removes the locks of finished parts.
+// release removes the locks of finished transactions.
 func (t *Txns) release(finished []*Part) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -336,7 +347,9 @@ func (t *Txns) unlock(l *lock) {
 	default:
 		delete(t.locks, l.key)
 	}
-	l.next = nil // unlink the lock, because a waiting request may still refer to its Part
+	// Clear the link. A waiting request may still refer to l, and would otherwise keep the following locks from being
+	// garbage collected.
+	l.next = nil
 }
 
 // decision returns the stored decision on an attempt at a transaction, or nil.

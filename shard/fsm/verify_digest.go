@@ -9,14 +9,15 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// digestRecordBytes is added to each record's size when a DigestPart is filled, so that parts with small records and
-// parts with large records take a similar time. Changing this constant or the hash function needs a new feature
-// level.
+// ReadDigest hashes a key range in parts, which should each take about the same time. Hashing a record has a fixed
+// cost, however small the record is. So when ReadDigest measures a part, it adds digestRecordBytes for each record.
+//
+// Replicas compare the hashes, so changing this constant or the hash function needs a new feature level.
 const digestRecordBytes = 64
 
-// Digest holds the hashes of a range of a space, by which replicas are compared (R49). The range is divided into
-// parts, whose ends depend only on the compared records. Two replicas therefore have equal parts up to the first
-// record in which the replicas differ.
+// Digest holds checksums of a key range, which are used to compare replicas (R49). The range is divided into parts,
+// each with its own checksum. Replicas with equal records divide it at the same keys, so their parts are equal up to
+// the first record in which they differ.
 type Digest struct {
 	Parts []DigestPart
 	// Next is the first key after the range, or nil at the end of the space.
@@ -30,8 +31,9 @@ type DigestPart struct {
 	Sum      uint64
 }
 
-// ReadDigest hashes the records from the given key on, in at most maxParts parts. A part ends with the record that
-// brings its size to partBytes bytes or more.
+// ReadDigest computes checksums of the records from the key "start" on. It groups consecutive records into parts,
+// each with its own checksum. A part ends once it has reached partBytes bytes, and reading stops after maxParts
+// parts.
 func ReadDigest(it engine.Iterator, start []byte, maxParts, partBytes int) (Digest, error) {
 	var d Digest
 	room := 0
@@ -52,7 +54,8 @@ func ReadDigest(it engine.Iterator, start []byte, maxParts, partBytes int) (Dige
 	return d, it.Err()
 }
 
-// seekCompared skips the records that are not compared, and reports whether one remains.
+// seekCompared moves the iterator past the records that are left out when replicas compare their data. It returns
+// false if no record remains.
 func seekCompared(it engine.Iterator) bool {
 	for it.Valid() && !keys.IsCompared(it.Key()) {
 		if keys.Meta.Has(it.Key()) {

@@ -2,17 +2,19 @@ package fsm
 
 import "github.com/miruvor/miruvor/internal/level"
 
-// A version is a base plus the shard's sequence (R35). Clients keep versions
-// beyond the life of a cluster, as ETags for example, so a new cluster must
-// start above all earlier ones. The base therefore comes from the clock, in
-// microseconds: no shard sustains a million writes per second.
+// A write's version is State.VersionBase plus the number of writes that the shard has had (R35). Clients may keep
+// versions after a cluster is gone, for example as ETags, so a new cluster must start above all earlier versions. A
+// new shard therefore takes its VersionBase from the clock, in microseconds. No older shard can have reached that
+// number, because no shard sustains one write per microsecond.
 const (
-	// versionOrigin is the version that corresponds to the start of 1970. It is above the versions that a shard of
-	// feature level 1 uses in its first 22 generations. It also keeps versions below 2^53 until the year 2112, so
-	// that they are exact as JSON numbers.
+	// A new shard's write versions start at versionOrigin plus the Unix time in microseconds. The constant meets two
+	// needs:
+	//   - It is high enough to stay above the versions of shards created at feature level 1. Their versions jump with
+	//     each generation, but remain lower for the first 22 generations.
+	//   - It is low enough to keep versions below 2^53 until the year 2112, so JSON numbers represent them exactly.
 	versionOrigin = 1 << 52
-	// minGenerationGap is the minimum by which a recovery raises VersionBase. No version is reused unless the
-	// recovery loses more than this many writes.
+	// minGenerationGap is how far a shard's write versions jump ahead, at least, when a recovery starts a new
+	// generation. The versions of lost writes are thus not reused, unless more than this many writes were lost.
 	minGenerationGap = 1 << 26
 )
 
@@ -26,11 +28,14 @@ func NewState(generation uint32, l level.Level, atMs uint64) State {
 	return s
 }
 
-// InGeneration returns the state with which a later generation continues s. It raises a nonzero VersionBase, so that
-// the versions catch up with the shard's time.
+// InGeneration returns the state with which the shard starts the given generation after a recovery.
 //
-// Invariant: the result is the same whether or not the replica took part in the generations between. It depends only
-// on s and the argument. Otherwise replicas that start from one position would give different versions to one write.
+// The recovery may have lost writes, whose versions must not be reused. So the version counter jumps ahead by
+// minGenerationGap for each generation, and at least to versionAt(s.Time). No jump is needed if VersionBase is zero,
+// because versions are then derived from the generation.
+//
+// Invariant: skipping generations gives the same result as going through them one by one. Otherwise two replicas
+// could give different versions to the same write.
 func (s State) InGeneration(generation uint32) State {
 	for g := s.Generation; g < generation && s.VersionBase != 0; g++ {
 		s.VersionBase = max(s.VersionBase+minGenerationGap, versionAt(s.Time)-s.Sequence)

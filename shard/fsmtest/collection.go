@@ -16,10 +16,12 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// maxFetchedBytes bounds the extra nodes that a FetchNodes returns along with the requested node.
+// maxFetchedBytes limits the size of one response to FetchNodes. That request reads nodes of the tree in which a
+// large collection is stored. The requested node is always returned, and further nodes only within this limit.
 const maxFetchedBytes = 4 << 20
 
-// fetchNodes serves a FetchNodes. If the key is locked, it fails instead of waiting.
+// fetchNodes returns nodes of the tree in which a large collection is stored. If a transaction has locked the key, it
+// fails instead of waiting.
 func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Response {
 	if s.machine.State().Level < level.Collections {
 		return write.Response(&command.Command{}, &effect.Outcome{Refusal: effect.AboveLevel}, s.id)
@@ -32,7 +34,8 @@ func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Respon
 	if record := s.record(r.Key); got.Head.Found && record.IsHead() {
 		room := min(int(cmp.Or(r.MaxBytes, maxFetchedBytes)), maxFetchedBytes)
 		nodes := &collectedNodes{shard: s, hash: partition.Of(r.Key), id: record.Collection, room: room, named: r.Number}
-		_, _ = nodes.Node(r.Number) // this version of the collection may lack the node
+		// Add the requested tree node to the response. Ignore the error, because a write may have removed that node.
+		_, _ = nodes.Node(r.Number)
 		if op, invalid := collection.ParseOp(r.Op); invalid == nil {
 			_, err := collection.Run(&op, collection.Stored{Exists: true, Type: record.Type, Body: record.Value, Nodes: nodes, Now: got.Head.NowMs})
 			invariant.NoError(err, "run an op")
@@ -42,12 +45,15 @@ func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Respon
 	return &kvpb.Response{Answer: &kvpb.Response_FetchNodes{FetchNodes: got}}
 }
 
-// collectedNodes reads the nodes of a collection, and keeps as many as fit into a response.
+// A large collection is stored as a tree of nodes. collectedNodes reads such nodes, and collects them for a response
+// until the response is full.
 type collectedNodes struct {
 	shard *Shard
 	hash  partition.Hash
 	id    uint64
-	named uint64 // the requested node's number; that node is read first, and always fits
+	// The field "named" identifies the tree node that the request asks for. That node is read first, and is returned
+	// whatever its size.
+	named uint64
 	room  int
 	read  []*kvpb.CollectionNode
 }
@@ -70,7 +76,7 @@ func (n *collectedNodes) Node(number uint64) ([]byte, error) {
 	return data, err
 }
 
-// wait answers a Wait at once, whatever its timeout.
+// wait serves a request to wait until a key changes. Unlike a real store, it answers at once, whatever the timeout.
 func (s *Shard) wait(r *kvpb.WaitRequest, nowMs uint64) *kvpb.Response {
 	got := &kvpb.WaitResponse{}
 	if record := s.record(r.Key); record != nil && !record.Expired(max(nowMs, s.machine.State().Time)) {
@@ -80,8 +86,8 @@ func (s *Shard) wait(r *kvpb.WaitRequest, nowMs uint64) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_Wait{Wait: got}}
 }
 
-// Reclaim deletes all unreachable nodes of collections, as a leader would. It returns how many Reclaim commands that
-// took.
+// Reclaim runs the garbage collection that a leader would run: it frees the space of elements that were removed from
+// large collections. It returns the number of log commands that it has applied.
 func (s *Shard) Reclaim() (commands int) {
 	for {
 		garbage := s.garbage()
@@ -93,7 +99,7 @@ func (s *Shard) Reclaim() (commands int) {
 	}
 }
 
-// garbage returns the keys of the oldest garbage records.
+// garbage returns the keys of the oldest garbage records, which list the tree nodes that collections no longer use.
 func (s *Shard) garbage() (found []keys.TreeKey) {
 	it, err := s.view.Iterate(keys.Garbage.Bounds())
 	invariant.NoError(err, "open an iterator")
@@ -104,17 +110,20 @@ func (s *Shard) garbage() (found []keys.TreeKey) {
 	return found
 }
 
-// Check runs CheckCollections and CheckCounters on the shard's space.
+// Check verifies that the shard's collections are consistent, and that each namespace's counts of keys and bytes
+// match the data.
 func (s *Shard) Check() error { return cmp.Or(CheckCollections(s.view), CheckCounters(s.view)) }
 
-// Reclaim deletes all unreachable nodes of collections.
+// Reclaim frees the space of elements that were removed from large collections. A real leader does this in the
+// background.
 func (s *Store) Reclaim() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.shard.Reclaim()
 }
 
-// Check runs Shard.Check on the store's shard.
+// Check verifies that the stored collections are consistent, and that each namespace's counts of keys and bytes match
+// the data.
 func (s *Store) Check() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,14 +11,16 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// CheckCollections tests what a replica's space must satisfy after every batch:
+// CheckCollections tests that the collections in a replica's space are consistent, as they must be after every batch.
+// A large collection is a tree of nodes, whose root is the record under its user key (the head).
 //
-//   - Every node is reachable from exactly one head or garbage record, and none is missing (C8).
+//   - No node is missing. Each is reachable from exactly one head, or from one list of nodes that await deletion
+//     (C8).
 //   - Every collection passes collection.Check: its counts, its order and the rules of its type.
-//   - No node has a version above that of its head (C7), and no two heads have one ID (C1).
-//   - A space with a node says that it has had nodes (C9).
+//   - No node has a higher version than its head (C7), and no two collections share an ID (C1).
+//   - If the space has any node, the flag keys.HadNodes is set (C9).
 //
-// It holds the whole space in memory. An engine.View can stand for the snapshot.
+// CheckCollections loads the whole space into memory. The argument may also be an engine.View.
 func CheckCollections(space engine.Snapshot) error {
 	c, err := readCollections(space)
 	if err != nil {
@@ -47,12 +49,13 @@ func CheckCollections(space engine.Snapshot) error {
 
 // collections holds the records of all collections in a space.
 type collections struct {
-	heads    []storedHead
-	garbage  []storedGarbage
-	nodes    map[keys.TreeKey]*storedNode
-	order    []keys.TreeKey // order lists the keys of the nodes, so that a check reports the same error in each run.
-	sums     []keys.TreeKey // the keys of the NodeSum records, which CheckCounters verifies
-	owners   map[owner]bool // the collections whose heads have been checked
+	heads   []storedHead
+	garbage []storedGarbage
+	nodes   map[keys.TreeKey]*storedNode
+	// order lists the keys of the map "nodes" in a fixed order, so that a check reports the same error in each run.
+	order    []keys.TreeKey
+	sums     []keys.TreeKey // the keys of the records that hold collections' sizes, which CheckCounters verifies
+	owners   map[owner]bool // the collections that have been checked so far
 	hadNodes bool
 }
 
@@ -161,7 +164,8 @@ func (c *collections) checkGarbage(g *storedGarbage) error {
 	return nil
 }
 
-// reach visits a node. The node must exist, and must not have been visited before.
+// reach visits a node of the tree in which a large collection is stored. It fails if the node is missing, or was
+// visited before.
 func (c *collections) reach(of owner, number uint64) (*storedNode, error) {
 	node := c.nodes[keys.NodeKey(of.hash, of.id, number)]
 	switch {
@@ -174,7 +178,7 @@ func (c *collections) reach(of owner, number uint64) (*storedNode, error) {
 	return node, nil
 }
 
-// ownedNodes are the nodes of one collection.
+// ownedNodes gives access to the nodes of the tree in which one large collection is stored.
 type ownedNodes struct {
 	all *collections
 	of  owner

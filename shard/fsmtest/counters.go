@@ -16,9 +16,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// CheckCounters tests that a replica's namespace counters match a scan of its space (R54), up to the key that the
-// replica has counted so far. It measures a collection with the op Size, as a router's scan does. It then adds the
-// nodes that a trim has cut off and that Reclaim has not yet deleted.
+// CheckCounters checks a replica's stored counts of keys and bytes for each namespace, by counting again (R54). If
+// the replica has not finished its initial count, only the keys counted so far are compared.
+//
+// The size of a collection comes from the op collection.Size, which routers use too. Elements that were trimmed off a
+// collection still count, until they are deleted from the engine.
 func CheckCounters(space engine.Snapshot) error {
 	s, err := scanCounters(space)
 	if err != nil {
@@ -44,13 +46,15 @@ func CheckCounters(space engine.Snapshot) error {
 	return nil
 }
 
-// counterScan compares the stored counters of a space with the space's records. All its maps are indexed by engine
-// key.
+// counterScan recounts the keys and bytes of each namespace in a space, to compare them with the stored counts. All
+// its maps are indexed by engine key.
 type counterScan struct {
 	*collections
 	cursor        keys.Cursor
 	stored, found map[string]keys.Counters
-	hasSum        map[keys.TreeKey]bool // hasSum holds the keys of the NodeSums that the counted collections must have.
+	// The size of a large collection is stored in a separate record, a keys.NodeSum. hasSum holds the engine keys at
+	// which the scan expects such records.
+	hasSum map[keys.TreeKey]bool
 }
 
 func scanCounters(space engine.Snapshot) (*counterScan, error) {
@@ -137,7 +141,8 @@ func (s *counterScan) measure(of owner, head *keys.Record) (size uint64, err err
 	return size, nil
 }
 
-// sizeOf returns the bytes that a scan finds for a collection (C27).
+// sizeOf returns a collection's size in bytes. For a large collection it uses the op collection.Size, as routers do
+// (C27).
 func sizeOf(stored collection.Stored) (size uint64, err error) {
 	if collection.IsWhole(stored.Body) {
 		return uint64(len(stored.Body)), nil
@@ -156,14 +161,15 @@ func sizeOf(stored collection.Stored) (size uint64, err error) {
 	}
 }
 
-// counters serves a read of counters. It ignores locks.
+// counters returns how many keys and bytes the requested namespaces have. It does not wait for the locks of
+// transactions.
 func (s *Shard) counters(r *kvpb.CountersRequest) *kvpb.Response {
 	counters, err := fsm.ReadCounters(s.view, r)
 	invariant.NoError(err, "read the counters")
 	return &kvpb.Response{Answer: &kvpb.Response_Counters{Counters: counters}}
 }
 
-// resetCounters gives a new space the counters that a scan finds.
+// resetCounters recounts the keys and bytes of each namespace, and replaces the stored counts with the result.
 func (s *Shard) resetCounters() {
 	scan, err := scanCounters(s.view)
 	invariant.NoError(err, "scan the space")

@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// feedPage returns a page of changes at once, even if the request asks to wait. The caller holds s.mu.
+// feedPage returns the shard's next changes, for a watch. It answers at once, even if the request asks to wait for a
+// change. The caller holds s.mu.
 func (s *Store) feedPage(r *kvpb.FeedPageRequest, generation uint32) *kvpb.Response {
 	if !s.currentHistory().Recording {
 		s.shard.Apply(command.Command{Kind: command.FeedSet, Number: 1}, s.nowMs())
@@ -34,8 +35,8 @@ func (s *Store) currentHistory() fsm.History {
 	return s.history
 }
 
-// ForgetHistory stops the recording of changes until the next request for a page. A watch can then no longer resume
-// from any position before the next write.
+// ForgetHistory makes a gap in the shard's history of changes. It turns recording off until the next request from a
+// watch. If a write happens meanwhile, no watch can resume from before that write.
 func (s *Store) ForgetHistory() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

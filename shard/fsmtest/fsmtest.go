@@ -1,8 +1,8 @@
-// Package fsmtest is a shard without Raft, for the tests of other packages: the real state
-// machine on the in-memory engine. It takes requests and returns a store's responses.
+// Package fsmtest provides a shard without Raft, for the tests of other packages. It runs the real state machine on
+// the in-memory engine, and answers requests as a store would.
 //
-// A fake router or store keeps its data in a Store. Models that serve as oracles, such as the
-// simulator's, must stay independent of this package.
+// A fake router or store keeps its data in a Store. A reference model that checks the state machine's results, such
+// as the simulator's model, must not use this package.
 package fsmtest
 
 import (
@@ -22,7 +22,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Shard applies each request as an entry of its own. It is not safe for concurrent use.
+// Shard is a shard's real state machine without Raft, for tests. It applies each request as a separate log entry. It
+// is not safe for concurrent use.
 type Shard struct {
 	id      ident.ShardID
 	engine  *mem.Engine
@@ -50,9 +51,9 @@ func newShard(id ident.ShardID, state fsm.State) *Shard {
 	return &Shard{id: id, engine: e, view: view, machine: machine, changes: map[string]int{}}
 }
 
-// Do executes any request except those for pages of scans and watches. The argument nowMs is the time in ms since
-// 1970. Do ignores the request's target. A write with a session takes effect once. A request for a locked key is
-// refused without waiting.
+// Do executes a request at the time nowMs, in ms since 1970. It does not serve scans, watches, evictions or
+// consistent snapshots. It does not check which shard or epoch the request is addressed to. A write with a session
+// takes effect only once, even if it is retried. A request for a locked key is refused without waiting.
 func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	if fetch := r.GetFetch(); fetch != nil {
 		return s.fetch(fetch, nowMs)
@@ -126,8 +127,8 @@ func (s *Shard) Apply(c command.Command, nowMs uint64) effect.Outcome {
 	return proposals[0].Outcome
 }
 
-// countingBatch counts the changes to user keys. It sees what the machine stores, so the counts
-// do not depend on what a response claims.
+// countingBatch wraps an engine batch, and counts the writes to each user key. A test can thus see what was really
+// written, without trusting the responses.
 type countingBatch struct {
 	engine.Batch
 	changes map[string]int

@@ -21,22 +21,23 @@ import (
 
 // Options configures a Store. The zero value is ready for use.
 type Options struct {
-	// Shard is the ID that errors name; 1 if zero.
+	// Shard is the shard ID that appears in errors. The default is 1.
 	Shard ident.ShardID
 	// VersionBase is the version before the first write. Each write adds one.
 	VersionBase uint64
 	// Now is the shard's clock; time.Now if nil.
 	Now func() time.Time
-	// Hashes is the range outside which transactions over shards are refused; all hashes if zero.
+	// Hashes is the range of key hashes that the shard owns; zero means all hashes. The shard refuses its part of a
+	// cross-shard transaction if a key lies outside this range.
 	Hashes partition.Range
-	// Level is the shard's feature level, at least level.Txn; level.Newest if zero.
+	// Level is the shard's feature level. The default is level.Newest. It must not be below level.Txn.
 	Level level.Level
 }
 
-// Store holds the data of every fake router and fake store in tests. It is a Shard with a lock, a clock and scans. It
-// has no code for specific operations, so a new operation needs no change here.
+// Store is the key-value storage behind the fake routers and fake stores of tests. It wraps a Shard, and adds a
+// mutex, a clock and scans. It has no code for specific operations, so a new operation needs no change here.
 //
-// A test that wants a delay or a failure wraps the method Do in its own function.
+// To inject a delay or a failure, a test wraps Store.Do in its own function.
 type Store struct {
 	now    func() time.Time
 	hashes partition.Range
@@ -47,10 +48,11 @@ type Store struct {
 	batches  map[attempt]storedBatch
 	replayed int
 	history  fsm.History
-	pins     map[uint64]pin // the store's snapshots, by the ID of the cluster-wide snapshot (cut)
+	// pins holds a copy of this store for each consistent snapshot of the cluster, by the snapshot's ID.
+	pins map[uint64]pin
 }
 
-// attempt identifies a write. All its retries have the same value.
+// attempt identifies a write by its client and sequence number, which stay the same when the write is retried.
 type attempt struct{ client, sequence uint64 }
 
 // NewStore returns an empty store.
@@ -110,8 +112,8 @@ func (s *Store) scanPage(r *kvpb.ScanPageRequest) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}}
 }
 
-// Scan returns the records of a client's scan. It ignores the page token, and always lists
-// collections.
+// Scan returns the records that a client's scan request selects. It ignores the page token. Keys that hold
+// collections are always included.
 func (s *Store) Scan(r *kvpb.ScanRequest) []*kvpb.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,14 +202,15 @@ func (s *Store) Writes() int {
 	return int(s.shard.machine.State().Sequence)
 }
 
-// WritesOf counts the changes to a key that reached the engine.
+// WritesOf returns how often the given key was changed in the engine.
 func (s *Store) WritesOf(key string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.shard.changes[key]
 }
 
-// Replayed returns how many retries of writes with a session were answered without an error.
+// Replayed returns how many writes the store has recognized as retries and answered without an error. A retry has the
+// same client ID and sequence number as an earlier write.
 func (s *Store) Replayed() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,15 +12,16 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// pin is a copy of the store, kept for a consistent snapshot of the cluster (a cut).
+// pin is a frozen copy of this fake store's data. It is the store's part of a cut, which is a consistent snapshot of
+// the whole cluster.
 type pin struct {
 	store      *Store
 	generation uint32
 }
 
-// Cut serves the requests that manage or read a consistent snapshot (a cut), and answers with the given store ID. It
-// returns nil for any other request. It does not pause writes, so the snapshot is consistent only if the test writes
-// nothing meanwhile.
+// Cut serves the requests that manage or read a consistent snapshot (a cut). The responses claim to come from the
+// store with the given ID. Cut returns nil for any other request. It does not pause writes, so the snapshot is
+// consistent only if the test writes nothing meanwhile.
 func (s *Store) Cut(as ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	if step := r.GetCutStep(); step != nil {
 		response := s.takeStep(step, r.GetTarget().GetEpoch().GetGeneration())

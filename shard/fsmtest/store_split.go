@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Child returns the store that a split would create for a range of hashes. The child has the records and transaction
-// decisions in that range, and all sessions. It continues the parent's versions and time. The parent s does not
-// change, and must have no prepared transaction (X11).
+// Child simulates a split of s, and returns the new shard for a range of hashes. The new shard has the records and
+// transaction decisions in that range, and all sessions. Its versions and its time continue from those of s. The
+// original s does not change, and must have no prepared transaction (X11).
 func (s *Store) Child(id ident.ShardID, hashes partition.Range) *Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,9 +60,9 @@ func (s *Shard) child(id ident.ShardID, hashes partition.Range) *Shard {
 
 // do executes any request but a scan. The caller holds s.mu.
 //
-// After a split, a child may get the retry of a non-atomic batch that its parent applied. The child must answer with
-// the results of its own keys. Its machine has the outcome of the whole batch, so this method sends the whole batch
-// and drops the results of the other keys.
+// One case needs care: a shard applies a non-atomic batch and splits, and then the batch is retried. Each new shard
+// receives only its own keys, but has inherited the stored results of the whole batch. This method then looks up
+// those results by resubmitting the original batch. It returns only the results for the new shard's keys.
 func (s *Store) do(r *kvpb.Request) *kvpb.Response {
 	batch := r.GetBatchWrite()
 	if batch == nil || batch.Atomic || r.Session.GetClient() == 0 {

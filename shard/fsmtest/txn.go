@@ -20,7 +20,8 @@ func (s *Shard) Txns() *fsm.Txns { return s.machine.Txns() }
 // Txns returns the store's open transactions.
 func (s *Store) Txns() *fsm.Txns { return s.shard.Txns() }
 
-// fetch serves a Fetch. If a key is locked, it fails instead of waiting.
+// fetch reads several keys together with their versions. If a transaction has locked one of the keys, it fails
+// instead of waiting.
 func (s *Shard) fetch(r *kvpb.FetchRequest, nowMs uint64) *kvpb.Response {
 	if s.machine.State().Level < level.Transactions {
 		return write.Response(&command.Command{}, &effect.Outcome{Refusal: effect.AboveLevel}, s.id)
@@ -71,8 +72,8 @@ func (s *Shard) record(key []byte) *keys.Record {
 	return &record
 }
 
-// check refuses what a leader refuses before it proposes a command: a transaction outside the shard's range (T5), a
-// transaction's deadline that is far from the shard's clock (X1), and a page with a locked key (X6).
+// check refuses the requests that a real leader refuses before they reach the log: a transaction outside the shard's
+// range (T5), a transaction whose deadline is far from the shard's clock (X1), and a scan over a locked key (X6).
 func (s *Store) check(r *kvpb.Request) *kvpb.ErrorDetail {
 	now := s.nowMs()
 	if page := r.GetScanPage(); page != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Digest stores the records in an empty space, and runs fsm.ReadDigest on that space. The keys of the map are engine
-// keys.
+// Digest runs fsm.ReadDigest on the given records, which are indexed by engine key. The result is the checksums that
+// a replica with exactly this data would report.
 func Digest(records map[string]string, start []byte, maxParts, partBytes int) (fsm.Digest, error) {
 	e := mem.New(mem.Options{})
 	b := e.NewBatch()

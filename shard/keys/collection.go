@@ -8,19 +8,20 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// TreeKey is the engine key of a node or of garbage (C1). Integers are big endian.
+// TreeKey is an engine key for the data of a large collection, which is stored as a tree (C1). It names either a tree
+// node, or a garbage record, which lists the nodes that one write has left unused. Integers are big endian.
 //
 //	'n' + hash (u32) + collection ID (u64) + number (u64)    a node
-//	'g' + version (u64) + hash (u32) + collection ID (u64)   the garbage of one write, oldest first
+//	'g' + version (u64) + hash (u32) + collection ID (u64)   a garbage record; the oldest sorts first
 //
-// The hash is that of the collection's user key. A collection's ID is the version of the write that
-// created it, and the versions of a hash never repeat (S5).
+// The hash is that of the collection's user key. A collection's ID is the version of the write that created it. The
+// pair is unique, because writes to keys with the same hash never share a version (S5).
 type TreeKey [TreeKeyBytes]byte
 
 // TreeKeyBytes is the length of a TreeKey.
 const TreeKeyBytes = 1 + 4 + 8 + 8
 
-// NodeKey returns the key of a node.
+// NodeKey returns the engine key of one node of the tree in which a large collection is stored.
 func NodeKey(hash partition.Hash, id, number uint64) (k TreeKey) {
 	k[0] = byte(Nodes)
 	binary.BigEndian.PutUint32(k[1:], uint32(hash))
@@ -29,8 +30,8 @@ func NodeKey(hash partition.Hash, id, number uint64) (k TreeKey) {
 	return k
 }
 
-// GarbageKey returns the key of the record that lists the nodes which one write has made unreachable in a collection.
-// The version identifies the write.
+// GarbageKey returns the engine key of a garbage record. A large collection is stored as a tree, and such a record
+// lists the tree nodes that one write has left unused. The version identifies that write.
 func GarbageKey(version uint64, hash partition.Hash, id uint64) (k TreeKey) {
 	k[0] = byte(Garbage)
 	binary.BigEndian.PutUint64(k[1:], version)
@@ -39,7 +40,8 @@ func GarbageKey(version uint64, hash partition.Hash, id uint64) (k TreeKey) {
 	return k
 }
 
-// ParseTreeKey returns an engine key as a TreeKey, if it is one.
+// ParseTreeKey converts an engine key to a TreeKey, which names a stored part of a large collection. It returns false
+// for any other kind of key.
 func ParseTreeKey(key []byte) (k TreeKey, ok bool) {
 	if len(key) != TreeKeyBytes || !Nodes.Has(key) && !Garbage.Has(key) {
 		return k, false
@@ -47,7 +49,8 @@ func ParseTreeKey(key []byte) (k TreeKey, ok bool) {
 	return TreeKey(key), true
 }
 
-// Owner returns the hash and the ID of the collection to which the node or the garbage belongs.
+// Owner identifies the collection to which the key belongs. It returns the hash of the collection's user key, and the
+// collection's ID.
 func (k *TreeKey) Owner() (hash partition.Hash, id uint64) {
 	owner := k[1:]
 	if Prefix(k[0]) == Garbage {
@@ -56,24 +59,29 @@ func (k *TreeKey) Owner() (hash partition.Hash, id uint64) {
 	return partition.Hash(binary.BigEndian.Uint32(owner)), binary.BigEndian.Uint64(owner[4:])
 }
 
-// Number returns the number of a node.
+// Number returns the node number in k. A large collection is stored as a tree of numbered nodes.
 func (k *TreeKey) Number() uint64 { return binary.BigEndian.Uint64(k[13:]) }
 
-// The values of nodes and of garbage begin with a format (u8) and a number (u64, little endian).
+// A large collection is stored as a tree, under engine keys of the type TreeKey. Their values begin with a format
+// byte and a u64 (little endian).
 //
-//	a node    the version of its last write, and what package collection has encoded
-//	garbage   the shard's time at the write, and the numbers of subtrees as unsigned varints
+// For a tree node, the u64 is the version of the node's last write. The node's data follows, as package collection
+// encodes it.
+//
+// For a list of unused subtrees (GarbageList), the u64 is the shard's time when they became unused. The node numbers
+// of their roots follow, as unsigned varints.
 const (
 	treeFormat    = 1
 	treeHeadBytes = 1 + 8
 )
 
-// AppendNode encodes the value of a node.
+// AppendNode encodes one node of the tree in which a large collection is stored.
 func AppendNode(b []byte, version uint64, data []byte) []byte {
 	return append(binary.LittleEndian.AppendUint64(append(b, treeFormat), version), data...)
 }
 
-// ParseNode decodes the value of a node. The returned data points into that value.
+// ParseNode decodes one node of the tree in which a large collection is stored. The returned data shares memory with
+// the input.
 func ParseNode(value []byte) (version uint64, data []byte, err error) {
 	if err := CheckFormat(value, treeFormat); err != nil {
 		return 0, nil, fmt.Errorf("a record of a collection: %w", err)
@@ -84,15 +92,17 @@ func ParseNode(value []byte) (version uint64, data []byte, err error) {
 	return binary.LittleEndian.Uint64(value[1:]), value[treeHeadBytes:], nil
 }
 
-// GarbageList lists subtrees that are no longer reachable from any collection's head record (C8).
+// GarbageList lists the parts of a large collection that await deletion from the engine (C8). A large collection is
+// stored as a tree, and these parts are the subtrees that one write has removed from it.
 type GarbageList struct {
-	// SinceMs is the shard's time at which the subtrees became unreachable.
+	// SinceMs is when a write removed this data from its collection and made it garbage, in ms on the shard's clock.
 	SinceMs uint64
-	// Numbers are the node numbers of the subtrees' roots. The last is reclaimed first.
+	// Numbers lists the subtrees to delete, each by the number of its root node. (A large collection is stored as a
+	// tree of numbered nodes.) The last in the list is deleted first.
 	Numbers []uint64
 }
 
-// AppendGarbage encodes the value of a garbage record.
+// AppendGarbage encodes a GarbageList, which names the unused parts of a large collection that await deletion.
 func AppendGarbage(b []byte, g GarbageList) []byte {
 	b = AppendNode(b, g.SinceMs, nil)
 	for _, number := range g.Numbers {
@@ -101,7 +111,7 @@ func AppendGarbage(b []byte, g GarbageList) []byte {
 	return b
 }
 
-// ParseGarbage decodes the value of a garbage record.
+// ParseGarbage decodes a GarbageList, which names the unused parts of a large collection that await deletion.
 func ParseGarbage(value []byte) (GarbageList, error) {
 	since, rest, err := ParseNode(value)
 	if err != nil {

@@ -10,12 +10,12 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// The records of the counters of namespaces (R54). Each value begins with countersFormat, and its
-// numbers are unsigned varints.
+// A shard counts the keys and bytes of each namespace (R54). It keeps the counts in three kinds of records:
+//   - The engine key 'k' holds a Cursor. All engine keys below the cursor have been counted.
+//   - The key 'k' + a namespace's prefix holds Counters: the number and the Amount of each non-empty database.
+//   - Node 0 of a large collection holds a NodeSum: the collection's database, size in bytes and namespace prefix.
 //
-//	'k'                        the cursor: the engine key below which the shard has counted its records
-//	'k' + namespace's prefix   Counters: for each database with keys its number and its Amount
-//	node 0 of a collection     NodeSum: database, bytes, the namespace's prefix
+// Each value begins with the byte countersFormat. Numbers are unsigned varints.
 const countersFormat = 1
 
 // NoDatabase is the index in Counters for those keys of a namespace that belong to no database. Only gRPC and HTTP
@@ -28,7 +28,8 @@ type Counter struct {
 	Database  int    // the database's number, or NoDatabase
 }
 
-// CounterOf returns the counter of a user key. Keys outside namespaces have none. The result points into the key.
+// CounterOf returns the namespace and database under which a user key is counted. It reports false if the key is in
+// no namespace. The result shares memory with the key.
 func CounterOf(key []byte) (c Counter, ok bool) {
 	prefix, rest, _ := keyspace.CutNamespace(key)
 	if len(prefix) == 0 {
@@ -41,18 +42,18 @@ func CounterOf(key []byte) (c Counter, ok bool) {
 	return Counter{Namespace: prefix, Database: db}, true
 }
 
-// Amount holds the totals for a set of keys, including expired keys. It can also hold the difference of two totals,
-// modulo 2^64.
+// Amount holds the number and the total size of a set of keys, including expired keys. It can also hold the
+// difference of two Amounts, modulo 2^64.
 type Amount struct {
 	Keys uint64
-	// Bytes is the size of the keys, measured as for a storage quota.
+	// Bytes is the total size of the keys and their values. It is the figure that counts towards a storage quota.
 	Bytes uint64
 	// Expiring counts the keys that have an expiry. ExpirySum is the sum of their expiry times.
 	Expiring, ExpirySum uint64
 }
 
-// AmountOf returns what one key adds to its counter, not including the tree nodes of a collection. The record may be
-// nil.
+// AmountOf returns what one key adds to its namespace's totals of keys and bytes. For a large collection, which is
+// spread over several records, it counts only the record under the user key. The record may be nil.
 func AmountOf(key []byte, r *Record) (a Amount, err error) {
 	if r == nil {
 		return Amount{}, nil
@@ -84,20 +85,20 @@ func (a Amount) AverageTTL(nowMs uint64) uint64 {
 	return uint64(max(0, int64(a.ExpirySum-a.Expiring*nowMs))) / max(1, a.Expiring)
 }
 
-// Counters has the amounts of one namespace, by database.
+// Counters holds one namespace's totals of keys and bytes, for each of its databases.
 type Counters [NoDatabase + 1]Amount
 
-// Add adds to the amount of a database.
+// Add increases one database's counts of keys and bytes by the given amount.
 func (c *Counters) Add(database int, a Amount) { c[database] = c[database].Plus(a) }
 
-// AddAll adds other counters.
+// AddAll adds another set of counts to c, database by database.
 func (c *Counters) AddAll(other *Counters) {
 	for database := range other {
 		c.Add(database, other[database])
 	}
 }
 
-// Total is the amount of the whole namespace.
+// Total returns the sum over all databases of the namespace.
 func (c *Counters) Total() (total Amount) {
 	for database := range c {
 		total = total.Plus(c[database])
@@ -105,10 +106,11 @@ func (c *Counters) Total() (total Amount) {
 	return total
 }
 
-// CountersKey returns the engine key of the counters of the namespace with a prefix.
+// CountersKey returns the engine key under which a namespace's Counters are stored. The argument is the namespace's
+// key prefix.
 func CountersKey(namespace []byte) []byte { return append([]byte{byte(Counts)}, namespace...) }
 
-// AppendCounters encodes counters.
+// AppendCounters encodes a namespace's counts of keys and bytes.
 func AppendCounters(b []byte, c *Counters) []byte {
 	b = append(b, countersFormat)
 	for database, a := range c {
@@ -122,7 +124,7 @@ func AppendCounters(b []byte, c *Counters) []byte {
 	return b
 }
 
-// ParseCounters decodes counters. An empty value stands for a namespace without keys.
+// ParseCounters decodes a namespace's counts of keys and bytes. An empty value stands for a namespace without keys.
 func ParseCounters(value []byte) (c Counters, err error) {
 	if len(value) == 0 {
 		return c, nil
@@ -145,25 +147,27 @@ func ParseCounters(value []byte) (c Counters, err error) {
 	return c, nil
 }
 
-// NodeSum holds the total size of one collection's stored tree nodes, and the counter to which that size is added.
+// NodeSum holds the size of a large collection, summed over the nodes of the tree in which it is stored. It also
+// names the namespace and database towards which that size counts.
 type NodeSum struct {
 	Counter
 	Bytes uint64
 }
 
-// NodeSumKey returns the key of a collection's NodeSum. It uses node number 0, which no real node has.
+// NodeSumKey returns the engine key of the record that holds a large collection's size. The collection is stored as a
+// tree of numbered nodes, and this record takes the unused number 0.
 func NodeSumKey(hash partition.Hash, id uint64) TreeKey { return NodeKey(hash, id, 0) }
 
-// IsNodeSum reports whether the key is that of a NodeSum.
+// IsNodeSum reports whether k is the key of a NodeSum, the record that holds a large collection's size.
 func (k *TreeKey) IsNodeSum() bool { return *k == NodeSumKey(k.Owner()) }
 
-// AppendNodeSum encodes a NodeSum as the data of a node.
+// AppendNodeSum encodes the record that holds a large collection's size.
 func AppendNodeSum(b []byte, s NodeSum) []byte {
 	b = binary.AppendUvarint(append(b, countersFormat, byte(s.Database)), s.Bytes)
 	return append(b, s.Namespace...)
 }
 
-// ParseNodeSum decodes a NodeSum, which is stored as node 0 of its collection. The result points into data.
+// ParseNodeSum decodes the record that holds a large collection's size. The result shares memory with the input.
 func ParseNodeSum(data []byte) (NodeSum, error) {
 	if err := CheckFormat(data, countersFormat); err != nil {
 		return NodeSum{}, fmt.Errorf("the size of a collection: %w", err)
@@ -175,14 +179,20 @@ func ParseNodeSum(data []byte) (NodeSum, error) {
 	return NodeSum{Counter{namespace, int(data[1])}, bytes}, nil
 }
 
-// Cursor is the engine key below which a shard has counted its records (R55). A shard that has not begun to count has
-// the empty cursor, which is below all keys.
+// Cursor says how far a shard has got in counting its existing data (R55). Shards keep counts of the keys and bytes
+// in each namespace. If a shard has data from before it kept these counts, it scans that data once, in key order. The
+// counts include only the records whose engine keys are below the cursor. The cursor is empty until the scan begins.
 type Cursor string
 
-// CountedAll is the cursor of a shard whose counters are complete.
+// CountedAll is the final Cursor. It means that the shard has finished counting its existing data, so each
+// namespace's counts of keys and bytes are complete.
 const CountedAll = Cursor(rune(Nodes + 1))
 
-// CounterOf returns the counter of a user key, if the key is in a namespace and lies below the cursor.
+// CounterOf returns the namespace and database whose counts include a user key. It reports false if the key is in no
+// namespace.
+//
+// A shard makes its initial count in key order, and the cursor marks its progress. CounterOf also reports false for a
+// key that the cursor has not passed yet.
 func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
 	if c == "" || Prefix(c[0]) == Data && Cursor(key) >= c[1:] {
 		return Counter{}, false
@@ -190,13 +200,16 @@ func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
 	return CounterOf(key)
 }
 
-// HasPassed reports whether a node lies below the cursor.
+// HasPassed reports whether a node of a large collection is already included in its namespace's byte count. A shard
+// makes its initial count in key order, and the cursor marks its progress.
 func (c Cursor) HasPassed(node TreeKey) bool { return Cursor(node[:]) < c }
 
-// Encode returns the cursor as it is stored under the key CountCursor.
+// Encode returns the value to store under the engine key CountCursor. That record says how far the shard has got in
+// counting its data.
 func (c Cursor) Encode() []byte { return append([]byte{countersFormat}, c...) }
 
-// ParseCursor decodes the value under the key CountCursor. An empty value yields the empty cursor.
+// ParseCursor decodes a stored Cursor, which says how far a shard has got in counting its existing keys by namespace.
+// An empty value means that the counting has not begun.
 func ParseCursor(value []byte) (Cursor, error) {
 	if len(value) == 0 {
 		return "", nil

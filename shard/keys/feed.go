@@ -7,21 +7,23 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// These constants bound the value that a Change holds, in bytes. If a value is larger, the router reads it from the
-// shard when the router delivers the change (F1).
+// These constants limit the size in bytes of a value in a shard's change history, from which watches are served. A
+// larger value is left out of the history. The router then has to read it from the shard before notifying a watch
+// (F1).
 const (
-	// MaxStoredValue bounds the values in the stored change history. It is small because every replica writes the
-	// history to disk: values of 100 B would make each put cost a fifth more (F13). Changing the limit needs a new
-	// feature level.
+	// MaxStoredValue is the size in bytes of the largest value that goes into the change history on disk. A larger
+	// write is recorded without its value. The limit is low because every replica writes the history: values of 100 B
+	// would make each put cost a fifth more (F13). Changing the limit needs a new feature level.
 	MaxStoredValue = 32
-	// MaxChangeValue bounds the values in a leader's in-memory copy of the newest changes, which routers read.
+	// MaxChangeValue is a size limit in bytes. A leader keeps recent writes in memory to serve watches, but leaves
+	// out any value above this size.
 	MaxChangeValue = 256
 )
 
-// Change is one write of one key in a shard's history.
+// Change describes one write to one key. A shard keeps a history of Changes, from which it serves watches.
 type Change struct {
 	Key []byte
-	// Value is nil if the written value was left out of the change. The field Length holds the value's length in
+	// Value is the written value, or nil if it was left out to save space. Length is the written value's length in
 	// either case.
 	Value  []byte
 	Length int
@@ -30,29 +32,32 @@ type Change struct {
 	Cause       uint8
 	Deleted     bool
 	ExpiryGiven bool // the command specified an expiry
-	// Type is the type of the new record, or of the collection that an op has deleted. The change of a collection has
-	// no Value. Op is the code of the op that made the change, if any (C21).
+	// Type and Op describe writes to collections, for which no value is recorded (C21):
+	//   - Type is the key's type, such as string or hash. If an op has deleted a collection, Type is the former type.
+	//   - Op is the op that changed the collection, such as HSET, or zero if there was none.
 	Type collection.Type
 	Op   collection.Code
-	// Edit says which elements of a large collection have changed (B10). It describes the difference from an earlier
-	// version of the collection, namely the change's version minus the field EditAge. EditAge is zero if the change
-	// has no edit.
+	// Edit says which elements of a large collection differ from an earlier version of the key (B10). EditAge
+	// identifies that version: if this change has version 100 and EditAge is 3, it is version 97. Without an Edit,
+	// EditAge is zero.
 	Edit    []byte
 	EditAge uint64
 }
 
-// LacksValue reports whether the change wrote a string whose value was left out of the Change.
+// LacksValue reports whether c describes the write of a string, but omits the written value.
 func (c *Change) LacksValue() bool { return len(c.Value) < c.Length }
 
-// A change is encoded as follows. Integers are unsigned varints. Its version follows from its place.
+// A Change is encoded as follows. Integers are unsigned varints. The version is not included, because the record or
+// page that holds the change supplies it.
 //
-//	cause u8, flags u8
-//	type u8 and op u8, if flagged
-//	length, key
-//	expiry, if flagged
-//	if flagged: the edit's age, its length, and the edit
-//	for a string that is not deleted: the value's length, and the value unless that is
-//	above MaxChangeValue or flagged as left out
+//	Cause u8, and the flags below as u8
+//	if changeOfCollection: Type u8 and Op u8
+//	the key's length, and the key
+//	if changeExpires: Expiry
+//	if changeHasEdit: EditAge, the length of Edit, and Edit
+//	for a string that is not deleted: the value's length, and the value
+//
+// The value itself is omitted if it is longer than MaxChangeValue, or if changeLeavesOutValue is set.
 const (
 	changeDeleted = 1 << iota
 	changeExpires
@@ -64,7 +69,8 @@ const (
 
 var errShortChange = errors.New("a change ends early")
 
-// AppendChange encodes a change. It includes the value only if the value has at most maxValue bytes.
+// AppendChange encodes one write for a shard's change history, and appends it to b. It leaves out a value that is
+// longer than maxValue or MaxChangeValue bytes.
 func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	var flags byte
 	if c.Type == collection.String && maxValue < c.Length && c.Length <= MaxChangeValue {
@@ -107,7 +113,7 @@ func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	return append(b, c.Value...)
 }
 
-// ParseChange decodes the first change of b into c, which then points into b.
+// ParseChange decodes the first Change in b into c, and returns the remaining bytes. c then shares memory with b.
 func ParseChange(b []byte, c *Change) (rest []byte, err error) {
 	if len(b) < 2 {
 		return nil, errShortChange
@@ -168,21 +174,22 @@ func cutUvarint(b []byte) (v uint64, rest []byte, ok bool) {
 	return v, b[max(n, 0):], n > 0
 }
 
-// Page is a sequence of changes on its way from a store to a router. Each encoded change is preceded by an unsigned
-// varint: its version minus the version of the previous change.
+// Page is a list of encoded Changes, which a store sends to a router for watches. Each change is preceded by an
+// unsigned varint: its version minus the version of the previous change.
 type Page struct {
 	Bytes []byte
-	// Version is the version of the change that Add has last appended, or that Next has last removed.
+	// Version is the version of the last change that was appended with Page.Add, or read with Page.Next.
 	Version uint64
 }
 
-// Add appends an encoded change.
+// Add appends an encoded Change to the page, together with the change's version.
 func (p *Page) Add(version uint64, change []byte) {
 	p.Bytes = append(binary.AppendUvarint(p.Bytes, version-p.Version), change...)
 	p.Version = version
 }
 
-// Next removes the first change and decodes it into c. The page must not be empty.
+// Next decodes the next write from a page of a shard's change history into c, and advances the page. The page must
+// not be empty.
 func (p *Page) Next(c *Change) (err error) {
 	difference, rest, ok := cutUvarint(p.Bytes)
 	if !ok || difference == 0 {
@@ -193,12 +200,13 @@ func (p *Page) Next(c *Change) (err error) {
 	return err
 }
 
-// AppendHistory appends the key of the record with this number in the history.
+// AppendHistory appends the engine key of one record in the shard's history of changes, from which watches are
+// served. These records are numbered.
 func AppendHistory(b []byte, number uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, byte(History)), number)
 }
 
-// ParseHistory returns the number in a key under History.
+// ParseHistory decodes the engine key of a change history record, and returns the record's number.
 func ParseHistory(key []byte) (number uint64, err error) {
 	if len(key) != 9 {
 		return 0, errors.New("the key of a record of the history is malformed")

@@ -38,38 +38,43 @@ const (
 	Expiry  Prefix = 'x'
 )
 
-// Bounds are the engine's bounds of all keys with the prefix.
+// Bounds returns the range [lower, upper) of all engine keys with this prefix.
 func (p Prefix) Bounds() (lower, upper []byte) { return []byte{byte(p)}, []byte{byte(p) + 1} }
 
-// The keys under Meta. They must not be modified.
+// These engine keys hold the state machine's metadata. The slices must not be modified.
 var (
-	// State holds the applied state.
+	// State holds the state machine's own state (fsm.State), such as its applied log position.
 	State = []byte{byte(Meta), 's'}
 	// Configuration holds the applied membership.
 	Configuration = []byte{byte(Meta), 'c'}
-	// SessionFloor holds the time up to which sessions may have been evicted (u64).
+	// SessionFloor says how far back the shard can recognize retried writes. It holds a time (u64). The shard may
+	// have forgotten any write that was first sent at or before that time.
 	SessionFloor = []byte{byte(Meta), 'f'}
-	// End holds the entry with which the shard ended in a split. It is absent until then.
+	// End describes the log entry at which a split handed the shard over to its children. It is absent until then.
 	End = []byte{byte(Meta), 'e'}
-	// ExpiryCount holds the number of keys under Expiry (u64). It is absent at zero, so that
-	// the contents of a space do not depend on batch boundaries.
+	// ExpiryCount holds the number of entries in the expiry index (u64). A count of zero is stored by deleting the
+	// key, so that all replicas hold the same bytes.
+	//
+	// Suppose that the count goes from 0 to 1 and back. A replica that applies both changes in one batch never writes
+	// the key. So the other replicas must not be left with a stored zero.
 	ExpiryCount = []byte{byte(Meta), 'x'}
-	// HistoryBounds is the key of the record that says whether the shard records changes, and which changes are
-	// stored under the prefix History.
+	// HistoryBounds holds the metadata of the change history: whether recording is on, and where the stored history
+	// begins.
 	HistoryBounds = []byte{byte(Meta), 'h'}
-	// HadNodes is present, with the value 1, once the shard or a shard from which it was split has stored a tree node
-	// of a collection (C9).
+	// HadNodes is present, with the value 1, once the shard has held a collection so large that it was stored as a
+	// tree of nodes (C9). The shards that a split creates inherit this key.
 	HadNodes = []byte{byte(Meta), 'n'}
 )
 
-// CountCursor is the engine key of the Cursor. The record is absent until the shard begins to count. The slice must
-// not be modified.
+// CountCursor is the engine key that stores how far a shard has got in counting its existing keys and bytes by
+// namespace. It is absent until the counting begins. The slice must not be modified.
 var CountCursor = []byte{byte(Counts)}
 
 // AppendData appends the engine key of a user key to b.
 func AppendData(b, key []byte) []byte { return append(append(b, byte(Data)), key...) }
 
-// DataBounds are the engine's bounds of the user keys in [start, end); empty means open.
+// DataBounds converts the range [start, end) of user keys to a range of engine keys. An empty start or end means no
+// limit on that side.
 func DataBounds(start, end []byte) (lower, upper []byte) {
 	upper = []byte{byte(Data) + 1}
 	if len(end) > 0 {
@@ -81,12 +86,14 @@ func DataBounds(start, end []byte) (lower, upper []byte) {
 // UserKey returns the user key within an engine key that has the prefix Data.
 func UserKey(key []byte) []byte { return key[1:] }
 
-// AppendSession appends the engine key of the session record for the given log index.
+// AppendSession appends the engine key of a session record. That record holds the outcomes of the writes in the log
+// entry with the given index, so that their retries can be answered.
 func AppendSession(b []byte, index uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, byte(Session)), index)
 }
 
-// ParseSession returns the index in a key under Session.
+// ParseSession returns the log index in the engine key of a session record. Such a record stores the outcomes of
+// writes, so that the shard can answer retries.
 func ParseSession(key []byte) (index uint64, err error) {
 	if len(key) != 9 {
 		return 0, fmt.Errorf("the key of a session record has %d bytes", len(key))
@@ -94,7 +101,7 @@ func ParseSession(key []byte) (index uint64, err error) {
 	return binary.BigEndian.Uint64(key[1:]), nil
 }
 
-// AppendExpiry appends the key under which the expiry index lists a user key. Its value is the
+// AppendExpiry appends the engine key of a user key's entry in the expiry index. The value of that entry is the
 // record's version (u64, little endian).
 func AppendExpiry(b []byte, expiry uint64, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(append(b, byte(Expiry)), expiry), key...)

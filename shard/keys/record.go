@@ -8,36 +8,44 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Record is the value of a key at one version: a string, or the head of a collection (C1).
+// Record is what is stored under a user key at one version. It holds either a string, or the top-level data of a
+// collection, which is called its head (C1).
 type Record struct {
-	// Value is the string. For a collection it is the body of the head record, in a format that package collection
-	// defines.
+	// Value is the key's value, if the key holds a string. For a collection, Value is the collection's top-level
+	// data, as package collection encodes it.
 	Value   []byte
 	Version uint64
 	// Expiry is when the record expires, in ms since 1970 by the shard's clock. Zero means never.
 	Expiry uint64
-	// Collection is the collection's ID, which is part of the engine keys of its nodes.
+	// Collection is the collection's ID. A large collection is spread over several records, whose engine keys contain
+	// this ID.
 	Collection uint64
 	Type       collection.Type
 }
 
 const (
-	stringFormat = 1 // u8 format, u64 version, uvarint expiry, value
-	headFormat   = 2 // u8 format, u64 version, uvarint expiry, u8 type, u64 collection ID, body
+	// stringFormat marks the record of a string. The layout is: u8 format, u64 version, uvarint expiry, value.
+	stringFormat = 1
+	// headFormat marks the record of a collection. The layout is: u8 format, u64 version, uvarint expiry, u8 type,
+	// u64 collection ID, body.
+	headFormat = 2
 )
 
-// IsHead reports whether the record, which may be nil, is that of a collection.
+// IsHead reports whether the record is a collection's top-level record (its head), rather than a string. It is false
+// for nil.
 func (r *Record) IsHead() bool { return r != nil && r.Type != collection.String }
 
 // Expired reports whether the record has expired at the given shard time.
 func (r *Record) Expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= now }
 
-// HasExpiredFields reports whether the record is a live hash with fields that must be reaped (C29).
+// HasExpiredFields reports whether the record is a hash with expired fields that must be removed (C29). It reports
+// false if the whole key has expired.
 func (r *Record) HasExpiredFields(now uint64) bool {
 	return r.Type == collection.Hash && !r.Expired(now) && r.Due() != 0 && r.Due() <= now
 }
 
-// Due is when the record or the first of its fields expires, 0 for never.
+// Due returns when the record expires, or 0 for never. If the record is a hash with a field that expires sooner, it
+// returns that earlier time.
 func (r *Record) Due() uint64 {
 	if r.Type != collection.Hash {
 		return r.Expiry
@@ -86,7 +94,7 @@ func ParseRecord(b []byte) (Record, error) {
 	return r, nil
 }
 
-// ErrNewerFormat marks data that a later version wrote. Such data is not corrupt.
+// ErrNewerFormat marks data that a later release of Miruvor wrote. Such data is not corrupt.
 var ErrNewerFormat = errors.New("written in a format of a later version; start that version again")
 
 // CheckFormat checks the format byte with which a stored value begins.

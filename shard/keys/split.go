@@ -5,9 +5,10 @@ import "github.com/miruvor/miruvor/shard/partition"
 // expiryHeadBytes is the number of bytes before the user key in a key of the expiry index.
 const expiryHeadBytes = 1 + 8
 
-// HashOf returns the hash that decides which child of a split gets an engine key (S7). Keys that belong to the whole
-// shard have no hash. Of these, the keys of the change history go to both children (S21), and fsm.Machine.Inherit
-// handles the rest.
+// HashOf returns the hash of an engine key. In a split, this hash decides which new shard gets the key (S7).
+//
+// Keys that belong to the whole shard have no hash, and HashOf reports false for them. A split copies the change
+// history to both new shards (S21). It leaves all other keys without a hash to fsm.Machine.Inherit.
 func HashOf(key []byte) (hash partition.Hash, hashed bool) {
 	switch {
 	case Data.Has(key):

@@ -6,10 +6,13 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// The keys under Txn. Hashes are big-endian u32.
+// The engine keys for transactions over several shards are:
 //
-//	't' 'd' + home's hash + ID   a decision; a split gives it to the child with that hash (X11)
-//	't' 'p' + ID + piece (u8)    a piece of a prepared part; a shard with one does not split
+//	't' 'd' + hash (u32, big endian) + ID   a decision to commit or abort
+//	't' 'p' + ID + piece number (u8)        a piece of a prepared transaction
+//
+// A decision is stored in the shard that owns its hash. In a split it follows that hash, like a user key (X11).
+// Prepared transactions need no hash, because a shard splits only when it has no prepared transaction.
 const (
 	decisionMark = 'd'
 	partMark     = 'p'
@@ -19,12 +22,14 @@ const (
 	partKeyBytes     = 2 + txnIDBytes + 1
 )
 
-// AppendDecision appends the key of the decision on an attempt at a transaction.
+// AppendDecision appends to b the engine key of a decision: the record of whether a transaction attempt has committed
+// or aborted. The argument "home" is a key hash, which selects the shard that makes the decision.
 func AppendDecision(b []byte, home partition.Hash, id [txnIDBytes]byte) []byte {
 	return append(binary.BigEndian.AppendUint32(append(b, byte(Txn), decisionMark), uint32(home)), id[:]...)
 }
 
-// ParseDecision decodes an engine key, if it is that of a decision.
+// ParseDecision decodes the engine key that stores whether a transaction has committed or aborted. It reports false
+// for any other key.
 func ParseDecision(key []byte) (home partition.Hash, id [txnIDBytes]byte, ok bool) {
 	if len(key) != decisionKeyBytes || !Txn.Has(key) || key[1] != decisionMark {
 		return 0, id, false
@@ -32,14 +37,14 @@ func ParseDecision(key []byte) (home partition.Hash, id [txnIDBytes]byte, ok boo
 	return partition.Hash(binary.BigEndian.Uint32(key[2:])), [txnIDBytes]byte(key[6:]), true
 }
 
-// AppendPart appends the engine key for one piece of a prepared transaction, which is stored in pieces numbered from
-// zero.
+// AppendPart appends to b an engine key for this shard's part of a prepared transaction. A part is stored in one or
+// more pieces, numbered from zero, and each piece has its own key.
 func AppendPart(b []byte, id [txnIDBytes]byte, piece uint8) []byte {
 	return append(append(append(b, byte(Txn), partMark), id[:]...), piece)
 }
 
-// ParsePart reports whether an engine key holds a piece of a prepared transaction, and returns the number of the
-// piece.
+// ParsePart reports whether an engine key stores this shard's part of a prepared transaction. A part can be spread
+// over several keys, numbered from zero. The result "piece" is this key's number.
 func ParsePart(key []byte) (piece uint8, ok bool) {
 	if len(key) != partKeyBytes || !Txn.Has(key) || key[1] != partMark {
 		return 0, false

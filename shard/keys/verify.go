@@ -5,17 +5,18 @@ import (
 	"fmt"
 )
 
-// maxDescribedBytes bounds what Describe shows of a key.
+// maxDescribedBytes is the number of bytes after which Describe truncates a key.
 const maxDescribedBytes = 128
 
-// IsCompared reports whether a verification compares the record under an engine key (R49). A verification compares
-// the users' data with its indexes and counters, the transactions and the applied state.
-// docs/internals/verification.md says why other records are left out. A change of this set needs a feature level.
+// IsCompared reports whether an engine key is included when replicas are compared with each other (R49). The
+// comparison covers user data with its indexes and counters, transactions, and the applied state.
+// docs/internals/verification.md says why other records are left out. Changing what is covered needs a new feature
+// level.
 func IsCompared(key []byte) bool {
 	return !History.Has(key) && !Session.Has(key) && (!Meta.Has(key) || bytes.Equal(key, State))
 }
 
-// Describe names the record under an engine key in printable text.
+// Describe returns a readable description of an engine key, for use in messages.
 func Describe(key []byte) string {
 	if k, ok := ParseTreeKey(key); ok {
 		hash, id := k.Owner()

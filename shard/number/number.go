@@ -1,5 +1,5 @@
-// Package number adds to numbers that are stored as text, for INCRBY, HINCRBY and their float forms.
-// The results are identical on every platform and build: it uses 64-bit integers and software floats.
+// Package number increments numbers that are stored as text, for INCRBY, HINCRBY and their float forms. It uses only
+// 64-bit integers and software floats, so the results are identical on every platform and build.
 //
 // The package has no state, and imports nothing from this module.
 package number
@@ -31,7 +31,8 @@ func ParseInteger(text []byte) (n int64, ok bool) {
 	return n, err == nil && string(strconv.AppendInt(canonical[:0], n, 10)) == string(text)
 }
 
-// AddInteger adds to the decimal integer in a value, and returns the sum as text and as a number.
+// AddInteger adds delta to a value that holds a decimal integer, and returns the sum as text and as a number. A
+// missing value counts as zero.
 func AddInteger(value []byte, exists bool, delta int64) ([]byte, int64, error) {
 	sum := int64(0)
 	if exists {
@@ -48,19 +49,20 @@ func AddInteger(value []byte, exists bool, delta int64) ([]byte, int64, error) {
 	return strconv.AppendInt(nil, sum, 10), sum, nil
 }
 
-// Floats have the mantissa and the range of an x87 long double, which is what
-// Redis computes with on most machines, so that results are alike.
+// Floats have the precision and the range of an x87 long double. Redis computes with that type on most machines, so
+// the results match those of Redis.
 const (
 	floatBits        = 64
 	floatDigits      = 17    // the most digits that a result has after the decimal point
 	maxFloatExponent = 16384 // a finite float is below 2 to this power
-	maxFloatPower    = 5000  // the largest decimal exponent that a text may have
-	// maxFloatText bounds the text of a float. It exceeds the longest result of formatFloat, so every stored sum
-	// can be parsed again.
+	maxFloatPower    = 5000  // the largest N that is accepted in an input such as "1eN"
+	// maxFloatText is the length in bytes of the longest text that is parsed as a float. It exceeds the longest
+	// result of formatFloat, so every stored sum can be parsed again.
 	maxFloatText = 5 << 10
 )
 
-// AddFloat adds to the decimal number in a value.
+// AddFloat adds delta to a value. Both are decimal numbers in text form, as is the result. A missing value counts as
+// zero.
 func AddFloat(value []byte, exists bool, delta []byte) ([]byte, error) {
 	sum := new(big.Float).SetPrec(floatBits)
 	if exists {

@@ -1,6 +1,5 @@
-// Package partition maps keys to shards: hash, range, table. Pure arithmetic,
-// no I/O, no locks. The only part of shard that routers and the placement
-// driver know.
+// Package partition maps keys to shards. A key has a hash, each shard owns a range of hashes, and a Table finds the
+// shard for a hash. The package does no I/O and takes no locks.
 package partition
 
 import (

@@ -18,7 +18,7 @@ type Table struct {
 	pieces []Piece // sorted by range
 }
 
-// NewTable checks that the pieces cover the hash space exactly once.
+// NewTable builds a Table from the shards' hash ranges. It fails unless every hash is in exactly one range.
 func NewTable(pieces []Piece) (*Table, error) {
 	sorted := slices.Clone(pieces)
 	slices.SortFunc(sorted, func(a, b Piece) int {
@@ -44,10 +44,10 @@ func NewTable(pieces []Piece) (*Table, error) {
 // Len is the number of shards.
 func (t *Table) Len() int { return len(t.pieces) }
 
-// At returns the i-th piece in the order of ranges.
+// At returns the i-th shard and its range, counting in the order of the ranges.
 func (t *Table) At(i int) Piece { return t.pieces[i] }
 
-// Find returns the position of the piece whose range contains h. The method At returns the piece itself.
+// Find returns the index of the shard whose range contains h. Pass it to Table.At to get the shard and its range.
 func (t *Table) Find(h Hash) int {
 	i, _ := slices.BinarySearchFunc(t.pieces, h, func(p Piece, h Hash) int {
 		switch {

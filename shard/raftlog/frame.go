@@ -6,19 +6,19 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Kind says how a frame changes a replica's persisted log.
+// Kind is the type of a Frame, which is one persisted change to a replica's Raft log.
 type Kind uint8
 
 const (
 	// Append adds entries, and overwrites the existing entries from the first new index on. It also replaces the hard
 	// state, unless the frame's hard state is empty.
 	Append Kind = iota + 1
-	// Image replaces the whole log: position, hard state and entries. Only this kind may lower the
-	// last index without a conflict.
+	// Image replaces the whole log: its start position, hard state and entries. Unlike Append, it can thus cut
+	// entries off the end of the log without writing others in their place.
 	Image
 	// Reset drops all entries. The log continues after the installed snapshot.
 	Reset
-	// Forget says that the replica is gone from this store.
+	// Forget means that the replica was deleted from this store, so its log is no longer needed.
 	Forget
 )
 
@@ -33,7 +33,8 @@ type Frame struct {
 	Generation uint32
 	Peer       ident.PeerID
 
-	// Base is the position before the first entry. Only frames of the kinds Image and Reset set it.
+	// Base is the position just before the log's first entry. It is set only if this Frame replaces the whole log,
+	// which the kinds Image and Reset do.
 	Base      Position
 	HardState raftpb.HardState // empty if the hard state is unchanged
 	Entries   []raftpb.Entry   // contiguous; never modified again
@@ -48,7 +49,7 @@ func (f *Frame) Bytes() int {
 	return n
 }
 
-// Persisted is a replica's persisted log: the result of replaying its frames.
+// Persisted is a replica's Raft log as it was read back from the store's log files.
 type Persisted struct {
 	Shard      ident.ShardID
 	Generation uint32

@@ -1,10 +1,10 @@
-// Package raftlog keeps one replica's Raft log and hard state in memory.
+// Package raftlog keeps one replica's Raft log and hard state in memory, and implements raft.Storage.
 //
-// It implements raft.Storage and returns a frame for every change. The store copies the frames
-// to its segments, so that the log survives the process.
+// Appending entries or installing a snapshot returns a Frame, which describes that change. The store writes the
+// frames to its segments, so that the log survives a restart of the process.
 //
-// A Log belongs to the replica's worker. The entry slices that it returns are never modified,
-// so other goroutines may read them.
+// A Log belongs to the replica's worker. The entry slices that it returns are never modified, so other goroutines may
+// read them.
 package raftlog
 
 import (
@@ -35,34 +35,36 @@ type Log struct {
 	conf    raftpb.ConfState // the configuration at the applied position
 }
 
-// New returns an empty log that starts at the applied position, with configuration conf. The parameter floor is a
-// lower bound on its term.
+// New returns an empty log that starts at the applied position, with the given membership. The initial Raft term is
+// the higher of applied.Term and the argument "floor".
 func New(shard ident.ShardID, generation uint32, peer ident.PeerID, applied Position, conf raftpb.ConfState, floor uint64) *Log {
 	return &Log{
 		shard: shard, generation: generation, peer: peer,
 		base:    applied,
 		applied: applied,
 		conf:    cloneConf(conf),
-		// An empty hard state would let terms run backwards, and etcd-raft panics on a commit index
-		// below the base (P-4).
+		// Initialize the hard state from the applied position. If it were left empty, its term would be lower than
+		// that of applied entries. Its commit index would also be below the start of the log, which makes etcd-raft
+		// panic (P-4).
 		hard: raftpb.HardState{Term: max(applied.Term, floor), Commit: applied.Index},
 	}
 }
 
-// Restore rebuilds the log of a replica that resumes its ID (R30). It fails if the persisted
-// log and the applied state are inconsistent.
+// Restore rebuilds the log of a replica that restarts with the same replica ID (R30). It fails if the persisted log
+// and the applied state are inconsistent.
 func Restore(persisted Persisted, applied Position, conf raftpb.ConfState, floor uint64) (*Log, error) {
 	l := New(persisted.Shard, persisted.Generation, persisted.Peer, applied, conf, floor)
 	if applied.Index+1 <= persisted.Base.Index {
 		return nil, fmt.Errorf("the log starts after %d, the state ends at %d", persisted.Base.Index, applied.Index)
 	}
-	// Clipped, so that append does not write into the caller's array.
+	// Clip the slice, so that a later append does not write into the caller's array.
 	l.base, l.entries = persisted.Base, slices.Clip(persisted.Entries)
 	if applied.Index > persisted.Last().Index {
-		// The applied state is ahead of the persisted log, so the log's entries are obsolete.
+		// Drop the persisted entries. They are obsolete, because the applied state is ahead of them all.
 		l.base, l.entries = applied, nil
 	} else if t := l.termOf(applied.Index); t != applied.Term {
-		// The log conflicts with the applied state, so a later leader has overwritten the log's entries.
+		// Drop the persisted entries, because they conflict with the applied state. A later leader must have replaced
+		// them.
 		l.base, l.entries = applied, nil
 	}
 	for i := range l.entries {
@@ -83,7 +85,7 @@ func Restore(persisted Persisted, applied Position, conf raftpb.ConfState, floor
 	return l, nil
 }
 
-// InitialState implements raft.Storage.
+// InitialState returns the hard state and the membership with which Raft starts. It implements raft.Storage.
 func (l *Log) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
 	return l.hard, cloneConf(l.conf), nil
 }
@@ -106,7 +108,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 	return l.entries[from:to:to], nil
 }
 
-// Term implements raft.Storage.
+// Term returns the term of the entry at index i. It implements raft.Storage.
 func (l *Log) Term(i uint64) (uint64, error) {
 	switch {
 	case i < l.base.Index:
@@ -117,14 +119,15 @@ func (l *Log) Term(i uint64) (uint64, error) {
 	return l.termOf(i), nil
 }
 
-// LastIndex implements raft.Storage.
+// LastIndex returns the index at which the log ends. It implements raft.Storage.
 func (l *Log) LastIndex() (uint64, error) { return l.Last().Index, nil }
 
-// FirstIndex implements raft.Storage.
+// FirstIndex returns the first index that has not been compacted. It implements raft.Storage.
 func (l *Log) FirstIndex() (uint64, error) { return l.base.Index + 1, nil }
 
-// Snapshot implements raft.Storage. It returns the current applied position and configuration, so that the snapshot's
-// configuration includes a follower that has just joined (P-10). The data is sent outside Raft (R25).
+// Snapshot implements raft.Storage. It returns only metadata, because the data is sent outside Raft (R25). The
+// position and membership are always the latest applied ones, because an older membership could lack a follower that
+// has just joined (P-10).
 func (l *Log) Snapshot() (raftpb.Snapshot, error) {
 	if l.applied.Index == 0 {
 		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
@@ -134,8 +137,9 @@ func (l *Log) Snapshot() (raftpb.Snapshot, error) {
 	}}, nil
 }
 
-// Install resets the log to a snapshot at p with configuration conf, and returns the Reset frame. It also replaces
-// the hard state, unless the given hard state is empty.
+// Install empties the log, so that it continues after a snapshot at position p with the given membership. It also
+// replaces the hard state, unless the given one is empty. It returns the record of this change that the store must
+// persist.
 func (l *Log) Install(p Position, conf raftpb.ConfState, hard raftpb.HardState) Frame {
 	invariant.True(p.Index > l.applied.Index, "raftlog: %v installs %d over the applied %d", l.peer, p.Index, l.applied.Index)
 	if !raft.IsEmptyHardState(hard) {
@@ -154,8 +158,8 @@ func (l *Log) Install(p Position, conf raftpb.ConfState, hard raftpb.HardState) 
 	}
 }
 
-// Append adds the hard state and entries of one Ready to the log, and returns the frame that the store must persist.
-// The caller must not modify the entries afterwards.
+// Append adds the hard state and entries of one raft.Ready to the log. It returns the record of this change that the
+// store must persist. The caller must not modify the entries afterwards.
 func (l *Log) Append(hard raftpb.HardState, entries []raftpb.Entry) Frame {
 	if !raft.IsEmptyHardState(hard) {
 		l.hard = hard
@@ -213,16 +217,16 @@ func (l *Log) Compact(index uint64) {
 		l.dead += s
 	}
 	l.base, l.entries = base, l.entries[n:]
-	// The array keeps dropped entries reachable. Copy the remaining entries to a new array once that frees a fifth
-	// of the memory.
+	// If dropped entries take over a fifth of the log's memory, copy the remaining entries to a new array. The
+	// garbage collector cannot free dropped entries while the old array refers to them.
 	if l.dead > max(l.bytes/4, 64<<10) {
 		l.entries = append([]raftpb.Entry(nil), l.entries...)
 		l.dead = 0
 	}
 }
 
-// CompactTo drops the oldest entries until the log fits the byte limit in the argument keep. It drops no entry whose
-// index is above the argument floor.
+// CompactTo drops the oldest entries until the log fits into "keep" bytes. It drops no entry whose index is above
+// "floor".
 func (l *Log) CompactTo(keep int, floor uint64) {
 	index, left := l.base.Index, l.bytes
 	for i := range l.entries {
@@ -235,9 +239,12 @@ func (l *Log) CompactTo(keep int, floor uint64) {
 	l.Compact(index)
 }
 
-// CutOwn drops the entries after the given index, if the replica may have appended them as leader. That is the case
-// if the replica voted for itself in its current term, and the last entry is of that term. CutOwn reports whether it
-// dropped any entries. The truncation is persisted with the next frame from Log.Image.
+// CutOwn drops the entries after the given index, and reports whether there were any. A leader calls it after being
+// removed from its group. With the longest log, it would otherwise refuse to vote for any successor. CutOwn changes
+// only memory; to persist the change, write the result of Log.Image.
+//
+// CutOwn does nothing unless the entries may be the replica's own. The replica must have voted for itself in its
+// current term, and its last entry must be of that term.
 func (l *Log) CutOwn(index uint64) bool {
 	if l.hard.Vote != uint64(l.peer) || l.Last().Term != l.hard.Term || index >= l.Last().Index {
 		return false
@@ -252,7 +259,7 @@ func (l *Log) CutOwn(index uint64) bool {
 	return true
 }
 
-// Image returns a frame that holds the whole log.
+// Image returns the whole log as a single record, a Frame, for the store to persist.
 func (l *Log) Image() Frame {
 	return Frame{
 		Kind: Image, Shard: l.shard, Generation: l.generation, Peer: l.peer,

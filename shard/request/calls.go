@@ -4,21 +4,24 @@ package request
 type Access uint8
 
 const (
-	// ClientRead and ClientWrite answer a client.
+	// ClientRead and ClientWrite are for requests that read or write data for a client, such as a get or a put.
 	ClientRead Access = iota + 1
 	ClientWrite
-	// Internal calls are steps of a larger operation, or waits. Their count does not measure the clients' traffic.
+	// Internal is for requests that are not counted as clients' reads or writes. Examples are eviction, waiting for a
+	// key to change, and the cleanup after a transaction.
 	Internal
 )
 
-// Call says how one type of request is presented to users.
+// Call gives the user-facing name of one type of request, and classifies it as a read, a write or internal work.
 type Call struct {
-	// Shown is the name that users see. It names a command or API call, because users do not know the internal steps.
+	// Shown is the name that users see. For an internal step such as "scan_page", it is the name of the whole API
+	// call, "scan".
 	Shown  string
 	Access Access
 }
 
-// calls has a row for each name that the function Name can return. A test fails if a row is missing.
+// calls says how each type of request is presented to users. A test checks that it has an entry for every name that
+// the function Name can return.
 var calls = map[string]Call{
 	"get":         {"get", ClientRead},
 	opReadName:    {"collection_read", ClientRead},
@@ -38,7 +41,8 @@ var calls = map[string]Call{
 	"collection":      {"collection_write", ClientWrite},
 	"batch_write":     {"batch_write", ClientWrite},
 	"delete_page":     {"delete_range", ClientWrite},
-	"txn":             {"txn", ClientWrite}, // routers also count the read-only transactions separately
+	// A transaction counts as a write even if it only reads. Routers have a separate count of read-only transactions.
+	"txn": {"txn", ClientWrite},
 
 	"feed_page":   {"watch", Internal},
 	"wait":        {"blocking_read", Internal},
@@ -56,6 +60,6 @@ var calls = map[string]Call{
 	"txn_forget":  {"txn", Internal},
 }
 
-// CallOf returns the Call for a request name, as the function Name returns it. For any other string it returns the
-// zero Call.
+// CallOf says how requests with the given name, such as "scan_page", are presented to users. For an unknown name it
+// returns the zero Call.
 func CallOf(name string) Call { return calls[name] }

@@ -9,15 +9,17 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file has the functions that the table in kinds.go uses for collections: for their ops in gets and writes,
-// and for the kinds of requests that only collections need.
+// This file has the functions for collections that the table in kinds.go uses. Some handle ops within gets and
+// writes. Others handle the kinds of request that only collections need.
 
-// opReadName is what the function Name returns for a get that runs an op on a collection.
+// A read of a collection, such as HGET, is sent as a get request that carries an op. Metrics and logs show such a
+// request under opReadName.
 const opReadName = "collection_read"
 
-// hasInternals reports whether a request of a public kind uses something that only routers may send: an encoded
-// op, the read of a collection's head, or an unconfirmed read (X23). The formats of ops and heads can change
-// with the feature level, so they are no interface for clients (C23).
+// hasInternals reports whether a get, write, batch or Txn uses a feature that is reserved for routers:
+//   - It has an encoded op, or reads a collection's raw record. These encodings can change with the feature level, so
+//     clients must not depend on them (C23).
+//   - It has a read that skips the leadership check (X23).
 func hasInternals(r *kvpb.Request) bool {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_Get:
@@ -42,7 +44,8 @@ func isInternalTxnOp(op *kvpb.TxnOp) bool {
 	return isInternalGet(op.GetGet()) || isOp(op.GetWrite().GetGeneric())
 }
 
-// HasOps reports whether a batch or a Txn has an op, and so needs level.Collections.
+// HasOps reports whether a batch or a Txn contains an op on a collection, and so needs the feature level
+// level.Collections.
 func HasOps(r *kvpb.Request) bool {
 	hasOp := func(op *kvpb.TxnOp) bool { return len(op.GetGet().GetOp()) > 0 || isOp(op.GetWrite().GetGeneric()) }
 	return slices.ContainsFunc(r.GetTxn().GetThenOps(), hasOp) || slices.ContainsFunc(r.GetTxn().GetElseOps(), hasOp) ||
@@ -62,7 +65,7 @@ func deletesOrExpires(call write.Call) bool {
 	return addsNoData(call) || w.Op == command.Expire || w.Growth() == write.AddsMetadata
 }
 
-// The functions for requests of the kind FetchNodes.
+// The functions for requests of the kind FetchNodes, which read parts of a large collection.
 
 func fetchNodesKey(r *kvpb.Request) []byte { return r.GetFetchNodes().GetKey() }
 func nodesValueBytes(r *kvpb.Response) int { return r.GetFetchNodes().SizeVT() }
@@ -71,6 +74,6 @@ func nodesValueBytes(r *kvpb.Response) int { return r.GetFetchNodes().SizeVT() }
 
 func waitKey(r *kvpb.Request) []byte { return r.GetWait().GetKey() }
 
-// The functions for requests of the kind PinGet.
+// The functions for requests of the kind PinGet, which read one key from a consistent snapshot.
 
 func pinGetValueBytes(r *kvpb.Response) int { return len(r.GetPinGet().GetValue()) }

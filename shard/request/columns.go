@@ -9,7 +9,7 @@ import (
 
 // This file has the functions that the table in kinds.go uses, grouped by kind of request.
 
-// Shared by several kinds.
+// Each function below is shared by several rows of the table in kinds.go.
 
 func always(*kvpb.Request) bool                            { return true }
 func never(*kvpb.Request) bool                             { return false }
@@ -123,11 +123,11 @@ func omitTxnValues(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 func pageStale(r *kvpb.Request) *kvpb.Stale { return r.GetScanPage().GetStale() }
 func pageValueBytes(r *kvpb.Response) int   { return r.GetScanPage().SizeVT() }
 
-// The functions for requests of the kind PinPage.
+// The functions for requests of the kind PinPage, which scan a consistent snapshot.
 
 func pinValueBytes(r *kvpb.Response) int { return r.GetPinPage().SizeVT() }
 
-// The functions for requests of the kind FeedPage.
+// The functions for requests of the kind FeedPage, which read a shard's changes for watches.
 
 func feedValueBytes(r *kvpb.Response) int { return len(r.GetFeedPage().GetChanges()) }
 

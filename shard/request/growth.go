@@ -20,8 +20,8 @@ func GrowingWrites(r *kvpb.Request) iter.Seq[*write.Write] {
 	}
 }
 
-// AddedByDeliveries returns an upper bound on the bytes that a request has added to streams by delivering entries to
-// consumers.
+// AddedByDeliveries returns an upper bound on the bytes that a request has added to streams with commands such as
+// XREADGROUP. These commands add data, because a stream records which consumer has received each entry.
 func AddedByDeliveries(r *kvpb.Request, got *kvpb.Response) (bytes int) {
 	answers := answersOf(got)
 	for i, call := range callsOf(r, write.Branch(TxnOf(r), txnResponseOf(got))) {
@@ -32,7 +32,9 @@ func AddedByDeliveries(r *kvpb.Request, got *kvpb.Response) (bytes int) {
 	return bytes
 }
 
-// callsOf returns the writes of a batch, the given ops of a Txn, or else the request itself.
+// callsOf breaks a request up into its individual writes. For a batch, these are the batch's items. For a
+// transaction, the caller passes the operations in "ops", and gets one element for each. Any other request is
+// returned as the only element.
 func callsOf(r *kvpb.Request, ops []*kvpb.TxnOp) (calls []write.Call) {
 	for _, w := range r.GetBatchWrite().GetWrites() {
 		calls = append(calls, w)
@@ -46,7 +48,8 @@ func callsOf(r *kvpb.Request, ops []*kvpb.TxnOp) (calls []write.Call) {
 	return calls
 }
 
-// answersOf returns the answers in the response to a batch or a Txn, or else the response itself.
+// answersOf lists the single answers in the response to a batch or a Txn. Any other response is returned as the only
+// element.
 func answersOf(r *kvpb.Response) (answers []write.Answer) {
 	for _, a := range r.GetBatchWrite().GetAnswers() {
 		answers = append(answers, a)

@@ -21,15 +21,17 @@ import (
 type Kind uint8
 
 const (
-	// Unknown has no operation that this build knows. Routers and stores refuse it.
+	// Unknown is a request whose operation is missing, or unknown to this build. Routers and stores refuse it.
 	Unknown Kind = iota
-	// Get reads one key, or runs an op that only reads its collection.
+	// Get reads one key, or runs a read-only op on the collection in that key.
 	Get
-	// Write is any operation on one key; package write tells them apart.
+	// Write is any write of one key, such as a put or a delete. The package "write" handles the individual
+	// operations.
 	Write
 	// BatchWrite is a list of writes. A router splits it by shard.
 	BatchWrite
-	// Txn runs one of two branches on keys of one hash.
+	// Txn is a transaction as in etcd: it checks comparisons, and then runs its "then" or its "else" operations. All
+	// its keys must have the same hash.
 	Txn
 	// ScanPage reads the next records of one shard, for a scan.
 	ScanPage
@@ -37,39 +39,45 @@ const (
 	DeletePage
 	// FeedPage reads the next changes of one shard, for watches.
 	FeedPage
-	// LargeTxn is a Txn on any keys of one shard, with higher limits on its size (X16).
+	// LargeTxn is a transaction within one shard. Unlike in a Txn, its keys may have different hashes, and its size
+	// limits are higher (X16).
 	LargeTxn
-	// TxnPrepare locks and stores one shard's part of a transaction (X3).
+	// TxnPrepare is the first step of a transaction over several shards. It locks the transaction's keys in one
+	// shard, and stores the operations that this shard is to run later (X3).
 	TxnPrepare
-	// TxnDecide commits a transaction in the shard that decides it, called its home (X4).
+	// TxnDecide is the commit point of a transaction over several shards. It goes to the one shard that records
+	// whether the transaction commits, which is called the transaction's home (X4).
 	TxnDecide
 	// TxnFinish executes or drops the part of a transaction that TxnPrepare has stored in one shard (X5).
 	TxnFinish
-	// TxnAbort asks a transaction's deciding shard for its decision, and aborts the transaction if there is none
-	// (X7).
+	// TxnAbort aborts a transaction over several shards, unless it is already decided, and returns the decision. It
+	// goes to the shard that records whether the transaction commits (X7).
 	TxnAbort
-	// TxnForget deletes the commit decisions of transactions that all their shards have finished (X8).
+	// TxnForget deletes stored commit decisions. A decision is no longer needed once every shard of its transaction
+	// has finished (X8).
 	TxnForget
-	// Fetch reads keys of one shard, together with versions that show later whether they have changed (X12).
+	// Fetch reads several keys of one shard. It also returns versions, with which a later commit can check that the
+	// keys have not changed (X12).
 	Fetch
 	// OpenTxns lists the prepared transactions and the stored commit decisions of one shard.
 	OpenTxns
 	// CutStep is one shard's step in making, keeping or releasing a cut: a consistent snapshot of the cluster.
 	CutStep
-	// PinPage is like ScanPage, but reads the shard as it was at a cut, which is a consistent snapshot of the
-	// cluster.
+	// PinPage is like ScanPage, but reads from a pin: one shard's part of a consistent snapshot of the cluster.
 	PinPage
-	// PinGet is like Get, but reads from a consistent snapshot of the cluster.
+	// PinGet is like Get, but reads from a pin: one shard's part of a consistent snapshot of the cluster.
 	PinGet
-	// FetchNodes reads nodes of a collection, for a router that runs an op (C14).
+	// FetchNodes reads nodes of the tree in which a large collection is stored. With these nodes, a router can run an
+	// op locally instead of on the store (C14).
 	FetchNodes
-	// Wait is answered when a key has changed (C19).
+	// Wait is a long poll: the store answers it when the given key has changed (C19).
 	Wait
-	// SetMode sets or reads the mode of one shard (B12).
+	// SetMode sets or reads whether one shard is writable, read-only or part of a standby cluster (B12).
 	SetMode
-	// Counters reads the keys and bytes that one shard holds of some namespaces (R54).
+	// Counters returns how many keys and bytes the given namespaces have in one shard (R54).
 	Counters
-	// Evict reports the size of a namespace in one shard, and removes keys of a cache (R58).
+	// Evict removes keys from a namespace that is used as a cache, and reports the namespace's size. It acts on one
+	// shard (R58).
 	Evict
 
 	// NumKinds is the length of a table with one row for each Kind.
@@ -188,15 +196,20 @@ func kindOfResponse(r *kvpb.Response) Kind {
 	return Unknown
 }
 
-// row defines one Kind. Each field is documented at the exported function of the same name in request.go. Every row
-// sets every function field, so a new kind inherits no behaviour by omission.
+// row describes how one Kind of request is handled. Most fields are explained at the exported function of the same
+// name, such as Key for the field "key". Every row must set all its functions, so that a new kind gets no behaviour
+// by accident.
 type row struct {
 	name string
-	// public says that clients may send this kind. The other kinds are steps of larger calls, and pass only between
-	// routers and stores. A client that sent such a step would bypass the checks of the larger call.
+	// public is true if clients may send this kind of request. The other kinds are internal steps, such as one page
+	// of a scan, which routers send to stores. A client that sent a step directly would bypass the router's checks of
+	// the whole call.
 	public bool
 	isRead bool
-	// resolves and needsSync are the results of the functions Resolves and NeedsSync in txn_columns.go.
+	// These two flags concern transactions over several shards:
+	//   - "resolves": the request completes an open transaction, and so is exempt from the limits on requests in
+	//     flight.
+	//   - "needsSync": a store must not answer before the request is durable.
 	resolves, needsSync bool
 
 	check       func(*kvpb.Request) *kvpb.ErrorDetail
@@ -221,7 +234,7 @@ var kinds = [NumKinds]row{
 		check: checkGet, key: getKey, writes: never, onlyDeletes: never, stale: getStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: getValueBytes, omitValues: failRead,
 	},
-	Write: { // has no name here, because Name uses the name of the write's operation
+	Write: { // This row has no name, because each write is named after its operation, such as "put".
 		public: true,
 		check:  checkWrite, key: writeKey, writes: always, onlyDeletes: writeOnlyDeletes, stale: neverStale, parts: noParts,
 		matches: writeMatches, valueBytes: writeValueBytes, omitValues: omitPrevious,
@@ -281,7 +294,9 @@ var kinds = [NumKinds]row{
 		check: checkLargeTxn, key: largeTxnKey, writes: txnWrites, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
 		matches: largeTxnMatches, valueBytes: txnValueBytes, omitValues: omitTxnValues,
 	},
-	TxnPrepare: { // if the response's values are dropped, the router aborts
+	// The response to a TxnPrepare can contain values. If they exceed the router's memory budget, failRead turns the
+	// response into an error, and the router aborts the transaction.
+	TxnPrepare: {
 		name: "txn_prepare", needsSync: true,
 		check: noCheck, key: noKey, writes: always, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
 		matches: alwaysMatches, valueBytes: prepareValueBytes, omitValues: failRead,
@@ -291,7 +306,9 @@ var kinds = [NumKinds]row{
 		check: noCheck, key: noKey, writes: always, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
 		matches: alwaysMatches, valueBytes: decisionValueBytes, omitValues: omitDecisionValues,
 	},
-	TxnFinish: { // the data that it writes was already admitted with the TxnPrepare
+	// For TxnFinish, onlyDeletes is true, so that even an almost full store accepts it. The store has already
+	// accepted the transaction's data with the TxnPrepare.
+	TxnFinish: {
 		name: "txn_finish", resolves: true, needsSync: true,
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
@@ -306,12 +323,16 @@ var kinds = [NumKinds]row{
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},
-	SetMode: { // a repetition changes nothing
+	// SetMode changes the shard, but its "writes" is false. The request is safe to apply twice, so it needs no
+	// protection against retries.
+	SetMode: {
 		name:  "set_mode",
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},
-	Evict: { // the request holds no log command: the leader builds the commands itself
+	// This kind counts as a read, because the request itself does not go into the Raft log. The leader proposes the
+	// deletions as separate commands.
+	Evict: {
 		name: "evict", isRead: true,
 		check: noCheck, key: noKey, writes: never, onlyDeletes: never, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,

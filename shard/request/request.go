@@ -31,8 +31,8 @@ func Names() []string {
 	return names
 }
 
-// Check refuses a client's request if it is incomplete, exceeds a limit, or has a kind or a part that
-// only routers may send.
+// Check refuses a client's request if it is incomplete, exceeds a limit, or uses anything that is reserved for
+// routers.
 func Check(r *kvpb.Request) *kvpb.ErrorDetail {
 	if hasInternals(r) {
 		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "ops and heads of collections are internal: use the Redis protocol, or Dump and Load")
@@ -40,8 +40,11 @@ func Check(r *kvpb.Request) *kvpb.ErrorDetail {
 	return CheckOwn(r)
 }
 
-// CheckOwn is like Check, for a request that the router has built itself. Such a request may contain ops, and may ask
-// for the head records of collections.
+// CheckOwn validates a request that comes from the router's own code, not directly from a client. Unlike Check, it
+// allows the features that are reserved for routers:
+//   - ops on collections,
+//   - reads of a collection's raw record, and
+//   - reads that skip the leadership check.
 func CheckOwn(r *kvpb.Request) *kvpb.ErrorDetail {
 	kind := &kinds[KindOf(r)]
 	switch {
@@ -56,22 +59,23 @@ func CheckOwn(r *kvpb.Request) *kvpb.ErrorDetail {
 // CheckKey refuses a key that is empty or too long.
 func CheckKey(key []byte) *kvpb.ErrorDetail { return write.Refusal(command.CheckKey(key)) }
 
-// Key returns the key whose shard serves the request. It is nil if the sender chooses the shard.
+// Key returns the key by which the request is routed to a shard. It returns nil for requests that the sender
+// addresses to a shard directly.
 func Key(r *kvpb.Request) []byte { return kinds[KindOf(r)].key(r) }
 
 // IsRead reports whether a store serves the request without the Raft log. A transaction that only reads still passes
 // through the log (T4).
 func IsRead(r *kvpb.Request) bool { return kinds[KindOf(r)].isRead }
 
-// Writes reports whether applying the request twice could differ from once. Such a request is
-// retried only in a session.
+// Writes reports whether a request is a write that must not be applied twice. Such a request is retried only in a
+// session, which lets the shard detect the duplicate.
 func Writes(r *kvpb.Request) bool { return kinds[KindOf(r)].writes(r) }
 
-// OnlyDeletes reports whether a request that passes through the log adds no data. A store accepts such a request even
-// if its disk is almost full.
+// OnlyDeletes reports whether a request adds no data, so that a store accepts it even if its disk is almost full. It
+// applies only to requests that go through the Raft log.
 func OnlyDeletes(r *kvpb.Request) bool { return kinds[KindOf(r)].onlyDeletes(r) }
 
-// Stale returns how old the state may be that a read sees. Nil means that only the leader may answer.
+// Stale returns the maximum age of the data that a read accepts. Nil means that only the leader may answer.
 func Stale(r *kvpb.Request) *kvpb.Stale { return kinds[KindOf(r)].stale(r) }
 
 // Unconfirmed reports whether a leader may answer a read without asking its followers (X23).
@@ -79,8 +83,9 @@ func Unconfirmed(r *kvpb.Request) bool {
 	return r.GetGet().GetUnconfirmed() || r.GetFetch().GetUnconfirmed()
 }
 
-// Parts counts the operations and comparisons in a batch or transaction. The first result counts all of them, and the
-// second is the most that can run. Both are zero for kinds without parts.
+// Parts counts the operations and comparisons in a batch or transaction. The first result counts all of them. The
+// second leaves out the shorter of a transaction's "then" and "else" branches, because only one branch runs. Both are
+// zero for kinds such as Get, which have no list of operations.
 func Parts(r *kvpb.Request) (all, run int) { return kinds[KindOf(r)].parts(r) }
 
 // Matches reports whether a response is of the request's kind and has a result for each operation.
@@ -89,16 +94,18 @@ func Matches(r *kvpb.Request, got *kvpb.Response) bool {
 	return kind == kindOfResponse(got) && kinds[kind].matches(r, got)
 }
 
-// ValueBytes returns the size of the stored data in a response. Memory budgets charge the response by this size.
+// ValueBytes returns the size of the stored data in a response. This size is what counts against memory limits.
 func ValueBytes(r *kvpb.Response) int { return kinds[kindOfResponse(r)].valueBytes(r) }
 
-// OmitValues drops the stored data from a response for which there is no memory. A read then fails with the error
-// from the callback. A write has taken effect, so its response loses only the previous values.
+// OmitValues drops the values from a response, when the router lacks the memory to hold them. A read then fails, with
+// an error made by the given function. A write has already taken effect, so it still succeeds, but without the keys'
+// previous values.
 func OmitValues(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 	kinds[kindOfResponse(r)].omitValues(r, why)
 }
 
-// OnlyDeletesOrExpires is OnlyDeletes, but also allows writes that set a TTL.
+// OnlyDeletesOrExpires reports whether a request adds no data, like OnlyDeletes. It also returns true for writes that
+// only set a key's TTL.
 func OnlyDeletesOrExpires(r *kvpb.Request) bool {
 	switch t := TxnOf(r); {
 	case t != nil:

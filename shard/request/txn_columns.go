@@ -8,7 +8,8 @@ import (
 
 // This file has the functions that the table in kinds.go uses for transactions, in one shard and over several.
 
-// Hash returns the hash whose shard serves a request that has no key (X11).
+// Hash returns the hash by which to route a transaction step that has no key. The request goes to the shard that owns
+// this hash (X11).
 func Hash(r *kvpb.Request) (hash partition.Hash, ok bool) {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_TxnFinish:
@@ -24,10 +25,11 @@ func Hash(r *kvpb.Request) (hash partition.Hash, ok bool) {
 }
 
 // Resolves reports whether a request completes an open transaction. Such a request is exempt from the limits on
-// requests in flight, because requests that wait for the transaction may have used up those limits (X8).
+// requests in flight, to avoid a deadlock. All slots could be taken by requests that are waiting for this very
+// transaction (X8).
 func Resolves(r *kvpb.Request) bool { return kinds[KindOf(r)].resolves }
 
-// NeedsSync reports whether a store answers a request only once its entry is durable (X22).
+// NeedsSync reports whether a store must delay its response until the request's log entry is durable (X22).
 func NeedsSync(r *kvpb.Request) bool { return kinds[KindOf(r)].needsSync }
 
 // TxnOf returns the comparisons and operations in a Txn, LargeTxn, TxnPrepare or TxnDecide, and nil
@@ -46,12 +48,14 @@ func TxnOf(r *kvpb.Request) *kvpb.TxnRequest {
 	return nil
 }
 
-// The functions for requests of the kind LargeTxn.
+// The functions below fill the row for LargeTxn in the table in kinds.go.
 
 func checkLargeTxn(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckLargeTxn(r.GetLargeTxn()) }
 
 func largeTxnKey(r *kvpb.Request) []byte {
-	if ranges := r.GetLargeTxn().GetRanges(); len(ranges) > 0 { // a transaction may consist only of ranges
+	// If the transaction has conditions on key ranges, route it by the first range. Such a transaction might not
+	// contain any single key to route by.
+	if ranges := r.GetLargeTxn().GetRanges(); len(ranges) > 0 {
 		return ranges[0].GetFirst()
 	}
 	return txnKey(r)
@@ -74,7 +78,7 @@ func txnResponseOf(r *kvpb.Response) *kvpb.TxnResponse {
 	return r.GetTxn()
 }
 
-// The functions for requests of the kinds TxnPrepare, TxnDecide and TxnAbort.
+// The functions below fill the rows for TxnPrepare, TxnDecide and TxnAbort in the table in kinds.go.
 
 func prepareValueBytes(r *kvpb.Response) int {
 	return branchValueBytes(r.GetTxnPrepare().GetThenBranch()) + branchValueBytes(r.GetTxnPrepare().GetElseBranch())

@@ -1,10 +1,9 @@
-// Package shardtest is a whole Raft group in one goroutine, driven by scenes
-// of text. The replicas, machines and logs are the product's own; what lies
-// around them (workers, appliers, the record of votes, segments, the network)
-// is here in its simplest form and can be held back line by line.
+// Package shardtest runs a whole Raft group in one goroutine, driven by test scripts. It uses the real replicas,
+// state machines and logs. Workers, appliers, the storage of votes and logs, and the network are minimal fakes, which
+// a script can pause.
 //
-// A scene is a datadriven file. The lines above ---- run in order, then the group runs until
-// it is idle. The expected output follows:
+// A script is a datadriven file. The commands above ---- run in order, and then the group runs until it is idle. The
+// expected output follows:
 //
 //	put a=1 via 1
 //	put b=2 via 1
@@ -12,8 +11,7 @@
 //	put a: version 1|1
 //	put b: version 1|2
 //
-// What is posted in one block is one turn of the replica. Time passes only by
-// ticks. The verbs:
+// A replica gets all requests of one such block in the same turn. Time passes only by ticks. The commands are:
 //
 //	group 3 [rounds=2]                replicas 1..3 of shard 7
 //	elect 3                           3 campaigns now, by its leader's consent

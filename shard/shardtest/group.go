@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Every test group uses this shard ID and this generation. Its terms begin at 1.
+// Every test group uses this shard ID and this generation. Raft terms in this generation begin at 1.
 const (
 	theShard   = ident.ShardID(7)
 	generation = 1
@@ -28,16 +28,20 @@ type Group struct {
 	clock   uint64
 
 	flight []shard.Message // the messages in transit, in the order sent
-	cut    map[link]bool   // partitioned: messages are lost
+	cut    map[link]bool   // the links that a network partition has cut; their messages are lost
 	held   map[hold]bool
 
-	output strings.Builder // output of the current block
+	output strings.Builder // what the current block of commands in the test file has printed
 }
 
 // link is one direction between two members.
 type link struct{ from, to int }
 
-// hold names something that a test has paused: the messages of a link, or the turns, applies or votes of a member.
+// hold names one activity that a test has paused. The field "what" is one of:
+//   - "messages": the delivery of messages from one member to another
+//   - "turns": a member's Raft processing
+//   - "applies": a member's applying of entries
+//   - "votes": a member's syncing of votes
 type hold struct {
 	what string
 	link
@@ -66,14 +70,15 @@ func NewGroup(n int, c shard.Config) (*Group, error) {
 
 func (g *Group) say(format string, args ...any) { fmt.Fprintf(&g.output, format+"\n", args...) }
 
-// member is one replica with what its store would hold for it.
+// member is one replica of the test group, together with the storage and queues that a real store would provide for
+// it.
 type member struct {
 	number int
 	lives  uint64
 
 	// These fields survive a crash.
 	engine *mem.Engine
-	kept   raftlog.Persisted // the log that results from all persisted frames
+	kept   raftlog.Persisted // the Raft log as the member has persisted it
 
 	// These fields are lost in a crash.
 	replica *shard.Replica
@@ -81,10 +86,10 @@ type member struct {
 	out     shard.Outbox
 	applies []shard.Apply
 	votes   []shard.Vote
-	pending int // requests without a response
+	pending int // the number of requests that this member has not answered yet
 }
 
-// newMember initializes the member's space at index 1.
+// newMember creates a member whose data is empty, and whose log starts at index 1.
 func newMember(number int, conf raftpb.ConfState) (*member, error) {
 	m := &member{number: number, engine: mem.New(mem.Options{})}
 	space, err := m.engine.CreateSpace()
@@ -132,7 +137,7 @@ func (m *member) start(c shard.Config, resumed bool) error {
 	return nil
 }
 
-// crash kills the process. The engine and the frames survive.
+// crash simulates a crash of the member's process. The engine's data and the persisted Raft log survive.
 func (m *member) crash() {
 	m.engine = m.engine.ProcessCrash()
 	m.replica, m.machine = nil, nil
@@ -171,7 +176,7 @@ func (g *Group) waiting() int {
 	return n
 }
 
-// persist does what a store's segments do with a frame.
+// persist stands in for a write to a store's Raft log files. It applies the log update f to m.kept.
 func (m *member) persist(f raftlog.Frame) {
 	if f.Kind == raftlog.Image {
 		m.kept.Base, m.kept.HardState = f.Base, f.HardState

@@ -10,13 +10,15 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// instruct gives a member an instruction of the placement driver. The line is one of
+// instruct runs a test command that gives a member an instruction, as the placement driver would. The forms are:
 //
-//	remove 3 under 5.1 [on 7] via 1   also promote and demote; 7 is the index
-//	                                  of the configuration, the applied one if
-//	                                  it is left out
+//	remove 3 under 5.1 [on 7] via 1
 //	fence 5.2 via 1
 //	transfer to 2 via 1
+//
+// The first form tells member 1 to remove member 3. The verbs promote and demote have the same form. 5.1 is the
+// instruction's fence: the driver's term and a number. The optional 7 is the log index of the expected Raft
+// configuration, which defaults to the applied configuration.
 func (g *Group) instruct(words []string) error {
 	n := len(words)
 	if n < 4 || words[n-2] != "via" {

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Each inspection first runs the group until it is idle.
+// This file has the test commands that print the group's state. Each of them first runs the group until it is idle.
 
 // status prints a replica's status.
 func (g *Group) status(m *member) error {

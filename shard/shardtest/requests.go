@@ -55,7 +55,7 @@ func (g *Group) get(m *member, key string) {
 	}})
 }
 
-// read looks the key up in what the member has applied.
+// read looks up a key in the member's engine, and returns the result as text for the test's output.
 func (m *member) read(q *shard.Read, key string) string {
 	if q.Failure != nil {
 		return failure(q.Failure)

@@ -11,10 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// maxRounds bounds how long a group may keep itself busy without time passing.
+// maxRounds bounds the iterations of Group.run, in case the group never becomes idle.
 const maxRounds = 1000
 
-// run steps all parts of the group that the test has not paused, until the group is idle.
+// The method "run" delivers messages and lets the replicas work, until the group is idle. It skips any activity that
+// the test has paused.
 func (g *Group) run() error {
 	for range maxRounds {
 		moved := g.deliver()
@@ -82,7 +83,8 @@ func (g *Group) record(m *member) bool {
 	return true
 }
 
-// apply acts as the member's applier. It applies all waiting entries in one batch, and responds after the commit.
+// apply applies all of a member's waiting entries, as a store would. It writes them to the engine in one batch, and
+// then answers their requests.
 func (g *Group) apply(m *member) (bool, error) {
 	if g.holds("applies", m.number) || len(m.applies) == 0 {
 		return false, nil

@@ -16,7 +16,7 @@ import (
 // output.
 func Run(t *testing.T, dir string) {
 	datadriven.Walk(t, dir, func(t *testing.T, path string) {
-		// Election jitter comes from crypto/rand (P-18).
+		// Make crypto/rand deterministic, because Raft draws its random election timeouts from it (P-18).
 		cryptotest.SetGlobalRandom(t, 1)
 		var s scene
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
@@ -25,7 +25,8 @@ func Run(t *testing.T, dir string) {
 	})
 }
 
-// lines gives the lines of a block back as they were written.
+// lines returns the command lines of one datadriven test case. It reassembles the first line, which the parser has
+// split into a command and arguments.
 func lines(d *datadriven.TestData) []string {
 	first := d.Cmd
 	for _, a := range d.CmdArgs {
@@ -40,7 +41,7 @@ func lines(d *datadriven.TestData) []string {
 // scene is the state of a test file that is being run.
 type scene struct{ group *Group }
 
-// play runs a block and returns its output.
+// play runs the command lines of one test case, and returns what they print.
 func (s *scene) play(block []string) string {
 	for _, line := range block {
 		words := strings.Fields(line)
@@ -109,7 +110,7 @@ func (s *scene) begin(words []string) error {
 	return err
 }
 
-// each applies a verb to every member that the line names.
+// each runs a test script's command, such as "crash", on each of the named members.
 func (g *Group) each(verb string, names []string) error {
 	members, err := g.some(names)
 	if err != nil {
@@ -191,7 +192,7 @@ func (g *Group) wait(words []string) error {
 	return nil
 }
 
-// partition cuts all links between the sides, such as 1 | 2 3.
+// partition simulates a network partition. The words "1 | 2 3", for example, separate member 1 from members 2 and 3.
 func (g *Group) partition(words []string) error {
 	clear(g.cut)
 	side, sideOf := 0, map[int]int{}
@@ -214,8 +215,9 @@ func (g *Group) partition(words []string) error {
 	return nil
 }
 
-// holdOrRelease runs the verbs hold and release, which pause and resume part of the group. The words are "messages
-// 1->2 ..." or "turns|applies|votes 1 ...".
+// holdOrRelease runs a test script's commands "hold" and "release", which pause and resume an activity. For example,
+// "hold messages 1->2" pauses the messages from member 1 to member 2. "hold applies 1 3" stops members 1 and 3 from
+// applying entries. "turns" and "votes" can be held like "applies".
 func (g *Group) holdOrRelease(held bool, words []string) error {
 	if len(words) < 2 {
 		return fmt.Errorf("hold or release what of whom?")

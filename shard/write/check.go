@@ -31,7 +31,7 @@ func (w *Write) Check() *kvpb.ErrorDetail {
 	return nil
 }
 
-// isEmpty reports whether a condition tests nothing, as absent=false does.
+// isEmpty reports whether a condition tests nothing. An example is a condition whose field Absent is set to false.
 func isEmpty(c *kvpb.Condition) bool {
 	switch c.GetIs().(type) {
 	case *kvpb.Condition_Version, *kvpb.Condition_Value:

@@ -12,23 +12,25 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// An op on a collection travels as opaque bytes. An op that writes is sent as a GenericWrite, and a read-only op as a
-// get. Routing, rights, locks, batches and transactions therefore need no code for ops.
+// Requests carry an op on a collection, such as HSET, as opaque bytes. An op that writes is wrapped in a
+// kvpb.GenericWrite, and a read-only op in a kvpb.GetRequest. Routing, permissions, locks, batches and transactions
+// can thus treat ops like any other write or get.
 
 // OpRead returns the request for an encoded op that only reads.
 func OpRead(key, op []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, Op: op}}}
 }
 
-// OpWrite returns the request for an encoded op that may write. With a checksum other than zero, the
-// op is refused unless its reply has that checksum, and the reply is not returned (C15).
+// OpWrite returns the request for an encoded op that may change a collection. The checksum is normally zero. A caller
+// that has already computed the op's reply passes the checksum of that reply. The shard then sends no reply back. It
+// only checks that its own reply is the same, and refuses the op if not (C15).
 func OpWrite(key, op []byte, checksum uint64) *kvpb.Request {
 	generic := &kvpb.GenericWrite{Op: uint32(command.Collection), Key: key, Value: op, Number: int64(checksum)}
 	return &kvpb.Request{Call: &kvpb.Request_Generic{Generic: generic}}
 }
 
-// ReplyOf returns the reply in the response to OpRead or OpWrite, or why there is none. The op's own
-// errors, such as a wrong type, are replies.
+// ReplyOf extracts the Redis reply of an op from the response to OpRead or OpWrite. It returns an error if the
+// request itself has failed. A Redis error from the op, such as WRONGTYPE, is returned as a normal reply.
 func ReplyOf(r *kvpb.Response) (collection.Reply, *kvpb.ErrorDetail) {
 	switch is := r.GetAnswer().(type) {
 	case *kvpb.Response_Error:
@@ -48,15 +50,16 @@ func ReplyOf(r *kvpb.Response) (collection.Reply, *kvpb.ErrorDetail) {
 		"collections need feature level %d, which the store of this key does not support: upgrade it (miructl cluster level)", level.Collections)
 }
 
-// WrongType refuses a request that needs a string, for a key that holds a collection (C23).
+// WrongType returns the error for a string operation on a key that holds a collection (C23).
 func WrongType() *kvpb.ErrorDetail {
 	d := invalid("the key holds a collection, which has no value: use the Redis commands of its type, or Dump")
 	d.WrongType = true
 	return d
 }
 
-// ScanMetCollection returns the error for a scan that reaches a collection, if the scan asks for values but not for
-// types. The client would otherwise take the collection for an empty string (C23).
+// ScanMetCollection returns the error for a scan that reaches a collection but cannot report it. A collection has no
+// value to return. Unless the scan sets with_types or keys_only, the client would mistake the collection for an empty
+// string (C23).
 func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
 	d := WrongType()
 	d.Message = fmt.Sprintf("the scan has reached the key %.64q, which holds a %v and so has no value: "+
@@ -64,7 +67,8 @@ func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
 	return d
 }
 
-// ResultNotKept refuses a write to a collection whose result is too large to store for a retry (C12).
+// ResultNotKept returns the error for a collection write that would produce too large a result. A shard stores each
+// result in order to answer retries, and therefore limits its size (C12).
 func ResultNotKept() *kvpb.ErrorDetail {
 	d := kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
 		"the result of a write to a collection is too large to keep for a retry; nothing was written: ask for fewer elements at once")
@@ -89,14 +93,15 @@ func checkOp(encoded []byte) *kvpb.ErrorDetail {
 	if !refused {
 		return Refusal(err)
 	}
-	text := strings.TrimPrefix(why.Text, "ERR ") // the Redis listener adds this prefix itself
+	// Strip "ERR ", because the router adds that prefix when it answers a Redis client.
+	text := strings.TrimPrefix(why.Text, "ERR ")
 	if why.Reason == collection.TooLarge {
 		return Refusal(command.TooLargeError(text))
 	}
 	return invalid(text)
 }
 
-// ReadOf returns the command of a get.
+// ReadOf converts a get request to the command that a shard executes.
 func ReadOf(get *kvpb.GetRequest) (c command.Command) {
 	w := ofGet(get)
 	w.fill(&c)
@@ -117,7 +122,8 @@ func ofGet(get *kvpb.GetRequest) Write {
 	return w
 }
 
-// AnswerGet reports the outcome of a command that ReadOf returned, with a TTL that counts from nowMs.
+// AnswerGet builds the response to a get from the outcome of its command. The remaining TTL in the response is
+// computed from nowMs.
 func AnswerGet(c *command.Command, out *effect.Outcome, nowMs uint64) *kvpb.Response {
 	if out.Refusal != 0 {
 		return kvpb.ErrorResponse(explain(out.Refusal, 0))
@@ -129,8 +135,8 @@ func AnswerGet(c *command.Command, out *effect.Outcome, nowMs uint64) *kvpb.Resp
 	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: got}}
 }
 
-// getAnswer turns the result of ReadResponse into the answer to a get within a transaction, with the same checks
-// as AnswerGet.
+// getAnswer builds the answer to a get within a transaction. If the get asks for a string's value but finds a
+// collection, the answer is a wrong-type error.
 func getAnswer(c *command.Command, got *kvpb.GetResponse) *kvpb.TxnAnswer {
 	if !shapeGet(c, got) {
 		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: WrongType()}}
@@ -138,8 +144,9 @@ func getAnswer(c *command.Command, got *kvpb.GetResponse) *kvpb.TxnAnswer {
 	return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: got}}
 }
 
-// shapeGet removes from a read's response the parts of a collection that the command may not see. It reports false if
-// the read must fail instead.
+// shapeGet handles a get that has found a collection instead of a string. It removes the collection's internal record
+// from the response, unless c.Heads asks for that record. It returns false if the get needs a string, and so must
+// fail with a wrong-type error.
 func shapeGet(c *command.Command, got *kvpb.GetResponse) bool {
 	got.IsReply = c.Kind == command.CollectionRead
 	if got.IsReply || got.Type == kvpb.ValueType_VALUE_TYPE_STRING || c.Heads == command.ReturnHeads {
@@ -149,7 +156,8 @@ func shapeGet(c *command.Command, got *kvpb.GetResponse) bool {
 	return !c.ReturnPrevious || c.Heads == command.OmitHeads
 }
 
-// PieceMessage returns a piece of a collection as a message, which shares its memory.
+// PieceMessage converts consecutive elements of a collection to a protobuf message. The elements' bytes are not
+// copied.
 func PieceMessage(p *collection.Piece) *kvpb.Piece {
 	m := &kvpb.Piece{Type: kvpb.ValueType(p.Type), Offset: p.Offset, Last: p.Last, Elements: make([]*kvpb.Element, len(p.Elements))}
 	for i, words := range p.Elements {
@@ -158,8 +166,8 @@ func PieceMessage(p *collection.Piece) *kvpb.Piece {
 	return m
 }
 
-// PieceOf is the inverse of PieceMessage. An unknown type is mapped to collection.String, which is never valid for a
-// piece.
+// PieceOf converts a protobuf message to a collection.Piece, which holds consecutive elements of a collection. If the
+// message has an unknown type, the result has the type collection.String, which is invalid for a Piece.
 func PieceOf(m *kvpb.Piece) collection.Piece {
 	p := collection.Piece{Offset: m.GetOffset(), Last: m.GetLast(), Elements: make([]collection.Element, len(m.GetElements()))}
 	if _, known := kvpb.ValueType_name[int32(m.GetType())]; known {

@@ -13,8 +13,8 @@ type Growth uint8
 const (
 	// AddsNothing is a write that removes data, or changes data in place.
 	AddsNothing Growth = iota
-	// AddsMetadata is a write that notes which consumer has the entries of a stream, or when the fields of a hash
-	// expire. Both are steps towards removing the data.
+	// AddsMetadata is a write that adds only bookkeeping: which consumer has received a stream entry, or when a hash
+	// field expires. Quotas treat such writes leniently, because clients need them to consume or expire data.
 	AddsMetadata
 	// AddsBytes is a write that may enlarge an existing string.
 	AddsBytes
@@ -25,7 +25,8 @@ const (
 // numberBytes is a generous estimate of the length of an increment's result, as text.
 const numberBytes = 32
 
-// Growth classifies the write. An operation that is not named here may create its key.
+// Growth returns the most that the write can add to the stored data. Unless one of the cases below applies, it
+// assumes that the write may create its key.
 func (w *Write) Growth() Growth {
 	expected, byValue := w.Condition.GetIs().(*kvpb.Condition_Value)
 	switch {
@@ -51,8 +52,9 @@ func growthOfOp(code collection.Code) Growth {
 	return AddsNothing
 }
 
-// MaxAdded returns an upper bound on the bytes that the write adds, not counting the zeros before its Offset. A
-// delivery of stream entries adds more; see collection.AddedByDelivery.
+// MaxAdded returns an upper bound on the bytes that the write adds to the stored data. Two things are not counted:
+//   - the zeros with which a write such as SETRANGE pads a short value (see Offset)
+//   - a stream's bookkeeping of which consumer has received an entry (see collection.AddedByDelivery)
 func (w *Write) MaxAdded() int {
 	switch w.Op {
 	case command.Collection:

@@ -6,11 +6,11 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// This file converts writes and results to and from their protobuf messages, alone or in a batch. It covers the seven
-// request and response pairs of feature level 1, and the generic pair. A new operation uses the generic pair, and
-// adds no case here.
+// This file converts writes and their results to and from protobuf messages, alone or in a batch. The seven
+// operations of feature level 1, such as put and delete, each have their own request and response message. All later
+// operations share kvpb.GenericWrite and its response, so a new operation needs no change here.
 
-// Call is a *kvpb.Request or a *kvpb.Write.
+// Call is a message that can hold one write: a *kvpb.Request, or a *kvpb.Write within a batch or transaction.
 type Call interface {
 	GetPut() *kvpb.PutRequest
 	GetDelete() *kvpb.DeleteRequest
@@ -79,7 +79,7 @@ func (w *Write) message() any {
 	}
 }
 
-// Request encodes the write as a request of its own.
+// Request encodes the write as a standalone request, rather than as an item of a batch.
 func (w *Write) Request() *kvpb.Request {
 	out := &kvpb.Request{}
 	switch m := w.message().(type) {
@@ -103,7 +103,7 @@ func (w *Write) Request() *kvpb.Request {
 	return out
 }
 
-// ToBatch wraps the message of a write request as part of a batch.
+// ToBatch converts a request with a single write into an item of a batch.
 func ToBatch(r *kvpb.Request) *kvpb.Write {
 	out := &kvpb.Write{}
 	switch m := Of(r).source.(type) {
@@ -127,7 +127,8 @@ func ToBatch(r *kvpb.Request) *kvpb.Write {
 	return out
 }
 
-// Answer is a *kvpb.Response or a *kvpb.WriteAnswer.
+// Answer is a message that can hold the result of one write: a *kvpb.Response, or a *kvpb.WriteAnswer within the
+// response to a batch or transaction.
 type Answer interface {
 	GetPut() *kvpb.PutResponse
 	GetDelete() *kvpb.DeleteResponse
@@ -199,7 +200,7 @@ func (r *Result) message() any {
 	}
 }
 
-// Response encodes the result as a response of its own.
+// Response encodes the result as a standalone response, rather than as an item in a batch's response.
 func (r *Result) Response() *kvpb.Response { return response(r.message()) }
 
 // FromBatch wraps one result from a batch as a response. If the argument holds no result, the response has no Answer.

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// CheckSetMode refuses a mode that no shard would accept.
+// CheckSetMode validates a request to make shards writable, read-only or part of a standby cluster.
 func CheckSetMode(r *kvpb.SetModeRequest) *kvpb.ErrorDetail {
 	c := modeCommand(r)
 	return Refusal(c.Validate())

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Response builds the response for the outcome of a command that CommandOf returned. The shard ID appears in errors.
-// A caller outside any shard passes zero.
+// Response converts the outcome of a log command into the response for the client. The shard ID appears only in
+// errors. Pass zero if no shard has executed the command.
 func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvpb.Response {
 	switch {
 	case out.Refusal == effect.Locked:
@@ -61,8 +61,9 @@ func txnResponse(c *command.Command, out *effect.Outcome, shard ident.ShardID) *
 	return &kvpb.TxnResponse{Succeeded: !out.Else, Applied: out.Applied, FailedOp: out.FailedOp, Answers: answers}
 }
 
-// ReadResponse reports the outcome of a Read, with a TTL that counts from nowMs. A record that was found has at least
-// 1 ms left. The response exposes a collection's internal head record as its value, so use AnswerGet for clients.
+// ReadResponse converts the outcome of a read to a GetResponse. The remaining TTL is computed from nowMs, and is at
+// least 1 ms if the key expires. For a collection, the value is an internal record that clients must not see, so use
+// AnswerGet for clients.
 func ReadResponse(out *effect.Outcome, nowMs uint64) *kvpb.GetResponse {
 	got := &kvpb.GetResponse{Found: out.Existed, Type: kvpb.ValueType(out.Type), Version: out.Version, ExpiryMs: out.Expiry, Length: uint64(out.Length)}
 	if out.Previous != nil {

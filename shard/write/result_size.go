@@ -6,13 +6,16 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// leastResultBytes is the minimum size that one write of a batch or a Txn adds to the outcome stored for retries, not
-// counting an op's reply.
+// A shard stores the results of writes, so that it can answer retries. Each write in a batch or Txn takes at least
+// leastResultBytes there. An op on a collection takes this much plus the size of its reply.
 const leastResultBytes = 6
 
-// ResultCannotBeKept reports whether a request's arguments alone show that its result is too large to store for
-// retries. Without this check, every replica would execute such a request and then roll it back (C12). It assumes
-// that the comparisons of a Txn hold, and that no op fails with an error.
+// ResultCannotBeKept predicts whether a request's result would be too large to store. A shard must store each result,
+// to answer retries. Without this early check, every replica would execute such a request and then roll it back
+// (C12).
+//
+// The prediction uses only the request's arguments. It assumes that the comparisons of a Txn hold, and that no op
+// fails.
 func ResultCannotBeKept(r *kvpb.Request) bool {
 	if op := opOf(r.GetGeneric()); op != nil {
 		return collection.LeastReplyBytes(op) > command.MaxOutcome

@@ -55,7 +55,7 @@ func TxnKey(r *kvpb.TxnRequest) []byte {
 	return nil
 }
 
-// TxnWrites reports whether either branch has a write.
+// TxnWrites reports whether a transaction has a write in its "then" or its "else" branch.
 func TxnWrites(r *kvpb.TxnRequest) bool {
 	for _, written := range TxnKeys(r) {
 		if written {
@@ -65,7 +65,8 @@ func TxnWrites(r *kvpb.TxnRequest) bool {
 	return false
 }
 
-// Branch returns the operations that a response answers.
+// Branch returns the operations that the transaction has run according to its response: either the "then" or the
+// "else" operations.
 func Branch(r *kvpb.TxnRequest, got *kvpb.TxnResponse) []*kvpb.TxnOp {
 	return branchOf(r, got.GetSucceeded())
 }
@@ -77,8 +78,9 @@ func branchOf(r *kvpb.TxnRequest, succeeded bool) []*kvpb.TxnOp {
 	return r.GetElseOps()
 }
 
-// OmitValues drops the values of a response for which a router has no memory. The transaction has
-// taken effect, so only its reads fail.
+// OmitValues drops the values from a transaction's response when the router has no memory for them. Each get that
+// returned a value fails with the given error instead. The writes have taken effect, so they still succeed, but
+// without their previous values.
 func OmitValues(got *kvpb.TxnResponse, why *kvpb.ErrorDetail) {
 	for _, a := range got.GetAnswers() {
 		if previous := ResultOf(a.GetWrite()).Previous; previous != nil {
@@ -108,7 +110,7 @@ func checkParts(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	return checkEach("else", r.ElseOps, checkTxnOp)
 }
 
-// CheckOneHash refuses a transaction with keys of several hashes (T2).
+// CheckOneHash refuses a transaction unless all its keys have the same hash, as keys with the same {tag} do (T2).
 func CheckOneHash(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	first := TxnKey(r)
 	hash := partition.Of(first)

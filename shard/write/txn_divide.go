@@ -11,14 +11,15 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Division is one attempt at a transaction, divided into one part for each shard (X2). It builds the requests of the
-// steps, and merges their responses into the response that a single shard would have given. A Division sends nothing,
-// and is not safe for concurrent use.
+// Division is one attempt to run a transaction over several shards. It divides the transaction into one part for each
+// shard (X2), and builds the requests that prepare and commit the parts. It then merges the responses into the
+// response that a single shard would have given. A Division sends nothing, and is not safe for concurrent use.
 //
-// Operations on different keys do not depend on each other. The parts therefore need to agree on only two things:
-// which branch runs, and whether that branch is rolled back.
+// Operations on different keys do not depend on each other. The shards therefore need to agree on only two things:
+// whether the "then" or the "else" branch runs, and whether that branch is rolled back.
 type Division struct {
-	// Parts has one part for each shard. The first is that of the home, the shard that decides.
+	// Parts has one part of the transaction for each shard. Parts[0] belongs to the home shard, which decides whether
+	// the transaction commits.
 	Parts []*Part
 
 	request *kvpb.Request
@@ -30,23 +31,27 @@ type Division struct {
 // Part is what a transaction does in one shard.
 type Part struct {
 	Shard ident.ShardID
-	// Hash is the hash of one of the part's keys, by which the part's shard is found even after a split. The first
-	// part's hash is also used as command.Attempt.Home.
+	// Hash is the hash of one of the transaction's keys in this shard. Requests are routed by it, so they find the
+	// right shard even after a split.
+	//
+	// One of the shards decides whether the transaction commits. Its Hash is sent to the others in
+	// command.Attempt.Home, as the address at which to ask for the decision.
 	Hash    partition.Hash
 	Message *kvpb.TxnPart
 
-	// The caller stores the responses of each shard here, except for the deciding shard. The field Prepared must be
-	// set before Division.Decide is called. The field Finished is optional, and lets Division.Response include the
-	// versions of the writes.
+	// The caller stores the shard's responses to TxnPrepare and TxnFinish here. The shard that decides the commit
+	// gets neither request. For every other shard, Prepared must be set before Division.Decide is called. Finished is
+	// optional, and lets Division.Response include the versions of the writes.
 	Prepared *kvpb.TxnPrepareResponse
 	Finished *kvpb.TxnFinishResponse
 
-	// then and otherwise belong to the two branches. Each of these fields maps the part's operations to their indexes
-	// in the same branch of the whole transaction.
+	// These slices map this shard's operations to their indexes in the original transaction. The first is for the
+	// "then" branch, and the second for the "else" branch.
 	then, otherwise []uint32
 }
 
-// Divide divides a valid Txn, LargeTxn or atomic BatchWrite.
+// Divide divides a request into one part for each shard that holds some of its keys. The request must be a valid Txn,
+// LargeTxn or atomic BatchWrite.
 func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID) *Division {
 	d := &Division{request: r, whole: wholeOf(r)}
 	byShard := map[ident.ShardID]*Part{}
@@ -62,8 +67,8 @@ func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID) *Divisi
 			byShard[shard] = p
 			d.Parts = append(d.Parts, p)
 		}
-		// The choice of the deciding shard (home) depends on the request alone, so every retry goes to the shard that
-		// stores its outcome.
+		// Choose the home: the shard that decides whether the transaction commits, and stores its result. The choice
+		// depends only on the request, so a retry picks the same shard and finds that result.
 		if home == nil || written && !d.writes || written == d.writes && hash < homeHash {
 			home, homeHash, d.writes = p, hash, written
 		}
@@ -108,7 +113,8 @@ func (p *Part) add(op *kvpb.TxnOp, position uint32, succeeded bool) {
 	}
 }
 
-// positions returns the index in the whole branch of each of the part's operations.
+// positions returns the indexes that this shard's operations have in the original transaction. The argument selects
+// the "then" branch if it is true, and otherwise the "else" branch.
 func (p *Part) positions(succeeded bool) []uint32 {
 	if succeeded {
 		return p.then
@@ -116,16 +122,18 @@ func (p *Part) positions(succeeded bool) []uint32 {
 	return p.otherwise
 }
 
-// Writes reports whether either branch has a write.
+// Writes reports whether the transaction has a write in its "then" or its "else" branch.
 func (d *Division) Writes() bool { return d.writes }
 
-// Prepare returns the part's TxnPrepare, without target and session.
+// Prepare returns the TxnPrepare request for this shard's part of the transaction. It leaves the request's fields
+// Target and Session unset.
 func (p *Part) Prepare(a *kvpb.TxnAttempt) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_TxnPrepare{TxnPrepare: &kvpb.TxnPrepareRequest{Attempt: a, Part: p.Message}}}
 }
 
-// Decide returns the TxnDecide request, without target and session. The field Prepared must be set in every part
-// except the first.
+// Decide returns the TxnDecide request, which asks the deciding shard (d.Parts[0]) to commit the transaction. For all
+// other shards, the response to TxnPrepare must already be stored in Part.Prepared. The request's fields Target and
+// Session are left unset.
 func (d *Division) Decide(a *kvpb.TxnAttempt) *kvpb.Request {
 	d.attempt = AttemptOf(a).ID
 	m := &kvpb.TxnDecideRequest{Attempt: a, Part: d.Parts[0].Message}
@@ -142,7 +150,11 @@ func (d *Division) Decide(a *kvpb.TxnAttempt) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_TxnDecide{TxnDecide: m}}
 }
 
-// othersFormat is the first byte of TxnOthers.results, so that the field is never empty.
+// othersFormat is the first byte of kvpb.TxnOthers.Results. In a cross-shard transaction, one shard decides the
+// commit, and that field brings it the other shards' results.
+//
+// The deciding shard stores the outcome for retries only if the field is not empty. This byte ensures that, even if
+// there are no results.
 const othersFormat = 1
 
 func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
@@ -170,8 +182,9 @@ func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
 
 func isOp(op *kvpb.TxnOp) bool { return Of(op.GetWrite()).Op == command.Collection }
 
-// others merges the results of one branch from all shards except the deciding shard. The indexes in the result refer
-// to the branch of the whole transaction.
+// others merges the results from all shards except the one that decides the commit. It takes the "then" branch if
+// "succeeded" is true, and otherwise the "else" branch. Each result gets the index that its operation has in the
+// original transaction.
 func (d *Division) others(succeeded bool) *kvpb.TxnBranch {
 	all := &kvpb.TxnBranch{Applied: true, FailedOp: effect.FailedElsewhere}
 	for _, p := range d.Parts[1:] {
@@ -199,7 +212,8 @@ func (d *Division) others(succeeded bool) *kvpb.TxnBranch {
 	return all
 }
 
-// reported filters the given indexes of operations, and keeps those for which the response has a result.
+// The method "reported" takes indexes of a transaction's operations, and keeps those that produce a result. Normally
+// all operations do. With the option Quiet, only gets do.
 func (d *Division) reported(positions []uint32, succeeded bool) []uint32 {
 	if !d.whole.Quiet {
 		return positions
@@ -208,14 +222,17 @@ func (d *Division) reported(positions []uint32, succeeded bool) []uint32 {
 	return slices.DeleteFunc(slices.Clone(positions), func(at uint32) bool { return ops[at].GetGet() == nil })
 }
 
-// Finish returns the TxnFinish that carries out a decision in the shard that owns the hash. If the decision is nil,
-// the request drops the prepared part. That is safe only if no TxnDecide was sent (X10).
+// Finish returns a TxnFinish request for the shard that owns the hash. The request tells that shard to commit or drop
+// its prepared part of the transaction, according to the given decision. A nil decision drops the part. That is safe
+// only if no TxnDecide was sent, because the transaction may otherwise have committed (X10).
 func Finish(a *kvpb.TxnAttempt, hash partition.Hash, got *kvpb.TxnDecision) *kvpb.Request {
 	m := &kvpb.TxnFinishRequest{Attempt: a, Hash: uint32(hash), Commit: got.GetCommitted(), ElseBranch: got.GetElseBranch()}
 	return &kvpb.Request{Call: &kvpb.Request_TxnFinish{TxnFinish: m}}
 }
 
-// Abort returns a TxnAbort. The session is that of the TxnDecide, or nil.
+// Abort returns a request that aborts an attempt at a transaction, unless the attempt is already decided. Pass in s
+// the client ID and sequence number of the attempt's TxnDecide, or nil. The shard uses them to look up a stored
+// outcome.
 func Abort(a *kvpb.TxnAttempt, s *kvpb.Session) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_TxnAbort{TxnAbort: &kvpb.TxnAbortRequest{Attempt: a, Session: s}}}
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Response returns the response to the whole transaction. It is nil if the attempt was aborted without a result, and
-// the caller may then make another attempt.
+// Response builds the client's response from the decision to commit or abort the transaction. It returns nil if the
+// attempt was aborted without a result. The caller may then make another attempt.
 //
-// The decision may hold the outcome of an earlier attempt, which was perhaps divided differently or not at all (X10).
-// In that case Response uses only the results that are stored in the outcome.
+// A retry may find that an earlier attempt has already completed the transaction (X10). The decision then contains
+// that attempt's results, and Response uses only those. Results of two attempts cannot be mixed, because the keys may
+// have been divided among the shards differently.
 func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 	outcome := got.GetOutcome()
 	switch {
@@ -41,8 +42,9 @@ func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 
 func isGet(op *kvpb.TxnOp) bool { return op.GetGet() != nil }
 
-// merge combines the results of all shards into one response. It reports false if the outcome does not belong to this
-// transaction.
+// merge combines the results of all shards into one response. It returns false if the results do not fit this
+// transaction's operations. That happens if a client reuses a sequence number, and so gets the stored results of
+// another request.
 func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 	ops := branchOf(d.whole.Txn, outcome.Succeeded)
 	others, ok := d.othersOf(outcome)
@@ -56,7 +58,9 @@ func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 		}
 		results[r.Position] = r
 	}
-	var atHome []uint32 // the indexes of the operations that no other shard has answered
+	// Fill the remaining gaps in "results" from the home shard, which is the shard that decides the commit. atHome
+	// lists the indexes of those gaps.
+	var atHome []uint32
 	for i, op := range ops {
 		if results[i] == nil && (!d.whole.Quiet || isGet(op)) {
 			atHome = append(atHome, uint32(i))
@@ -86,7 +90,11 @@ func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 	return txn, true
 }
 
-// othersOf returns the results from all shards except the deciding shard, for the attempt that produced the outcome.
+// In a cross-shard transaction, one shard decides the commit. othersOf returns the results of the operations that ran
+// on the other shards.
+//
+// If the outcome belongs to the current attempt, the results come from those shards' responses. If it belongs to an
+// earlier attempt, they come from the copy that the deciding shard has stored in outcome.Others.
 func (d *Division) othersOf(outcome *kvpb.TxnOutcome) (others *kvpb.TxnBranch, ok bool) {
 	others = &kvpb.TxnBranch{}
 	switch {
@@ -100,15 +108,18 @@ func (d *Division) othersOf(outcome *kvpb.TxnOutcome) (others *kvpb.TxnBranch, o
 	return others, ok && others.UnmarshalVT(encoded) == nil
 }
 
-// failedAtHome returns the index of the write in the deciding shard that caused a rollback, if there is one.
+// failedAtHome finds the failed write of a rolled-back transaction. If the write ran on the home shard, which decides
+// the commit, the result is its index in the whole transaction. If it ran on another shard, the result is
+// effect.FailedElsewhere.
 func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32) uint32 {
 	failed := outcome.Home.GetFailedOp()
 	if len(outcome.Id) == 0 || failed == effect.FailedElsewhere {
 		return failed
 	}
 	if d.whole.Quiet {
-		// The outcome does not store the indexes of its writes. Use the indexes of the current attempt, which are the
-		// same unless the deciding shard has split since.
+		// atHome must list all operations of the shard that decided the commit. But the caller has listed only those
+		// with a result, and with the option Quiet, writes have none. So take the full list from the current attempt.
+		// An earlier attempt had the same list, unless that shard has split since.
 		atHome = d.Parts[0].positions(outcome.Succeeded)
 	}
 	if int(failed) >= len(atHome) {
@@ -117,8 +128,8 @@ func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32) uint3
 	return atHome[failed]
 }
 
-// rolledBack returns the result that an operation has if its branch is rolled back, perhaps because of a failure in
-// another shard (T3).
+// rolledBack corrects the result r of one operation, after the transaction was rolled back. The operation's shard may
+// have reported success, not knowing that an operation in another shard failed (T3).
 func (d *Division) rolledBack(op *kvpb.TxnOp, r *kvpb.TxnResult, failedFirst bool) *kvpb.TxnResult {
 	switch {
 	case d.whole.Batch && r.GetApplied():

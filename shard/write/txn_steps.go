@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// This file is a store's side of transactions over shards: it turns their steps into commands, and
-// the outcomes into responses. txn_divide.go and txn_merge.go are the router's side.
+// This file has the store's side of transactions over several shards. It converts requests such as TxnPrepare to log
+// commands, and their outcomes to responses. The router's side is in txn_divide.go and txn_merge.go.
 
-// AttemptOf converts the message of a transaction attempt. If the ID in the message has the wrong length, the result
-// has the zero ID, which is invalid.
+// AttemptOf converts a transaction attempt from its protobuf form. If the ID in the message has the wrong length, the
+// result has the zero ID, which is invalid.
 func AttemptOf(m *kvpb.TxnAttempt) command.Attempt {
 	a := command.Attempt{Home: partition.Hash(m.GetHome()), Limit: m.GetLimitMs()}
 	if len(m.GetId()) == len(a.ID) {
@@ -23,12 +23,14 @@ func AttemptOf(m *kvpb.TxnAttempt) command.Attempt {
 	return a
 }
 
-// AttemptMessage is the inverse of AttemptOf.
+// AttemptMessage converts the description of a transaction attempt to its protobuf message. AttemptOf converts it
+// back.
 func AttemptMessage(a command.Attempt) *kvpb.TxnAttempt {
 	return &kvpb.TxnAttempt{Id: a.ID[:], Home: uint32(a.Home), LimitMs: a.Limit}
 }
 
-// stepCommand does the work of CommandOf for a LargeTxn, and for the steps of a transaction over several shards.
+// stepCommand converts a request to its log command. It handles LargeTxn, and the steps of a transaction over several
+// shards.
 func stepCommand(r *kvpb.Request) (c command.Command, ok bool) {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_LargeTxn:
@@ -80,7 +82,8 @@ func decideStep(m *kvpb.TxnDecideRequest) *command.Step {
 	return step
 }
 
-// stepResponse builds the response to a transaction's step that was not refused.
+// stepResponse builds the response to one step of a transaction over several shards, such as TxnPrepare. The step
+// must not have been refused.
 func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 	r := &kvpb.Response{}
 	switch c.Kind {
@@ -98,13 +101,16 @@ func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 	return r
 }
 
-// maxPreparedBytes bounds the results of both branches in the response to a TxnPrepare, so that the response fits
-// into one message.
+// maxPreparedBytes limits the size of the results in the response to a TxnPrepare, so that the response fits into one
+// message. The limit covers the transaction's "then" and "else" branches together.
 const maxPreparedBytes = 15 << 20
 
-// prepareMessage builds the response to a TxnPrepare. A branch whose results do not fit is marked as too large. The
-// deciding shard refuses the transaction if such a branch is chosen. The "then" branch, which has results only if
-// this shard's comparisons held, gets its share of the bytes first.
+// prepareMessage builds the response to a TxnPrepare. The shard does not know yet which branch of the transaction
+// will run. So it always returns the results of the "else" branch. If the comparisons in this shard held, it returns
+// the results of the "then" branch too.
+//
+// All results together must fit into maxPreparedBytes, and the "then" branch has priority. A branch that does not fit
+// is marked as too large. If that branch is later chosen, the transaction is refused.
 func prepareMessage(out *effect.Outcome) *kvpb.TxnPrepareResponse {
 	then := limitBranch(branchMessage(out.Step.Then), maxPreparedBytes)
 	otherwise := limitBranch(branchMessage(out.Step.Otherwise), maxPreparedBytes-then.SizeVT())
@@ -150,8 +156,9 @@ func resultMessage(out *effect.Outcome, nowMs uint64) *kvpb.TxnResult {
 	return m
 }
 
-// limitPrevious omits the previous values that exceed a total of effect.MaxPreviousBytes. Only a batch can reach that
-// limit.
+// Writes can return the previous values of their keys. limitPrevious keeps those values up to a total of
+// effect.MaxPreviousBytes, and omits the rest. This affects only batch writes, because other requests cannot return
+// that much.
 func limitPrevious(results []*kvpb.TxnResult) {
 	room := effect.MaxPreviousBytes
 	for _, r := range results {
@@ -227,8 +234,8 @@ func CheckLargeTxn(r *kvpb.LargeTxnRequest) *kvpb.ErrorDetail {
 	return nil
 }
 
-// CheckWideTxn is like CheckLargeTxn, but with the higher limits for a transaction whose keys all have one hash
-// (X30).
+// CheckWideTxn refuses a wide transaction that is incomplete or too large. In a wide transaction, all keys have the
+// same hash. Such a transaction may be larger than CheckLargeTxn would allow (X30).
 func CheckWideTxn(txn *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	if err := command.CheckTxn(countParts(txn), command.MaxWideOps, txn.SizeVT()); err != nil {
 		return Refusal(err)

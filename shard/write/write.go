@@ -1,22 +1,21 @@
-// Package write gives every write of one key the same shape: a Write and its
-// Result. Routers and stores read and build kvpb's write messages through it, so
-// they need no code per operation. It also turns requests into commands, and outcomes into
-// responses. It has no state.
+// Package write represents every write of one key with the same two types, Write and Result. Routers and stores read
+// and build kvpb's write messages through it, so they need no code per operation. It also turns requests into log
+// commands, and their outcomes into responses. It has no state.
 //
-// Each operation has exactly one encoding. The seven of feature level 1 use their
-// own public messages, which stores of every release accept (messages.go); all
-// later ones use kvpb.GenericWrite. A router therefore needs no negotiation, and
-// forwards a client's message without copying it.
+// Each operation has exactly one encoding. The seven operations of feature level 1, such as put and delete, have
+// their own protobuf messages, which stores of every release accept (messages.go). All later operations use
+// kvpb.GenericWrite. A router therefore need not negotiate an encoding with a store, and forwards a client's message
+// without copying it.
 //
 // To add an operation:
 //
 //  1. Give it a Kind and a row with a name and a new feature level in shard/command/kinds.go.
-//  2. Add its case to operate in shard/effect/operations.go. If it returns a value, add that to
-//     Outcome, Result and SetResult in shard/effect/outcome.go.
+//  2. Add its case to the function operate in shard/effect/operations.go. If it returns a value, add that to Outcome,
+//     Result and SetResult in shard/effect/outcome.go.
 //  3. Add an example to router/internal/redis/optimistic/kinds_test.go, which fails until there is one.
-//  4. Build its Write in a listener, as planSetBit does in router/internal/redis/resp.
+//  4. Build its Write in a listener, as planSetBit does in router/internal/redis/commands.
 //
-// It then works alone, in a batch, in a Txn (MULTI) and in scripts. This package does not change.
+// The operation then works alone, in a batch, in a Txn (MULTI) and in scripts. This package does not change.
 //
 //	to change                                 edit
 //	which write or batch is valid; which Txn  check.go; txn.go
@@ -35,23 +34,27 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Write is one operation on one key. It shares memory with its message.
+// Write is one operation on one key. Its key and value point into the protobuf message from which it was built.
 type Write struct {
 	// Op is the kind of write, and defines the meaning of the fields Value and Number. Zero means no write.
 	Op             command.Kind
 	ReturnPrevious bool
-	heads          command.Heads   // only for a Read
-	When           kvpb.ExpireWhen // only for an Expire
-	Key            []byte
-	Value          []byte
-	Number         int64
-	Condition      *kvpb.Condition
-	Expiry         *kvpb.Expiry
-	source         any // the protobuf message from which the function Of built this Write
+	// Despite its name, a Write can also describe a get. The field "heads" then says what the get returns if the key
+	// holds a collection.
+	heads     command.Heads
+	When      kvpb.ExpireWhen // for an Expire, the condition on the key's current expiry
+	Key       []byte
+	Value     []byte
+	Number    int64
+	Condition *kvpb.Condition
+	Expiry    *kvpb.Expiry
+	source    any // the protobuf message from which the function Of built this Write
 }
 
-// Result is the outcome of a Write that was not refused; see effect.Outcome. The
-// messages of level 1 carry only the fields that their operation defines.
+// Result is the outcome of a Write that was not refused. Its fields have the same meaning as in effect.Outcome.
+//
+// Not all fields reach the client. Each response message, such as kvpb.PutResponse, carries only the fields that
+// matter for its operation.
 type Result struct {
 	Op       command.Kind
 	Applied  bool
@@ -64,8 +67,9 @@ type Result struct {
 	source   any // the protobuf message from which ResultOf built this Result
 }
 
-// CommandOf returns the log command of a request, without its session. It
-// reports false for a read, and for an operation, condition or expiry that this build does not know.
+// CommandOf converts a write request into a command for the Raft log. It does not set Command.Session, which
+// identifies retries. It reports false for a read, and for an operation, condition or expiry that this build does not
+// know.
 func CommandOf(r *kvpb.Request) (c command.Command, ok bool) {
 	c, ok = commandOfCall(r)
 	c.StandbyEpoch = r.StandbyEpoch
@@ -101,8 +105,9 @@ func commandOfCall(r *kvpb.Request) (c command.Command, ok bool) {
 	return c, w.known()
 }
 
-// known reports whether this build understands the write's operation, condition and expiry. A condition or an expiry
-// from a later release decodes as empty, and Write.fill would silently ignore it.
+// The method "known" reports whether this build understands the write's operation, condition and expiry. A new kind
+// of condition or expiry from a later release decodes as empty. Without this check, the write would run as if it had
+// none.
 func (w *Write) known() bool {
 	switch {
 	case w.Condition != nil && w.Condition.Is == nil && hasUnknownFields(w.Condition):

@@ -1,5 +1,5 @@
-// Miruload puts load on a Miruvor cluster, or on other systems for comparison, and measures what the load costs. See
-// docs/internals/benchmarks.md. That page also shows how to add a study.
+// Miruload puts load on a Miruvor cluster, or on other systems for comparison, and measures throughput, latency and
+// CPU time. See docs/internals/benchmarks.md, which also shows how to add a benchmark.
 package main
 
 import (

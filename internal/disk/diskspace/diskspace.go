@@ -26,8 +26,8 @@ func Of(path string) (Space, error) {
 	return fromStatfs(&fs), nil
 }
 
-// fromStatfs counts blocks in units of Frsize. Bsize is the preferred size of a
-// transfer, which on FUSE can be 256 times larger.
+// fromStatfs converts the block counts of statfs to bytes. The block size is Frsize, not Bsize. Bsize is the
+// preferred I/O size, which on FUSE can be 256 times larger.
 func fromStatfs(fs *unix.Statfs_t) Space {
 	unit := uint64(cmp.Or(fs.Frsize, fs.Bsize))
 	reserved := fs.Bfree - min(fs.Bavail, fs.Bfree)

@@ -23,7 +23,7 @@ func MkdirAll(path string, perm fs.FileMode) error {
 
 // SyncParents syncs the directories above the given path, up to the root of its file system, so that the path
 // survives a power cut. It skips directories that this process may not read or that cannot be synced, as in a
-// sandbox. Such directories were created by the administrator.
+// sandbox. Skipping them is acceptable, because the administrator created them, not this process.
 func SyncParents(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -41,7 +41,7 @@ func SyncParents(path string) error {
 	return nil
 }
 
-// sameDevice is false only if the paths are known to be on different devices.
+// sameDevice reports whether two paths are on the same device. It returns true if it cannot tell.
 func sameDevice(a, b string) bool {
 	var first, second syscall.Stat_t
 	return syscall.Stat(a, &first) != nil || syscall.Stat(b, &second) != nil || first.Dev == second.Dev

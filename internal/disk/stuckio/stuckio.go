@@ -1,11 +1,12 @@
 // Package stuckio finds the threads of this process that wait for a file without making progress.
 //
-// The duration of background work proves nothing: it may be large, limited to a rate, or short of CPU.
-// And RocksDB's threads cannot mark their steps. So the package asks the kernel. A thread is stuck while
-// it sleeps in one read, write or sync, and is never woken. A long sync wakes it as its pages complete.
+// A timeout cannot detect this, because background work may also be slow when it is large, rate-limited or short of
+// CPU. RocksDB's threads cannot report their progress either. So the package asks the kernel. A thread is stuck if it
+// is blocked in one read, write or sync and never wakes up. A long but healthy sync does not look stuck, because the
+// kernel wakes the thread as pages reach the disk.
 //
-// The package reads only /proc, and so never waits for the disk itself. Where /proc does not show the
-// system calls of threads, it finds nothing. A Detector belongs to one goroutine.
+// The package reads only /proc, and so never waits for the disk itself. Where /proc does not show the system calls of
+// threads, it finds nothing. A Detector belongs to one goroutine.
 package stuckio
 
 import (
@@ -26,13 +27,16 @@ type Detector struct {
 	waits map[string]Wait
 }
 
-// Wait is one uninterrupted sleep of a thread.
+// Wait describes a period in which a thread is blocked on file I/O without ever waking up.
 type Wait struct {
-	// Call is "read", "write" or "sync".
+	// Call is the kind of system call that is blocked: "read", "write" or "sync". File is the path of the file that
+	// it waits for.
 	Call, File string
-	// Checks counts the calls of Check that have found the thread still in this sleep.
+	// Checks measures how long a thread has been blocked on the file. Each call of Detector.Check adds one while the
+	// thread stays blocked.
 	Checks int64
-	// sleeps is the kernel's count of the thread's sleeps. If it changes, the thread has woken in between.
+	// sleeps is the thread's count of voluntary context switches. If the count changes between two checks, the thread
+	// has woken up in between.
 	sleeps string
 }
 
@@ -40,7 +44,8 @@ type Wait struct {
 func New(dirs ...string) *Detector {
 	d := &Detector{waits: map[string]Wait{}}
 	for _, dir := range dirs {
-		// The kernel names files by absolute paths without symbolic links.
+		// Make the path absolute and resolve its symbolic links, so that it can be compared with the paths that the
+		// kernel reports for open files.
 		path, err := filepath.Abs(dir)
 		if err == nil {
 			path, err = filepath.EvalSymlinks(path)
@@ -69,8 +74,10 @@ func (d *Detector) Scan() {
 	}
 }
 
-// Check forgets the waits that have ended, and returns the longest remaining wait, or the zero Wait. It inspects only
-// the threads that Scan has found, so it usually costs nothing.
+// Check returns the longest ongoing wait of a thread for file I/O, or the zero Wait if there is none.
+//
+// It looks only at the threads that an earlier Scan found blocked, so it usually costs nothing. It stops tracking the
+// threads that have woken up since.
 func (d *Detector) Check() (longest Wait) {
 	for thread, w := range d.waits {
 		if now, ok := d.waitOf(thread); !ok || now.sleeps != w.sleeps {
@@ -110,17 +117,17 @@ func (d *Detector) watches(file string) bool {
 	return false
 }
 
-// sleepsIn returns the read, write or sync call in which a thread is blocked, and the call's file descriptor. The
-// call is "" if there is none. For a thread that runs or waits for a core, the kernel shows only the word "running".
+// sleepsIn returns the read, write or sync call in which a thread is blocked, and the call's file descriptor. It
+// returns "" if there is none, as for a thread that is running or waiting for a core.
 func sleepsIn(thread string) (call string, fd uint64) {
-	// An os.File would need twice as many system calls.
+	// Read the file through package unix, because an os.File would make twice as many system calls.
 	file, err := unix.Open(threadsDir+thread+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return "", 0
 	}
 	var buffer [32]byte
 	n, _ := unix.Read(file, buffer[:])
-	_ = unix.Close(file) // nothing was written
+	_ = unix.Close(file) // an error is harmless, because the file was only read
 	fields := strings.Fields(string(buffer[:max(n, 0)]))
 	if len(fields) < 2 {
 		return "", 0

@@ -16,18 +16,22 @@ import (
 // A nil Keyspace changes no key. It is used for a client that has selected no namespace or database.
 type Keyspace struct {
 	prefix []byte
-	// hidesReserved is set for database 0 of the root namespace. That database has no prefix, so its clients must be
-	// kept from seeing the keys that have the reserved prefixes of other databases.
+	// hidesReserved hides the keys that start with a reserved prefix, such as "__db:". Those keys belong to other
+	// databases. Only database 0 of the root namespace needs this: it has no prefix of its own, so its clients could
+	// otherwise reach every key.
 	hidesReserved bool
 }
 
-// New returns the key translation for a database. The argument prefixesReserved says whether the cluster has reserved
-// the key prefixes of databases and namespaces. Until it has, every key belongs to database 0 of the root namespace.
+// New returns a Keyspace that adds and removes the key prefix of the given database.
+//
+// prefixesReserved is true if the cluster has reserved prefixes such as "__db:" for databases and namespaces. If it
+// is false, those prefixes mean nothing special, and all keys belong to database 0 of the root namespace.
 func New(k keyspace.Keyspace, prefixesReserved bool) *Keyspace {
 	return &Keyspace{prefix: k.Prefix(), hidesReserved: prefixesReserved && k == keyspace.Keyspace{}}
 }
 
-// Confirmation returns the value for PrefixHeader: the key prefix, quoted so that the value is never empty.
+// Confirmation returns the database's key prefix in the form that the router reports to clients, in the gRPC header
+// PrefixHeader. The prefix is quoted, so that the header has a value even if the prefix is empty.
 func (k *Keyspace) Confirmation() string { return strconv.Quote(string(k.prefix)) }
 
 // FullKey adds the database's prefix to a key. An empty key stays empty, so that request validation still refuses it.
@@ -42,7 +46,7 @@ func (k *Keyspace) FullKey(plain []byte) ([]byte, *kvpb.ErrorDetail) {
 	return k.prefixed(plain), nil
 }
 
-// FullKeys is FullKey for several keys. It does not change its argument.
+// FullKeys returns the keys with the database's prefix added to each. It does not change its argument.
 func (k *Keyspace) FullKeys(plain [][]byte) (full [][]byte, d *kvpb.ErrorDetail) {
 	if k == nil {
 		return plain, nil
@@ -56,7 +60,7 @@ func (k *Keyspace) FullKeys(plain [][]byte) (full [][]byte, d *kvpb.ErrorDetail)
 	return full, nil
 }
 
-// PlainKey removes the database's prefix from a full key. The result shares the argument's memory.
+// PlainKey removes the database's prefix from a stored key. The result shares the argument's memory.
 func (k *Keyspace) PlainKey(full []byte) []byte {
 	if k == nil {
 		return full
@@ -73,7 +77,8 @@ func (k *Keyspace) prefixed(plain []byte) []byte {
 	return slices.Concat(k.prefix, plain)
 }
 
-// AddToRequest adds the database's prefix to each key of a client's request. The request need not be valid.
+// AddToRequest adds the database's prefix to each key of a client's request. It is safe to call before the request
+// has been validated.
 func (k *Keyspace) AddToRequest(r *kvpb.Request) *kvpb.ErrorDetail {
 	if k == nil {
 		return nil
@@ -178,8 +183,9 @@ func (k *Keyspace) removeFromPrevious(w writeResponse) {
 	}
 }
 
-// FullWatch returns a copy of a watch request with full keys. If the range includes keys of other databases (see
-// Divide), the caller must filter those out.
+// FullWatch returns a copy of a watch request, with the database's prefix added to its keys. Database 0 of the root
+// namespace has no prefix, so its watched range can include keys of other databases. The caller must filter those
+// keys out (see Divide).
 func (k *Keyspace) FullWatch(r *kvpb.WatchRequest) (full *kvpb.WatchRequest, d *kvpb.ErrorDetail) {
 	if k == nil {
 		return r, nil
@@ -192,8 +198,8 @@ func (k *Keyspace) FullWatch(r *kvpb.WatchRequest) (full *kvpb.WatchRequest, d *
 	return full, d
 }
 
-// PlainChanges removes the database's prefix from the keys of the changes. It reuses the slice but copies each
-// change, because all watches of a key share the same Change value.
+// PlainChanges removes the database's prefix from the keys of a watch's change events. It overwrites the slice with
+// modified copies of the events. The originals must stay intact, because all watches of a key share them.
 func (k *Keyspace) PlainChanges(changes []*kvpb.Change) []*kvpb.Change {
 	if k == nil || len(k.prefix) == 0 {
 		return changes

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// ScanFunc runs a scan.
+// ScanFunc scans the requested range of stored keys, and passes each page of results to the callback.
 type ScanFunc func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 
 // Scan serves a scan request whose keys lack the database's prefix. It calls the given ScanFunc with prefixed keys,
@@ -30,7 +30,8 @@ func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error
 		}
 		return send(m)
 	})
-	if d := kvpb.DetailOf(err); d.GetWrongType() { // this error quotes the full key of a collection
+	// Remove the database's prefix from the message of a wrong-type error, which quotes the key as it is stored.
+	if d := kvpb.DetailOf(err); d.GetWrongType() {
 		d.Message = strings.Replace(d.Message, `"`+string(k.prefix), `"`, 1)
 	}
 	return err
@@ -39,8 +40,9 @@ func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error
 // DeleteFunc runs a range deletion.
 type DeleteFunc func(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error
 
-// DeleteRange serves a range deletion whose bounds lack the database's prefix. It calls the given DeleteFunc with
-// prefixed bounds. It may modify the request.
+// DeleteRange deletes a range of keys in the client's database. It adds the database's key prefix to the bounds of
+// the range, and may modify the request to do so. The function "remove" does the actual deletion, and "report"
+// receives its progress.
 func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error, remove DeleteFunc) error {
 	if k == nil {
 		return remove(r, report)
@@ -52,8 +54,11 @@ func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.Del
 	return remove(r, report)
 }
 
-// fullBounds converts a range to full keys. An open bound becomes the start or end of the database. An invalid range
-// with both a prefix and bounds keeps both, so that request validation still refuses it.
+// fullBounds adds the database's key prefix to a range that a client has requested. An open bound becomes the start
+// or end of the database.
+//
+// A client specifies a range either by a prefix or by bounds. A request that mixes the two forms is invalid. The
+// result then mixes them too, so that validation still refuses it.
 func (k *Keyspace) fullBounds(prefix, start, end []byte) (fullPrefix, fullStart, fullEnd []byte) {
 	switch {
 	case len(prefix) > 0:
@@ -74,11 +79,12 @@ func (k *Keyspace) PlainRange(start, end []byte) (plainStart, plainEnd []byte) {
 	return k.PlainKey(start), k.PlainKey(end)
 }
 
-// Divide cuts the keys of other databases out of a range, and returns the remaining parts. Only a range in database 0
-// of the root namespace can contain such keys. Divide reports false if the range needs no division.
+// Divide splits a key range into parts that leave out the keys of other databases. Only database 0 of the root
+// namespace needs this. It has no key prefix, so the keys of other databases lie between its own. Divide returns
+// false if there is nothing to leave out.
 //
-// A scan or deletion handles the parts one after another. Its page token is the index of a part, followed by that
-// part's token.
+// A scan or deletion handles the parts one after another. To be able to resume, it puts the index of the current part
+// in front of its page token.
 func (k *Keyspace) Divide(prefix, start, end []byte) (parts []keyspace.Range, divided bool) {
 	if k == nil || !k.hidesReserved || len(prefix) > 0 && len(start)+len(end) > 0 {
 		return nil, false
@@ -136,7 +142,9 @@ func scanParts(parts []keyspace.Range, r *kvpb.ScanRequest, send func(*kvpb.Scan
 		}
 		token = nil
 	}
-	if len(lastToken) > 0 { // the parts after the last record were empty
+	// The scan is complete. If the last response carried a page token, the client still expects more, so send an
+	// empty response without a token.
+	if len(lastToken) > 0 {
 		return send(&kvpb.ScanResponse{})
 	}
 	return nil
@@ -155,7 +163,9 @@ func deleteParts(parts []keyspace.Range, r *kvpb.DeleteRangeRequest, report func
 		part := proto.CloneOf(r)
 		part.Prefix, part.Start, part.End, part.PageToken = nil, parts[i].Start, parts[i].End, token
 		if part.Session.GetClient() != 0 {
-			// Each part of the range numbers its deletion steps from 1, so each part needs a session of its own.
+			// Give each part of the range its own session, by changing the client ID. Each part numbers its writes
+			// from 1. In a shared session, stores would mistake a later part's writes for retries of an earlier
+			// part's.
 			part.Session.Client += uint64(i)
 		}
 		before := deleted
@@ -181,8 +191,9 @@ func splitToken(token []byte, parts int) (part int, partToken []byte, err error)
 	return int(token[0]), token[1:], nil
 }
 
-// joinToken builds a page token from the index of a part of the range (see Divide) and that part's own token. If the
-// part is finished, the result points to the next part.
+// joinToken builds the page token for a key range that Divide has split into parts. The result is the index of the
+// current part, followed by the token within that part. An empty partToken means that the part is finished, so the
+// result points to the next part, if any.
 func joinToken(part int, partToken []byte, parts int) []byte {
 	switch {
 	case len(partToken) > 0:

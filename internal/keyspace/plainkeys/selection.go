@@ -1,8 +1,9 @@
 // Package plainkeys translates the calls of gRPC and HTTP clients that select a namespace and a database.
 //
-// Such a client sends and receives plain keys, which are those that a Redis client sees. The router adds
-// the prefix of package keyspace to each request before it checks anything, and removes it from each
-// response. Rights, quotas, stores and logs therefore see only full keys.
+// Such a client sends and receives plain keys, which are those that a Redis client sees. The router adds the prefix
+// of the namespace and database (see package keyspace) to the keys of each request before it checks anything, and
+// removes it from each response. Rights, quotas, stores and logs therefore see only keys with the prefix, which are
+// called full keys.
 //
 //	to change                               edit
 //	how a client selects; its metadata      selection.go
@@ -10,8 +11,7 @@
 //	scans and range deletions               ranges.go
 //	which selection a caller may make       router/internal/tenant/guard/selection.go
 //
-// The package has no state. It must import only the protocols and package keyspace, because the Go
-// client links it.
+// The package has no state. It must import only the protocols and package keyspace, because the Go client links it.
 package plainkeys
 
 import (
@@ -26,21 +26,21 @@ import (
 const (
 	NamespaceHeader = "miruvor-namespace"
 	DatabaseHeader  = "miruvor-database"
-	// PrefixHeader tells a client the key prefix of its selected database, in the response to an empty BatchGet. The
-	// client sends the header back with later calls. The router refuses such a call if the selection now maps to a
-	// different prefix.
+	// PrefixHeader detects that the key prefix of a client's database has changed, for example because the namespace
+	// was created again. The client first learns the prefix from the response to an empty BatchGet. It then sends the
+	// prefix in this header with later calls. The router refuses a call whose prefix is out of date.
 	PrefixHeader = "miruvor-prefix"
 )
 
-// Service is an alias of the KV service for calls that select a namespace or database. Such calls must carry the
-// selection in their metadata. Under the usual name, a router of release 0.4 would ignore that metadata and run the
-// call in the root namespace. Such a router refuses the alias as an unknown service.
+// Service is a second name for the KV service, used by calls that select a namespace or database in their metadata.
+// The name protects these calls from routers of release 0.4, which refuse it as an unknown service. Under the usual
+// name, those routers would ignore the metadata and run the call in the root namespace.
 const Service = "miruvor.kv.v1.PlainKV"
 
 const kvPath, plainPath = "/miruvor.kv.v1.KV/", "/" + Service + "/"
 
-// PlainMethod converts the full name of a method of the KV service to the name of the same method of the PlainKV
-// service. It reports false for the methods of other services.
+// PlainMethod changes the service in a full gRPC method name from KV to PlainKV. PlainKV is the alias that clients
+// use when they select a namespace or database. PlainMethod reports false for the methods of other services.
 func PlainMethod(fullMethod string) (plain string, isKV bool) {
 	if name, ok := strings.CutPrefix(fullMethod, kvPath); ok {
 		return plainPath + name, true
@@ -48,7 +48,8 @@ func PlainMethod(fullMethod string) (plain string, isKV bool) {
 	return fullMethod, false
 }
 
-// KVMethod is the reverse of PlainMethod. It returns the methods of other services unchanged.
+// KVMethod changes the service in a full gRPC method name from the alias PlainKV back to KV. It returns the methods
+// of other services unchanged.
 func KVMethod(fullMethod string) string {
 	if name, ok := strings.CutPrefix(fullMethod, plainPath); ok {
 		return kvPath + name
@@ -56,19 +57,20 @@ func KVMethod(fullMethod string) string {
 	return fullMethod
 }
 
-// Selection is the keyspace that a client asks for.
+// Selection names the namespace and database that a gRPC or HTTP client wants to use.
 type Selection struct {
-	// Namespace may be empty, which selects the namespace of the caller's user or token, or the root if the user or
-	// token has none.
+	// Namespace is the name of the selected namespace. If it is empty, the caller gets the namespace to which its
+	// user or token is restricted. A caller without such a restriction gets the root namespace.
 	Namespace string
 	Database  int
-	// Confirmed is the quoted key prefix that a router has reported to the client earlier (see PrefixHeader). It may
-	// be empty.
+	// Confirmed is the key prefix that the client expects its database to have, as a quoted string. The client has
+	// learned it from a router. The prefix can change, for example if the namespace is created again, and the router
+	// then refuses the call. An empty value skips this check.
 	Confirmed string
 }
 
-// Parse reads a Selection from the values of gRPC metadata or URL parameters. Any argument may be empty, but a
-// namespace or a database is required.
+// Parse reads a Selection from the values of gRPC metadata or URL parameters. It requires a namespace, a database or
+// both.
 func Parse(namespace, database, confirmed []string) (Selection, error) {
 	var s Selection
 	switch {

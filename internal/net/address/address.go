@@ -1,6 +1,5 @@
-// Package address rejects network addresses that can never work, before anything
-// retries them. It checks the syntax only: a name that does not resolve now may
-// resolve later.
+// Package address rejects network addresses that can never work, so that no process keeps trying to use them. It
+// checks the syntax only: a name that does not resolve now may resolve later.
 package address
 
 import (
@@ -12,11 +11,11 @@ import (
 	"strings"
 )
 
-// Form checks the syntax of one kind of address, such as an address to listen on. Each Form accepts the same
-// addresses as the library that will use them.
+// Form is a function that checks the syntax of one kind of address, such as an etcd endpoint. It accepts the same
+// syntax as the library that later gets the address, such as the etcd client.
 type Form func(addr string) error
 
-// Error is an address that can never work.
+// Error reports a malformed network address.
 type Error struct {
 	Source string // the flag, variable or file that the address came from
 	Addr   string
@@ -33,9 +32,8 @@ func (f Form) Check(source, addr string) error {
 	return nil
 }
 
-// Usable takes a list of alternative addresses, and returns the valid ones without surrounding spaces. One valid
-// address is enough, so invalid addresses are only reported to the callback. If all addresses are invalid, Usable
-// returns an error.
+// Usable returns the valid addresses of a list, without surrounding spaces. It skips each invalid address, and passes
+// its error to the function "warn". If all addresses are invalid, Usable returns an error instead.
 func Usable(f Form, source string, list []string, warn func(error)) ([]string, error) {
 	var good []string
 	var bad []error
@@ -120,9 +118,10 @@ func Members(list string) error {
 	return nil
 }
 
-// Collide reports whether a process surely cannot listen on both addresses.
+// Collide reports whether two listening addresses conflict. They conflict if they have the same port, and their hosts
+// are equal or one is a wildcard. Host names are not resolved, so Collide can miss a conflict.
 func Collide(a, b string) bool {
-	hostA, portA, _ := split(a) // the port of a malformed address is 0
+	hostA, portA, _ := split(a) // a malformed address gets port 0, which never collides
 	hostB, portB, _ := split(b)
 	wildcard := func(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 	return portA != 0 && portA == portB && (hostA == hostB || wildcard(hostA) || wildcard(hostB))

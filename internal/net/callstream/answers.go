@@ -13,8 +13,8 @@ import (
 
 // Answers queues the responses of one stream and limits the stream's calls in flight.
 //
-// Invariant: the field used counts the calls that have been read and whose answers have not been sent. The field
-// bytes is the size of these calls and of their answers.
+// Invariant: "used" counts the calls that have been read and whose answers have not been sent. "bytes" is the size of
+// these calls and of their answers.
 type Answers struct {
 	ctx    context.Context
 	server *Serving
@@ -32,19 +32,23 @@ type Answers struct {
 
 	// Only the goroutine that writes the answers uses the fields below.
 	sender   []answer
-	stopping <-chan struct{} // closed when the server stops; nil once the GoAway notice is queued
-	// quiet fires when a stopping server should check whether the stream is idle. It is nil before the GoAway notice.
+	stopping <-chan struct{} // closed when the server stops; set to nil once the shutdown notice is queued
+	// quiet is a timer for a graceful shutdown. Each time it fires, the server closes the stream if the stream is
+	// idle. It is nil until the server announces its shutdown to the client.
 	quiet <-chan time.Time
 }
 
 type answer struct {
 	response *kvpb.Response
-	slots    int     // the in-flight slots held: 1 for the answer to a call, 0 for a notice such as GoAway
-	bytes    int     // the size of the call plus that of the answer
-	account  Account // may be nil
+	// Each call in flight occupies one slot of the stream's limit. slots is how many this response frees: normally 1,
+	// but 0 for an unsolicited message such as a shutdown notice.
+	slots   int
+	bytes   int     // the size of the call plus that of the answer
+	account Account // notified once the response has been sent or dropped; may be nil
 }
 
-// Account is charged for the memory of a response.
+// Account is notified when the stream no longer holds a response, so that the server can stop counting the response's
+// memory.
 type Account interface {
 	// Sent is called once, after the transport has sent the response or the response has been dropped.
 	Sent()
@@ -61,8 +65,8 @@ func newAnswers(ctx context.Context, s *Serving) *Answers {
 	return a
 }
 
-// reserve takes an in-flight slot for as many of the calls as fit, in order, and waits until at least one fits. It
-// returns the number of slots taken, or 0 if the stream has ended.
+// reserve admits as many of the given calls as the stream's limits on calls in flight allow, in order. If not even
+// the first call fits, reserve waits. It returns the number of admitted calls, or 0 if the stream has ended.
 func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -90,7 +94,8 @@ func (a *Answers) Respond(callBytes int, response *kvpb.Response) {
 	a.RespondFor(nil, callBytes, response)
 }
 
-// RespondFor is like Respond, and also calls account.Sent once the response has been sent or dropped.
+// RespondFor queues a response, like Respond. Once the response has been sent or dropped, account.Sent is called, so
+// that the server can stop counting the response's memory.
 func (a *Answers) RespondFor(account Account, callBytes int, response *kvpb.Response) {
 	x := answer{response, 1, response.SizeVT(), account}
 	if x.bytes > maxCallBytes {
@@ -99,8 +104,8 @@ func (a *Answers) RespondFor(account Account, callBytes int, response *kvpb.Resp
 	a.push(x, callBytes)
 }
 
-// replaceOversized returns an error for an answer that no message can carry. Sending that answer
-// would break the stream for all its calls.
+// replaceOversized returns an error response to send in place of an answer that exceeds the message size limit.
+// Sending the answer itself would break the stream for all its calls.
 func (a *Answers) replaceOversized(x answer) answer {
 	a.server.Budget.Release(a.cost([]answer{x}))
 	d := kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
@@ -111,8 +116,8 @@ func (a *Answers) replaceOversized(x answer) answer {
 	return answer{response, x.slots, response.SizeVT(), x.account}
 }
 
-// Notify queues a response with ID 0, which answers no call. Notify never blocks. It reports false if the stream has
-// ended, or if the client is far behind in reading.
+// Notify queues an unsolicited message for the client, in the form of a response with ID 0. Notify never blocks. It
+// reports false if the stream has ended, or if the client is far behind in reading.
 func (a *Answers) Notify(notice *kvpb.Response) bool {
 	a.mu.Lock()
 	full := a.closed || a.bytes > maxStreamBytes
@@ -203,7 +208,8 @@ func (a *Answers) flush(to interface{ SendMsg(any) error }) error {
 			}
 			a.release(rest[:n])
 			tellAccounts(rest[:n])
-			// Drop the references to the responses, because no budget accounts for their memory any more.
+			// Let the sent responses be garbage collected. If they stayed referenced, they would hold memory that no
+			// limit accounts for.
 			clear(message.Responses)
 			clear(rest[:n])
 			rest = rest[n:]

@@ -20,8 +20,8 @@ const (
 	Lost
 )
 
-// Owner is notified exactly once when its call completes. Settled runs on a goroutine shared
-// by all calls and must not block.
+// Owner receives the outcome of a call. The stream invokes Settled once, when the call completes, unless the caller
+// has abandoned the call. Settled must not block, because it runs on a goroutine that all calls share.
 type Owner interface{ Settled(*Call) }
 
 // Call is one attempt of a request. A retry needs a new Call, because the previous Call may still be part of a
@@ -31,15 +31,16 @@ type Call struct {
 	Request  kvpb.Request
 	Deadline time.Time
 	Owner    Owner
-	// Urgent exempts the call from the limits on calls in flight and on the queue's delay. The caller must limit
-	// such calls itself.
+	// Urgent makes the stream accept the call even under overload, when it refuses other calls with ErrBusy or
+	// ErrSlow. The caller must limit the number of urgent calls itself.
 	Urgent bool
-	// Parked marks a call that the server holds until some event occurs, as in a long poll. Such a call is exempt
-	// from the same limits as an Urgent call, and takes no in-flight slot from other calls. The caller must limit
-	// such calls itself.
+	// Parked marks a call that the server holds until some event occurs, as in a long poll. The stream never refuses
+	// such a call as ErrBusy or ErrSlow, and does not count it towards Config.MaxInflight. The caller must limit such
+	// calls itself.
 	Parked bool
-	// Delay, if positive, leaves the call in the queue until Flush is called or a call without a Delay is sent. The
-	// caller must call Flush within that time. A call with a near deadline is sent at once.
+	// Delay, if positive, is how long the call may wait in the queue to share a message with later calls. The stream
+	// sets no timer, so the caller must call Stream.Flush within that time. Any call without a Delay also flushes the
+	// queue. Delay is ignored if the deadline is near.
 	Delay time.Duration
 
 	// The stream sets these fields before it calls Owner.Settled.
@@ -48,8 +49,8 @@ type Call struct {
 	AnsweredAt time.Time      // set if Fate is Answered
 	Cause      error          // why the call failed, if Fate is not Answered
 
-	// SentAt is when the call was put into a message, or zero if the call was never sent. Read this field in
-	// Owner.Settled.
+	// SentAt is when the call was put into a message, or zero if the call was never sent. Read it only once the call
+	// has completed, in Owner.Settled.
 	SentAt time.Time
 
 	// Guarded by the stream's lock.
@@ -93,7 +94,7 @@ var (
 	ErrStopping = errors.New("the other side is stopping")
 )
 
-// DownError says since when there has been no connection, and why.
+// DownError says that the connection to the server is down. It holds the start time and the cause of the outage.
 type DownError struct {
 	Since time.Time
 	Cause error
@@ -105,8 +106,7 @@ func (e *DownError) Error() string {
 
 func (e *DownError) Unwrap() error { return e.Cause }
 
-// isGoAway reports whether r announces the server's shutdown. Call IDs start at 1, so no
-// call's response matches.
+// isGoAway reports whether r announces the server's shutdown. The announcement has the ID 0, which no call has.
 func isGoAway(r *kvpb.Response) bool {
 	return r.Id == 0 && r.GetError().GetReason() == kvpb.Reason_REASON_SHUTTING_DOWN
 }

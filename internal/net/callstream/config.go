@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// MaxMessageBytes is the bound of every message in the system.
+// MaxMessageBytes is the maximum size of any RPC message in the system.
 const MaxMessageBytes = 16 << 20
 
 // maxCallBytes is the size limit of one call. It leaves room in a message for the call's framing and ID.
@@ -29,20 +29,21 @@ type Wire interface {
 	Recv() (*kvpb.Responses, error)
 }
 
-// Conn is the state of a gRPC connection.
+// Conn has the methods with which a Stream watches the state of its gRPC connection.
 type Conn interface {
 	GetState() connectivity.State
 	WaitForStateChange(ctx context.Context, from connectivity.State) bool
 }
 
-// Config says where calls go and how many may be under way.
+// Config says how a Stream connects to its server, and how many calls may be in flight.
 type Config struct {
 	// Open opens a new Wire, the underlying RPC stream, which lives until ctx ends.
 	Open func(ctx context.Context) (Wire, error)
-	// Alive checks the server's health when calls get no response. Leave it nil if the Wire detects failures itself.
+	// Alive checks the server's health when calls get no response. Leave it nil if the underlying RPC stream detects
+	// failures itself.
 	Alive func(ctx context.Context) error
-	// Conn, if not nil, is the connection that Open uses. When the connection recovers from an outage, the Stream
-	// calls Open at once.
+	// Conn, if not nil, is the gRPC connection that Open uses. The Stream watches it during an outage. As soon as the
+	// connection is back, the Stream calls Open without waiting for the rest of its backoff.
 	Conn Conn
 	// ConnectWait bounds how long calls wait for the first connection. After that time the calls are refused, so that
 	// they can try another server. Connecting continues in the background. Default 3 s.
@@ -58,12 +59,12 @@ type Config struct {
 	MaxBatch int
 	// MaxBatchBytes bounds the size of a message. Default 4 MiB. A larger call is sent alone.
 	MaxBatchBytes int
-	// MaxBackoff bounds the pause between attempts to open a wire. Default 500 ms.
+	// MaxBackoff bounds the pause between attempts to open the RPC stream. Default 500 ms.
 	MaxBackoff time.Duration
-	// Sent, if not nil, receives the number of calls in each message.
+	// Sent, if not nil, is invoked after each message is sent, with the number of calls in that message.
 	Sent func(calls int)
-	// Notice, if not nil, receives the responses that answer no call, except the server's shutdown notice (GoAway).
-	// The function must not block.
+	// Notice, if not nil, receives the server's unsolicited messages. It must not block. It does not receive the
+	// server's shutdown notice (GoAway), which the Stream handles itself.
 	Notice func(*kvpb.Response)
 	// Log receives the cause of each outage once.
 	Log *slog.Logger
@@ -97,8 +98,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// MaxRedial bounds the reconnect backoff. It is short because a restarted server may already lead shards before the
-// caller reconnects.
+// MaxRedial bounds the pause between attempts to reconnect. It is short because a restarted server may soon lead
+// shards again, and the caller needs the connection to reach those leaders.
 const MaxRedial = 200 * time.Millisecond
 
 // Flow-control windows of a stream and a connection. They are static, because gRPC's dynamic
@@ -108,15 +109,16 @@ const (
 	connectionWindow = 4 << 20
 )
 
-// DialOptions are for clients of a router: the fast codec, quick reconnects and keepalive
-// pings. The server must permit pings every 5 s.
+// DialOptions returns the gRPC options for clients of a router. They select the fast codec of package vtcodec, quick
+// reconnects, and keepalive pings every 10 s. The server must tolerate these pings: ServerOptions permits one every 5
+// s.
 func DialOptions(creds credentials.TransportCredentials) []grpc.DialOption {
 	return []grpc.DialOption{
 		vtcodec.DialOption(),
 		grpc.WithTransportCredentials(creds),
 		dial.Reconnect(20*time.Millisecond, MaxRedial),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
-			Time:    10 * time.Second, // grpc raises anything shorter to this
+			Time:    10 * time.Second, // the shortest ping interval that gRPC allows
 			Timeout: 3 * time.Second,
 		}),
 		grpc.WithStaticStreamWindowSize(StreamWindow),
@@ -137,45 +139,52 @@ func ServerOptions() []grpc.ServerOption {
 	}
 }
 
-// For alive.go.
+// The timing of health checks on a silent server (alive.go).
 const (
-	// probeAfter is how long a server may send nothing, while calls wait, before its health is checked.
+	// If calls are waiting and the server stays silent for the duration probeAfter, the client checks the server's
+	// health.
 	probeAfter = time.Second
-	// probeTicks is the number of timer ticks into which probeAfter is divided. The health check is up to one tick
-	// late.
+	// WatchHealth polls to find out whether the server has been silent for the duration probeAfter. probeTicks is the
+	// number of polls within that duration. Silence is noticed at most one polling interval late.
 	probeTicks = 4
-	// aliveTimeout bounds a health check. The check may have to queue behind a large response on a slow link.
+	// aliveTimeout is the timeout of a health check. It is long because, on a slow link, the reply may have to queue
+	// behind a large response.
 	aliveTimeout = 3 * time.Second
 )
 
-// For answers.go.
+// The limits on a server's queued responses (answers.go).
 const (
-	// maxStreamBytes bounds the calls under way and the answers waiting to be sent
-	// on one stream.
+	// maxStreamBytes bounds the total size of one stream's running calls and unsent answers.
 	maxStreamBytes = 64 << 20
-	// Limits of one message. A larger response is sent alone.
+	// One message carries at most maxAnswers responses, with a total size of at most maxAnswerBytes. A single larger
+	// response gets a message of its own.
 	maxAnswerBytes = 4 << 20
 	maxAnswers     = 1024
 )
 
-// For gather.go.
+// A sender waits briefly so that several calls can share one network message. This constant limits that wait
+// (gather.go).
 const (
-	// maxYields bounds how often Gather yields before a message is sent. Several yields are needed: one network poll
-	// wakes up to 128 goroutines, but Go's scheduler runs only about 60 before it resumes a goroutine that has
-	// yielded.
+	// Before a sender sends a batch, it yields with runtime.Gosched, so that other goroutines can add their calls.
+	// maxYields bounds the yields per batch.
+	//
+	// One yield is not enough. A network poll can make 128 goroutines runnable, but Go runs only about 60 of them
+	// before it resumes the sender.
 	maxYields = 4
 )
 
-// For serve.go.
+// The timing of a server's shutdown (serve.go).
 const (
-	// linger is how long a stopping server goes on answering with refusals, for calls that were sent before its
-	// GoAway arrived.
+	// linger is the minimum time that a server keeps a stream open after announcing its shutdown. Calls that were
+	// already on their way thus get a refusal. If the stream closed at once, their outcome would be unknown to the
+	// client.
 	linger = 100 * time.Millisecond
 )
 
-// For stream.go.
+// How often a Stream looks for calls whose deadline has passed (stream.go).
 const (
-	// minSweepGap is the minimum time between two scans for expired calls. It bounds the work that many different
-	// deadlines can cause. A call may therefore fail this much later than its deadline.
+	// minSweepGap is the minimum time between two sweeps, which look for calls whose deadline has passed. Without
+	// this gap, every distinct deadline could trigger a sweep of its own. The price is that a call may time out late
+	// by this much.
 	minSweepGap = 5 * time.Millisecond
 )

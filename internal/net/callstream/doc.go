@@ -1,11 +1,11 @@
-// Package callstream carries many calls over one long-lived stream: the
-// hop from a router to a store, and from a client to a router.
+// Package callstream carries many calls over one long-lived stream: the hop from a router to a store, and from a
+// client to a router.
 //
-// A unary gRPC call costs 33 us on each side, one in a batch of 32 costs 2.6. The next batch
-// fills while one is written, and a lone call leaves at once, without a timer.
+// A unary gRPC call costs 33 us on each side, but a call in a batch of 32 costs only 2.6 us. The next batch fills
+// while the previous one is written, and a lone call leaves at once, without a timer.
 //
-// Every call completes exactly once: Answered, Unsent (it had no effect) or Lost (its outcome
-// is unknown). The owner decides about retries; the stream never resends.
+// Every call completes exactly once: Answered, Unsent (it had no effect) or Lost (its outcome is unknown). The caller
+// decides about retries; the stream never resends.
 //
 // A Stream runs a reader, a writer and an optional health checker until Close.
 //

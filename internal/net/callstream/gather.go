@@ -2,11 +2,11 @@ package callstream
 
 import "runtime"
 
-// Gather yields to the other goroutines for as long as they keep adding to the next message. The given function
-// returns how much the message holds so far.
+// Gather delays the sending of a message briefly, so that more calls can join it. It yields to other goroutines while
+// they keep adding calls, at most maxYields times. The function "waiting" returns how much is queued for the message.
 //
-// A message to a store costs several system calls and a round of Raft, whatever its size. Gathering waits only for
-// work that the process has to do anyway, so a lone call leaves after one yield.
+// Batching pays, because a message to a store costs several system calls and a Raft round, whatever its size. Gather
+// uses no timer, so it waits only while other goroutines have work to do. A lone call is sent after one yield.
 func Gather(waiting func() int) {
 	before := waiting()
 	for range maxYields {

@@ -10,19 +10,19 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// localWire is a Wire to a server in the same process. It has no goroutine of its own: the Stream's writer starts the
-// calls, and the Stream's reader takes the answers. The server's workers therefore only queue their answers, as they
-// do for a socket.
+// localWire replaces the RPC stream if the client and the server are in the same process. It has no goroutine of its
+// own. Send starts the calls and Recv fetches the answers, both on the client's goroutines. The server's workers only
+// queue their answers, as they do for a socket.
 //
-// Messages are copied in both directions. The server may still use a request after the call has timed out and
-// returned to its owner. And the owner may modify a response that the server has cached.
+// Send copies each request, because the server may still use the request after the client has timed out. Recv copies
+// each response, because the server may cache the response and the client may modify it.
 type localWire struct {
 	answers *Answers
-	message kvpb.Responses // owned by Recv
+	message kvpb.Responses // Recv collects responses here before it copies them for the client
 }
 
-// Connect returns a Wire to this server for a Stream in the same process. It takes the place of Serve. The Wire lives
-// until ctx ends.
+// Connect returns a connection to this server for a client in the same process. Remote clients are handled by Serve
+// instead. The connection lives until ctx ends.
 func (s *Serving) Connect(ctx context.Context) Wire {
 	answers := newAnswers(ctx, s)
 	closed := func() {}
@@ -68,7 +68,9 @@ func (w *localWire) Recv() (*kvpb.Responses, error) {
 	return copied, err
 }
 
-// nextMessage moves the first answers that are ready into m. The result is valid until the next call.
+// nextMessage takes answers from the queue, and puts their responses into m until that message is full. It returns
+// the taken answers, so that the caller can release their memory. The returned slice is valid until nextMessage runs
+// again.
 func (a *Answers) nextMessage(m *kvpb.Responses) []answer {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -43,8 +43,8 @@ func (s *Stream) run(ctx context.Context) {
 	}
 }
 
-// connect opens a Wire and uses it until it breaks. The boolean result reports whether any message arrived, which is
-// the only proof that the server was healthy.
+// connect opens an RPC stream and uses it until it breaks. The boolean result reports whether any message arrived,
+// which is the only proof that the server was healthy.
 func (s *Stream) connect(ctx context.Context, first bool) (received bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -55,14 +55,17 @@ func (s *Stream) connect(ctx context.Context, first bool) (received bool, err er
 	s.mu.Lock()
 	s.refusal, s.connected = nil, true
 	for _, c := range s.queue {
-		c.queuedAt = time.Now() // time spent connecting is not queue delay
+		// Reset the call's waiting time, so that the time spent connecting is not mistaken for overload.
+		c.queuedAt = time.Now()
 	}
 	s.mu.Unlock()
 
 	var others sync.WaitGroup
 	others.Go(func() {
 		if err := s.write(ctx, wire); !errors.Is(err, io.EOF) {
-			cancel(err) // io.EOF is left to the reader, which gets the real cause from Recv
+			// End the stream, with the write error as the cause. The error io.EOF is skipped, because it says only
+			// that the stream has already ended. s.read then learns the real cause from Recv.
+			cancel(err)
 		}
 	})
 	if s.config.Alive != nil {
@@ -71,14 +74,18 @@ func (s *Stream) connect(ctx context.Context, first bool) (received bool, err er
 	}
 	received, err = s.read(ctx, wire)
 	cancel(nil)
-	others.Wait() // After this wait, the writer no longer uses any call.
+	// Wait for the writing goroutine to exit, so that it no longer accesses any call after this function returns.
+	others.Wait()
 	return received, err
 }
 
 var errConnecting = errors.New("still connecting")
 
-// open opens a Wire. Calls wait in the queue only during the first attempt to connect. Every later attempt follows a
-// failure, and the Stream refuses calls meanwhile.
+// open opens the underlying RPC stream.
+//
+// During the first attempt to connect, calls wait in the queue. A timer fails those calls if connecting takes longer
+// than ConnectWait. Later attempts need no timer, because no calls wait: while the Stream reconnects, it refuses
+// them.
 func (s *Stream) open(ctx context.Context, first bool) (Wire, error) {
 	if first {
 		down, refused := &DownError{Since: time.Now(), Cause: errConnecting}, make(chan struct{})
@@ -108,7 +115,9 @@ func (s *Stream) read(ctx context.Context, wire Wire) (received bool, err error)
 		received = true
 		s.received.Store(true)
 		calls = s.match(message, calls[:0])
-		s.passNotices(message) // Do this before notifying the calls' owners, which may change their responses.
+		// Deliver the server's unsolicited messages (notices) before notifying the owners of the calls. The opposite
+		// order would be a data race: passNotices reads every response, and a notified owner may modify its response.
+		s.passNotices(message)
 		notifyOwners(calls)
 		clear(calls)
 	}
@@ -125,7 +134,9 @@ func (s *Stream) passNotices(message *kvpb.Responses) {
 	}
 }
 
-// match finds the calls that a message answers, and ignores late responses.
+// match hands each response in a message to its pending call. It ignores responses to calls that have already failed.
+// If the message announces the server's shutdown, all unsent calls end with ErrStopping. Every call that ends here is
+// appended to "calls".
 func (s *Stream) match(message *kvpb.Responses, calls []*Call) []*Call {
 	now := time.Now()
 	s.mu.Lock()
@@ -147,7 +158,7 @@ func (s *Stream) match(message *kvpb.Responses, calls []*Call) []*Call {
 	return calls
 }
 
-// failQueued fails the calls that have not been sent. The lock is held.
+// failQueued fails all unsent calls with ErrStopping, and appends them to "calls". The caller holds the lock.
 func (s *Stream) failQueued(calls []*Call) []*Call {
 	for _, c := range s.queue {
 		if c.stage == queued {
@@ -161,7 +172,7 @@ func (s *Stream) failQueued(calls []*Call) []*Call {
 	return calls
 }
 
-// write sends what is queued, a message at a time, until the wire breaks.
+// write sends the queued calls in batches, until sending fails or ctx ends.
 func (s *Stream) write(ctx context.Context, wire Wire) error {
 	var message kvpb.Requests
 	for {
@@ -187,8 +198,8 @@ func (s *Stream) queued() int {
 	return len(s.queue)
 }
 
-// nextBatch moves calls from the queue into the message. The moved calls count as sent, even if writing the message
-// fails.
+// nextBatch moves calls from the queue into the message, and reports whether it moved any. The moved calls count as
+// sent from now on, because even a failed write may reach the server.
 func (s *Stream) nextBatch(message *kvpb.Requests) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

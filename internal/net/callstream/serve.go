@@ -17,24 +17,27 @@ import (
 type Serving struct {
 	// Name, such as "store 3", identifies the server in its shutdown notice (GoAway).
 	Name string
-	// MaxInflight bounds the calls of one stream whose answers were not sent.
+	// MaxInflight bounds the number of unanswered calls on one stream.
 	MaxInflight int
-	// Budget, if not nil, bounds the memory of unsent responses. Before the Start function calls Respond, it must
-	// acquire the number of bytes that the Cost function returns for the response. The stream releases those bytes.
+	// Budget, if not nil, bounds the memory of unsent responses. Cost returns how many bytes a response counts
+	// against that budget. The server must acquire those bytes before it calls Answers.Respond. The stream releases
+	// them.
 	Budget *budget.Budget
 	Cost   func(*kvpb.Response) int
-	// Backlog, if not nil, is charged for the stream's unanswered calls beyond the first few. While this budget is
-	// full, the stream reads further calls only as the answers to earlier calls are sent.
+	// Backlog, if not nil, bounds the memory of the unanswered calls of all streams together. The first few calls of
+	// each stream are exempt. While this budget is full, a stream must answer earlier calls before it reads more.
 	Backlog *budget.Budget
 	// Stopping is closed when the process stops.
 	Stopping <-chan struct{}
 	// Abort may be nil. Closing this channel ends the stream with an error, and the unanswered calls get the outcome
 	// Lost.
 	Abort <-chan struct{}
-	// Start begins a batch of calls without blocking. Answers.Respond must be called exactly once for each of them.
+	// Start is the server's handler for a batch of calls. It must not block. The server must answer each call exactly
+	// once, with Answers.Respond.
 	Start func(ctx context.Context, calls []*kvpb.Request, answers *Answers)
-	// Opened, if not nil, is called before a stream's first call is read. It may keep its argument to send notices.
-	// The returned function is called when the stream ends.
+	// Opened, if not nil, is invoked for each new stream before any call is read. The server may save the argument,
+	// and later send unsolicited messages through Answers.Notify. The returned function is invoked when the stream
+	// ends.
 	Opened func(answers *Answers) (closed func())
 }
 
@@ -50,7 +53,7 @@ func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 		closed := s.Opened(answers)
 		defer closed()
 	}
-	go s.read(ctx, stream, answers) // ends with the stream, soon after this function returns
+	go s.read(ctx, stream, answers) // This goroutine exits when the stream ends, which happens soon after Serve returns.
 
 	for {
 		if open, err := answers.await(); !open {
@@ -66,7 +69,7 @@ func (s *Serving) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Resp
 	}
 }
 
-// await waits until the writer has work, or the stream ends. The error is nil after a graceful stop.
+// await waits until there may be answers to send, or until the stream ends. The error is nil after a graceful stop.
 func (a *Answers) await() (open bool, err error) {
 	for {
 		select {
@@ -102,7 +105,8 @@ func (s *Serving) read(ctx context.Context, stream grpc.BidiStreamingServer[kvpb
 	}
 }
 
-// startAll starts the calls of a message together, as far as there is room. It returns false if the stream has ended.
+// startAll starts all calls of a message, as many at a time as the limits on calls in flight allow. It returns false
+// if the stream has ended.
 func (s *Serving) startAll(ctx context.Context, calls []*kvpb.Request, answers *Answers) bool {
 	for len(calls) > 0 {
 		n := answers.reserve(calls)

@@ -23,23 +23,25 @@ type Stream struct {
 	ended  chan struct{} // closed when Stream.run returns
 	// wake tells the writer that the queue is not empty.
 	wake chan struct{}
-	// delayed says that a call with a Delay was queued since the last Flush.
+	// delayed tells Flush that it has something to send. It is set when a call is held back in the queue because of
+	// Call.Delay.
 	delayed atomic.Bool
-	// received is set whenever a message arrives. WatchHealth clears the flag.
+	// received is set whenever a message arrives. WatchHealth reads and clears the flag periodically, to detect a
+	// silent server.
 	received atomic.Bool
 
 	mu sync.Mutex
 	// refusal is why calls are refused: a *DownError, ErrStopping or ErrClosed. It is nil while the stream is
 	// connected. It is also nil during the first attempt to connect, in which calls wait in the queue.
 	refusal error
-	// connected says that a Wire is open.
+	// connected says that the underlying RPC stream is open.
 	connected bool
 	// queue holds the calls that wait for the next message, oldest first. It may also hold calls that have already
 	// completed, which the writer skips. Invariant: the field deadBytes is the memory of those completed calls.
 	queue     []*Call
 	deadBytes int
-	// pending holds every incomplete call by ID. Invariant: the field bytes is the total size of these calls, and the
-	// field parked counts the calls that have Call.Parked set.
+	// pending holds every incomplete call by ID. Invariant: "bytes" is the total size of these calls, and "parked"
+	// counts the long polls among them (see Call.Parked).
 	pending map[uint64]*Call
 	bytes   int
 	parked  int
@@ -78,7 +80,7 @@ func (s *Stream) Send(c *Call) error {
 		return ErrDeadline
 	}
 	if left < 4*c.Delay {
-		c.Delay = 0 // the deadline is too near to wait
+		c.Delay = 0 // send the call at once, because its deadline is near
 	}
 	c.Request.TimeoutMs = timeout(left - c.Delay)
 	c.bytes = c.Request.SizeVT()
@@ -101,7 +103,9 @@ func (s *Stream) Send(c *Call) error {
 	s.queue = append(s.queue, c)
 	s.sweepBy(c.Deadline)
 	if c.Delay > 0 {
-		c.queuedAt = c.queuedAt.Add(c.Delay) // a requested delay is no sign of overload
+		// Start counting the call's waiting time only after c.Delay. Otherwise the stream would mistake this intended
+		// wait for overload.
+		c.queuedAt = c.queuedAt.Add(c.Delay)
 		s.delayed.Store(true)
 		return nil
 	}
@@ -109,7 +113,7 @@ func (s *Stream) Send(c *Call) error {
 	return nil
 }
 
-// Flush sends the calls that have a Delay. It never blocks.
+// Flush sends the calls that are held back in the queue because they have Call.Delay set. It never blocks.
 func (s *Stream) Flush() {
 	if s.delayed.Swap(false) {
 		s.signal()
@@ -124,8 +128,9 @@ func (s *Stream) signal() {
 	}
 }
 
-// timeout returns the timeout to send to the server, in milliseconds. It is a little less than the time left. The
-// server's response thus arrives before the caller's deadline, after which the outcome would be unknown.
+// timeout returns the timeout to send to the server, in milliseconds. It is a little less than the time left, so that
+// the server's response can arrive before the caller's deadline. Without a response, the caller would not know
+// whether the call took effect.
 func timeout(left time.Duration) uint32 {
 	left -= min(left/10, 50*time.Millisecond)
 	return uint32(max(1, left.Milliseconds()))
@@ -200,7 +205,7 @@ func (s *Stream) forget(c *Call) {
 	}
 }
 
-// drop fails and removes a pending call. The lock is held.
+// drop removes a pending call and marks it as failed. The caller holds the lock.
 func (s *Stream) drop(c *Call, cause error) {
 	s.forget(c)
 	if c.stage == queued {
@@ -209,8 +214,8 @@ func (s *Stream) drop(c *Call, cause error) {
 	c.fail(cause)
 }
 
-// compactQueue removes the completed calls from the queue if they hold much memory. This is needed because any number
-// of calls can expire while the writer is blocked. The caller holds the lock.
+// compactQueue removes expired and abandoned calls from the send queue if they hold much memory. Otherwise such calls
+// could pile up without bound while the writing goroutine is blocked. The caller holds the lock.
 func (s *Stream) compactQueue() {
 	if s.deadBytes > s.config.MaxInflightBytes/4 {
 		s.queue = slices.DeleteFunc(s.queue, func(c *Call) bool { return c.stage != queued })
@@ -218,7 +223,8 @@ func (s *Stream) compactQueue() {
 	}
 }
 
-// fail fails every pending call with the first error, and makes the stream refuse new calls with the second error.
+// fail ends every pending call with the error "cause". From then on, the stream refuses new calls with the error
+// "refusal".
 func (s *Stream) fail(cause, refusal error) {
 	s.mu.Lock()
 	s.refusal, s.connected = refusal, false
@@ -243,8 +249,11 @@ func notifyOwners(calls []*Call) {
 	}
 }
 
-// sweepBy schedules a scan for expired calls soon after the given deadline. One timer serves all calls, because
-// almost every call is answered long before its deadline. The caller holds the lock.
+// sweepBy sets the timer that fails expired calls, so that it fires at the given deadline or slightly later. If the
+// timer is already due earlier, nothing changes. The caller holds the lock.
+//
+// All calls share this timer. A timer per call would be wasteful, because almost every call is answered long before
+// its deadline.
 func (s *Stream) sweepBy(deadline time.Time) {
 	if !s.sweepAt.IsZero() && !deadline.Before(s.sweepAt) {
 		return

@@ -11,12 +11,14 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
-// Timeout bounds one attempt to connect, TLS included. It is long enough for a slow link, and for a server to which
-// all clients reconnect at once. A call that has another server to try must not wait this long, but should leave the
-// attempt running in the background.
+// Timeout bounds one attempt to connect, TLS included. It allows for a slow link, and for all clients reconnecting to
+// a server at once.
+//
+// If another server is available, a caller should switch to it well before this timeout. The first attempt should
+// then continue in the background.
 const Timeout = 10 * time.Second
 
-// Func connects over a simulated network. Nil means TCP.
+// Func opens a connection. It lets a simulated network take the place of TCP. A nil Func means real TCP.
 type Func func(ctx context.Context, addr string) (net.Conn, error)
 
 // Option makes gRPC connect with f.
@@ -27,14 +29,14 @@ func (f Func) Option() grpc.DialOption {
 	return grpc.WithContextDialer(f)
 }
 
-// GRPC is grpc.NewClient without the lookup of a service config. That lookup asks DNS for a TXT record, so even a
-// name in /etc/hosts would need a name server. The TXT record could also turn on retries of writes.
+// GRPC is like grpc.NewClient, but does not look up a gRPC service config in DNS. That lookup would need a name
+// server even for a host that is listed in /etc/hosts. A service config could also make gRPC retry writes.
 func GRPC(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient(target, append([]grpc.DialOption{grpc.WithDisableServiceConfig()}, options...)...)
 }
 
-// Reconnect returns an option that limits each connection attempt to Timeout. The pause between attempts grows from
-// the first duration up to the second.
+// Reconnect returns an option that sets how gRPC retries connecting. Each attempt is limited to Timeout. The
+// arguments are the initial pause and the longest pause between attempts.
 func Reconnect(first, most time.Duration) grpc.DialOption {
 	return grpc.WithConnectParams(grpc.ConnectParams{
 		Backoff:           backoff.Config{BaseDelay: first, Multiplier: 1.6, Jitter: 0.2, MaxDelay: most},

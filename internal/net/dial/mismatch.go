@@ -5,12 +5,13 @@ import (
 	"strings"
 )
 
-// NeedsTLS is the hint for a server that closes a new connection without an answer.
+// NeedsTLS is a hint for the user. It is appended to the error message if a server closes a new connection without
+// answering.
 const NeedsTLS = " (does the server require TLS? see --tls-ca, --tls-cert and --tls-key)"
 
-// mismatches lists the errors that occur when the TLS settings of client and server do not match. Each entry has a
-// hint for users of flags, and a hint for users of the Go client. The errors are matched by text, because gRPC passes
-// on nothing else.
+// mismatches lists the errors that occur when the TLS settings of client and server do not match. Each entry has two
+// versions of a hint: one names command-line flags, and one names options of the Go client. The errors are matched by
+// their text, because gRPC does not preserve their types.
 var mismatches = []struct {
 	symptom        *regexp.Regexp
 	flags, options string
@@ -45,7 +46,7 @@ var mismatches = []struct {
 // Explain adds the likely cause to the message of a failed connection, and names the flags that fix it. If
 // ExplainOptions has already added a hint, Explain replaces that hint.
 func Explain(message string) string {
-	if strings.Contains(message, "--tls-") { // explained already
+	if strings.Contains(message, "--tls-") { // the message already has a hint about the TLS flags
 		return message
 	}
 	for _, m := range mismatches {
@@ -56,8 +57,9 @@ func Explain(message string) string {
 	return message
 }
 
-// ExplainOptions is like Explain, but its hints name the options of the Go client instead of flags. It also reports
-// whether TLS is the likely cause.
+// ExplainOptions checks whether a connection error looks like a mismatch of TLS settings. If so, it appends a hint to
+// the message and returns true. The hint names options of the Go client. For a hint that names command-line flags,
+// use Explain.
 func ExplainOptions(message string) (explained string, likelyTLS bool) {
 	for _, m := range mismatches {
 		if m.symptom.MatchString(message) {

@@ -1,9 +1,10 @@
-// Package hedge connects to an address that may be a load balancer's. After a machine has died, its connections stay
-// open and silent, and the balancer sends new connections there until it notices. gRPC makes one attempt at a time,
-// so each attempt that reaches the dead machine would delay the client by dial.Timeout. This package makes
-// overlapping attempts instead.
+// Package hedge connects quickly through a load balancer, even if a machine behind the balancer has died. Connections
+// to that machine stay open and silent, and the balancer keeps sending it new connections until it notices the
+// failure. gRPC makes one attempt at a time, so each attempt that reaches the dead machine would delay the client by
+// dial.Timeout. This package makes overlapping attempts instead.
 //
-// A Conn owns its gRPC channels. The package imports no protocol.
+// A Conn owns its gRPC connections, which gRPC calls channels. The package imports none of the project's protobuf
+// packages.
 package hedge
 
 import (
@@ -21,35 +22,35 @@ import (
 )
 
 const (
-	// minPause and maxPause bound the pause before Conn.search opens another spare gRPC channel. Within the bounds,
-	// the pause equals the time that the search has run. A search thus opens at most seven channels, after 0.25, 0.5,
-	// 1, 2, 4, 6 and 8 seconds. A server that is merely slow gets few extra connections.
+	// If a gRPC connection is slow to become ready, extra connection attempts run in parallel. The pause between
+	// their starts grows from minPause to maxPause, so that a slow server gets few extra connections. The attempts
+	// start after 0.25, 0.5, 1, 2, 4, 6 and 8 seconds. All of them are cancelled once dial.Timeout has passed.
 	minPause = 250 * time.Millisecond
 	maxPause = 2 * time.Second
-	// connectWait bounds the wait in Acquire, whose caller may have another address to try. Connecting continues in
-	// the background.
+	// connectWait bounds how long Conn.Acquire waits for a connection, because its caller may have another address to
+	// try. Connecting continues in the background.
 	connectWait = 3 * time.Second
 )
 
 // Conn is a gRPC connection that replaces its channel (a grpc.ClientConn) when the channel does not work.
 //
-// New calls use the current channel. While that channel is not ready, the search method opens spare channels, and the
-// first that is ready wins. Earlier attempts continue meanwhile, so a slow server is still reached. A call is sent on
-// one channel only. A replaced channel stays open until its calls have ended.
+// New calls use the current channel. While that channel is not ready, the Conn opens spare channels, and uses
+// whichever channel is ready first. Earlier attempts continue meanwhile, so a slow server is still reached. A call is
+// sent on one channel only. A replaced channel stays open until its calls have ended.
 type Conn struct {
 	open     func() (*grpc.ClientConn, error)
 	searches sync.WaitGroup
 
 	mu       sync.Mutex
 	current  *channel
-	channels map[*channel]bool // the current channel, and replaced channels that are still in use
+	channels map[*channel]bool // the current gRPC connection, and replaced ones that are still in use
 	closed   bool
 }
 
 type channel struct {
 	*grpc.ClientConn
 
-	isCurrent context.Context // ends when the channel is replaced or closed
+	isCurrent context.Context // ends when this gRPC connection is replaced or closed
 	retire    context.CancelFunc
 
 	// Conn.mu guards the fields below.
@@ -69,15 +70,18 @@ func New(target string, options ...grpc.DialOption) (*Conn, error) {
 	return c, nil
 }
 
-// Acquire returns a gRPC channel that stays open until ctx ends. The caller must end ctx. If the channel has failed
-// to connect, calls on it fail at once with the cause.
+// Acquire returns a gRPC connection that stays open until ctx ends. The caller must cancel ctx to release it. Acquire
+// returns a connection even if connecting has failed. Calls on such a connection fail at once, with the error from
+// connecting.
 func (c *Conn) Acquire(ctx context.Context) (*grpc.ClientConn, error) {
 	waiting, cancel := context.WithTimeout(ctx, connectWait)
 	defer cancel()
 	return c.acquire(ctx, waiting)
 }
 
-// acquire returns a channel that stays open until ctx ends. The second context bounds only the wait for that channel.
+// acquire waits until connecting has succeeded or failed, and returns the gRPC connection. The context "waiting"
+// limits only this wait: if it ends first, acquire returns an error. The returned connection stays open until the
+// other context, ctx, ends.
 func (c *Conn) acquire(ctx, waiting context.Context) (*grpc.ClientConn, error) {
 	for {
 		ch := c.use()
@@ -96,8 +100,8 @@ func (c *Conn) acquire(ctx, waiting context.Context) (*grpc.ClientConn, error) {
 	}
 }
 
-// Report tells the Conn the result of a call that a healthy server would have answered in time. If the call timed
-// out, new calls get another channel.
+// Report tells the Conn the result of a call. The Conn takes a timeout as a sign of a dead server, and opens a new
+// gRPC connection for later calls. So do not report calls that can time out on a healthy server.
 func (c *Conn) Report(used *grpc.ClientConn, result error) {
 	if status.Code(result) != codes.DeadlineExceeded || used.GetState() != connectivity.Ready {
 		return
@@ -107,8 +111,8 @@ func (c *Conn) Report(used *grpc.ClientConn, result error) {
 	}
 }
 
-// Invoke implements grpc.ClientConnInterface, and passes the result to Report. Like gRPC, it waits for a slow
-// connection as long as ctx allows.
+// Invoke implements grpc.ClientConnInterface. Like gRPC, it waits for a slow connection as long as ctx allows. If the
+// call times out, later calls use a new connection (see Report).
 func (c *Conn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -130,21 +134,24 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	return conn.NewStream(ctx, desc, method, options...)
 }
 
-// GetState returns the state of the current channel.
+// GetState returns the state of the gRPC connection that new calls use.
 func (c *Conn) GetState() connectivity.State {
 	ch := c.use()
 	defer c.release(ch)
 	return ch.GetState()
 }
 
-// WaitForStateChange returns true when the current channel has left a state or is replaced, and false
-// when ctx ends.
+// WaitForStateChange waits until the current gRPC connection leaves the given state or is replaced. It returns false
+// if ctx ends first.
 func (c *Conn) WaitForStateChange(ctx context.Context, from connectivity.State) bool {
 	ch := c.use()
 	defer c.release(ch)
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if from != connectivity.Shutdown { // no state follows Shutdown
+	// End the wait below early if the connection is replaced or closed. The exception is a caller that has already
+	// seen the state Shutdown. It knows that the connection is closed, so waking it would report a change that has
+	// not happened.
+	if from != connectivity.Shutdown {
 		stop := context.AfterFunc(ch.isCurrent, cancel)
 		defer stop()
 	}
@@ -152,12 +159,15 @@ func (c *Conn) WaitForStateChange(ctx context.Context, from connectivity.State) 
 	return ctx.Err() == nil
 }
 
-// Connect starts a search for a working channel, unless a search is already running.
+// Connect starts connecting in the background, unless that is already under way. If the first attempt is slow,
+// further attempts run in parallel.
 func (c *Conn) Connect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ch := c.current
-	ch.Connect() // Connect the channel here, because a search that is just ending would not do so.
+	// Always start connecting here, although the background goroutine c.search does so too. An earlier c.search may
+	// be just about to exit. In that case no new goroutine starts below, and nothing else would start connecting.
+	ch.Connect()
 	if c.closed || ch.searching {
 		return
 	}
@@ -165,7 +175,7 @@ func (c *Conn) Connect() {
 	c.searches.Go(func() { c.search(ch) })
 }
 
-// Close closes all channels, and so ends their calls.
+// Close closes all underlying gRPC connections, and so ends their calls.
 func (c *Conn) Close() error {
 	c.mu.Lock()
 	channels := c.channels
@@ -180,9 +190,11 @@ func (c *Conn) Close() error {
 	return errors.Join(errs...)
 }
 
-// search opens spare gRPC channels until the given channel is ready or replaced, for at most dial.Timeout. The search
-// continues after the given channel has failed to connect, because gRPC's next attempt may hang without any change of
-// state.
+// search opens extra gRPC connections in parallel while the connection ch is not ready. It stops when ch is ready or
+// has been replaced, or after dial.Timeout.
+//
+// A failure of ch does not stop the search. gRPC retries ch by itself, but that retry may hang unnoticed, so the
+// extra connections are still needed.
 func (c *Conn) search(ch *channel) {
 	ctx, cancel := context.WithTimeout(ch.isCurrent, dial.Timeout)
 	defer cancel()
@@ -197,8 +209,8 @@ func (c *Conn) search(ch *channel) {
 	ch.searching = false
 }
 
-// trySpare waits for the delay, and then tries once to connect a new channel. On success, the new channel replaces
-// ch.
+// trySpare waits for the delay, and then tries once to open an extra gRPC connection. On success, the new connection
+// replaces ch.
 func (c *Conn) trySpare(ctx context.Context, ch *channel, delay time.Duration) {
 	select {
 	case <-time.After(delay):
@@ -216,7 +228,8 @@ func (c *Conn) trySpare(ctx context.Context, ch *channel, delay time.Duration) {
 	c.replace(ch.ClientConn, spare)
 }
 
-// connect returns the state of a channel once it has connected or failed, or ctx has ended.
+// connect makes conn connect, and waits until it succeeds, it fails or ctx ends. It returns the state of conn at that
+// time.
 func connect(ctx context.Context, conn *grpc.ClientConn) connectivity.State {
 	for {
 		conn.Connect()
@@ -227,8 +240,8 @@ func connect(ctx context.Context, conn *grpc.ClientConn) connectivity.State {
 	}
 }
 
-// replace makes its second argument the current channel, provided that its first argument is still the current
-// channel. Otherwise it closes the second argument.
+// replace makes new calls use the gRPC connection "next" instead of "old". If "old" is no longer the current
+// connection, replace closes "next" and changes nothing.
 func (c *Conn) replace(old, next *grpc.ClientConn) {
 	c.mu.Lock()
 	ch := c.current
@@ -243,15 +256,15 @@ func (c *Conn) replace(old, next *grpc.ClientConn) {
 	c.release(ch)
 }
 
-// install makes the given connection the current channel. The channel starts with one user, which is the Conn itself.
-// The caller holds c.mu.
+// install makes new calls use the given gRPC connection. The connection's reference count starts at 1, for the
+// reference that c holds. The caller holds c.mu.
 func (c *Conn) install(conn *grpc.ClientConn) {
 	isCurrent, retire := context.WithCancel(context.Background())
 	c.current = &channel{ClientConn: conn, isCurrent: isCurrent, retire: retire, users: 1}
 	c.channels[c.current] = true
 }
 
-// use returns the current channel, which the caller must release.
+// use returns the current gRPC connection, and increments its reference count. The caller must pass it to c.release.
 func (c *Conn) use() *channel {
 	c.mu.Lock()
 	defer c.mu.Unlock()

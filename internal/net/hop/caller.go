@@ -25,16 +25,16 @@ import (
 type Caller struct {
 	Address     string // host:port
 	Credentials credentials.TransportCredentials
-	// Cluster, if not zero, makes a server of another cluster refuse the stream
-	// before any message is sent.
+	// Cluster, if not zero, is the ID of the caller's cluster. A server that belongs to another cluster refuses the
+	// stream before any message is sent.
 	Cluster ident.ClusterID
 	// Via, if not nil, makes the connection go through another store.
 	Via *Relay
-	// Dial replaces TCP for a direct connection.
+	// Dial, if not nil, opens the connection in place of a TCP dial. It is not used if Via is set.
 	Dial dial.Func
 }
 
-// clusterKey is the metadata key of Caller.Cluster.
+// clusterKey is the RPC metadata key under which a caller sends its cluster ID.
 const clusterKey = "cluster"
 
 var _ grpc.ClientConnInterface = Caller{}

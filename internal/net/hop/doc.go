@@ -1,13 +1,12 @@
-// Package hop carries streaming RPCs from routers to stores and between stores. It runs the
-// generated gRPC stubs over DRPC's framing instead of HTTP/2.
+// Package hop carries streaming RPCs from routers to stores, and between stores. It runs the generated gRPC stubs
+// over DRPC's framing instead of HTTP/2. A message then needs a third less CPU, because gRPC adds a goroutine handoff
+// in each direction. Clients still use gRPC.
 //
-// A message costs two thirds of the CPU that it costs over gRPC, which adds a goroutine
-// handoff in each direction. Clients use gRPC. Dialing is in caller.go, accepting in
-// server.go, keepalive in heartbeat.go, connections through another store in relay.go. The largest
-// message is callstream.MaxMessageBytes.
+// Each stream has its own TCP connection, with gRPC's credentials. A store needs no extra port. Its gRPC server
+// accepts all connections, and this package takes over those that begin with DRPC's header.
 //
-// Each stream has its own TCP connection, with gRPC's credentials. A store needs no extra
-// port: it takes connections that begin with DRPC's header over from its gRPC server.
+// caller.go dials, server.go accepts, heartbeat.go detects dead peers, and relay.go connects through another store. A
+// message has at most callstream.MaxMessageBytes.
 //
 //	goroutine                  owns                     ends with
 //	reader (per connection)    what was read of it      the connection

@@ -27,12 +27,13 @@ func options() drpcmanager.Options {
 	}
 }
 
-// encoding writes messages as vtcodec does, straight into the buffer of a stream.
+// encoding encodes and decodes protobuf messages for DRPC. It uses the fast code of package vtcodec, and writes
+// directly into the stream's buffer.
 type encoding struct{}
 
 func (encoding) Marshal(m drpc.Message) ([]byte, error) { return vtcodec.Append(nil, m) }
 
-// MarshalAppend lets DRPC reuse its buffer.
+// MarshalAppend appends the encoded message to the given buffer, which lets DRPC reuse that buffer.
 func (encoding) MarshalAppend(to []byte, m drpc.Message) ([]byte, error) {
 	return vtcodec.Append(to, m)
 }
@@ -43,14 +44,16 @@ func (encoding) Unmarshal(from []byte, m drpc.Message) error { return vtcodec.Re
 // code and a text, so the text holds the encoded gRPC status.
 type finalStatus struct{ *status.Status }
 
-// statusCode is the DRPC error code of an error whose text is an encoded gRPC status.
+// statusCode marks a DRPC error that carries a gRPC status. The text of such an error is the encoded status.
 const statusCode = 1
 
 func (e finalStatus) Code() uint64 { return statusCode }
 
 func (e finalStatus) Error() string {
 	text, err := proto.Marshal(e.Proto())
-	if err != nil { // the message is not valid UTF-8, for example because it quotes a binary key
+	// Marshal fails if the message is not valid UTF-8, for example because it quotes a binary key. In that case,
+	// replace the invalid bytes and try again.
+	if err != nil {
 		said := status.New(e.Status.Code(), strings.ToValidUTF8(e.Message(), "?"))
 		text, err = proto.Marshal(said.Proto())
 	}
@@ -58,7 +61,8 @@ func (e finalStatus) Error() string {
 	return string(text)
 }
 
-// statusOf decodes a stream's final status from DRPC's error. OK is a normal end.
+// statusOf converts the DRPC error that ended a stream to a gRPC status. The status is OK if the stream ended
+// normally.
 func statusOf(err error) *status.Status {
 	if drpcerr.Code(err) != statusCode {
 		return status.New(codes.Unavailable, plain(err))

@@ -30,7 +30,8 @@ func (heartbeat) Unmarshal(from []byte, _ drpc.Message) error {
 	return nil
 }
 
-// frame decodes a message or a heartbeat.
+// frame decodes an incoming message, which is either a protobuf message or a heartbeat. isHeartbeat says whether the
+// last message was a heartbeat.
 type frame struct {
 	encoding
 
@@ -44,7 +45,7 @@ func (l *frame) Unmarshal(from []byte, m drpc.Message) error {
 	return l.encoding.Unmarshal(from, m)
 }
 
-// sendHeartbeats runs until the stream ends.
+// sendHeartbeats sends periodic heartbeats on the stream until the stream ends.
 func sendHeartbeats(s drpc.Stream) {
 	tick := time.NewTicker(heartbeatEvery)
 	defer tick.Stop()
@@ -60,13 +61,15 @@ func sendHeartbeats(s drpc.Stream) {
 	}
 }
 
-// watchedConn is a connection that expects heartbeats. It measures silence in ticks rather than elapsed time, so a
-// pause of this process does not count as silence. After such a pause, the data that has arrived meanwhile is read
-// before the server can be declared down.
+// watchedConn is a connection whose Read fails if the server's heartbeats stop.
+//
+// It measures the silence by counting the ticks of a time.Ticker, not by the clock. A ticker drops ticks while this
+// process is paused, so a pause does not look like a silent server. After a pause, Read has time to receive the
+// heartbeats that have arrived.
 type watchedConn struct {
 	net.Conn
 
-	missed atomic.Int32 // ticks that the present Read has waited; negative outside a Read
+	missed atomic.Int32 // how many heartbeat intervals the current Read has waited; negative outside a Read
 }
 
 func (h *watchedConn) Read(to []byte) (int, error) {
@@ -78,7 +81,7 @@ func (h *watchedConn) Read(to []byte) (int, error) {
 	return n, err
 }
 
-// watch interrupts a Read that takes too long.
+// watch interrupts a Read that has received nothing for more than maxMissed heartbeat intervals.
 func (h *watchedConn) watch(until <-chan struct{}) {
 	tick := time.NewTicker(heartbeatEvery)
 	defer tick.Stop()
@@ -90,7 +93,8 @@ func (h *watchedConn) watch(until <-chan struct{}) {
 		}
 		missed := h.missed.Load()
 		if missed >= 0 && h.missed.CompareAndSwap(missed, missed+1) && missed == maxMissed {
-			_ = h.Conn.SetReadDeadline(time.Now()) // fails only if the connection is already closed
+			// Interrupt the blocked Read. Setting the deadline fails only if the connection is already closed.
+			_ = h.Conn.SetReadDeadline(time.Now())
 			return
 		}
 	}

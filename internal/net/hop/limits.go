@@ -2,35 +2,40 @@ package hop
 
 import "time"
 
-// For caller.go.
+// The time limit for connecting (caller.go).
 const (
-	// connectTimeout bounds only the TCP handshake, which is one round trip and does not wait for a busy process. The
-	// timeout can be short, because on a link too slow for it a store would miss its heartbeats anyway (see
-	// maxMissed). After a partition, a new attempt also connects sooner than TCP's retransmissions would.
+	// connectTimeout bounds only the TCP handshake, which takes one round trip even if the server process is busy.
+	//
+	// The timeout is short so that callers reconnect quickly after a network partition. Within one attempt, TCP waits
+	// longer and longer between retransmissions, whereas a new attempt sends at once. A link that is too slow for
+	// this timeout is unusable anyway, because heartbeats would time out on it (see maxMissed).
 	connectTimeout = time.Second
 )
 
-// For encoding.go.
+// The size limit for reused message buffers (encoding.go).
 const (
-	// maxReusedBytes is the largest buffer that a stream keeps for its next message. A full batch of 4 MiB or the
-	// largest value fits. Allocating such a buffer for each message would cost more than filling it.
+	// maxReusedBytes is the largest buffer that a stream keeps for its next message. Such a buffer can hold a full 4
+	// MiB batch, or one value of the maximum size. Reuse pays because allocating a large buffer costs more than
+	// filling it.
 	maxReusedBytes = 4<<20 + 64<<10
 )
 
-// For heartbeat.go.
+// These constants control how quickly each end of a connection notices that the other end has failed (heartbeat.go).
 const (
-	// A server sends a heartbeat when a stream opens, and then periodically. After maxMissed intervals of silence the
-	// server counts as down. By that time it has lost its leaderships. TCP cannot replace the heartbeats, because the
-	// kernel still accepts data for a stopped process.
+	// TCP does not detect a paused server process, because its kernel still accepts data. So a server sends a
+	// heartbeat when a stream opens, and then once per heartbeatEvery. If maxMissed heartbeats in a row are missing,
+	// the caller treats the server as down. Waiting longer would not help: a store that is unresponsive for that long
+	// no longer leads its shards.
 	heartbeatEvery = 250 * time.Millisecond
 	maxMissed      = 4
-	// userTimeout is how long data sent to a caller may stay unacknowledged (TCP_USER_TIMEOUT). The server keeps
-	// sending heartbeats, so this timeout detects any caller that has vanished.
+	// userTimeout is the value of TCP_USER_TIMEOUT on a server's connections. The kernel closes a connection if sent
+	// data stays unacknowledged for this long. This detects a vanished caller even on an idle stream, because the
+	// server's heartbeats then go unacknowledged.
 	userTimeout = 3 * time.Second
 )
 
-// For server.go.
+// The time limit for idle connections (server.go).
 const (
-	// idleTimeout is how long a connection may go without a stream.
+	// A server closes a connection that has had no open stream for idleTimeout.
 	idleTimeout = 10 * time.Second
 )

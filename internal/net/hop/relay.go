@@ -13,13 +13,15 @@ import (
 )
 
 // A store relays a connection for a caller that cannot reach another store. The relay only copies bytes, and holds no
-// messages. TLS, the cluster check and heartbeats therefore work end to end.
+// messages. TLS, the check of the cluster ID and heartbeats therefore work end to end.
 //
 // After its TLS handshake with the relay, the caller sends 24 bytes: relayHeader, the cluster ID and the target's
 // store ID. The relay connects to the target and answers with relayHeader, or closes the connection. A store of
-// release 0.2 takes the 24 bytes for a wrong HTTP/2 preface, and also closes the connection.
+// release 0.2 cannot relay. It treats the 24 bytes as invalid HTTP/2, and closes the connection.
 const (
-	relayHeader = "RELAY!!1" // the same length as DRPC's header
+	// relayHeader starts a relay request. It is as long as DRPC's header, because a server reads that many bytes to
+	// tell the protocols apart.
+	relayHeader = "RELAY!!1"
 	// maxRelayed bounds a server's relayed connections, each of which has about 100 KiB of buffers. A router needs
 	// one relayed connection for each store that it cannot reach directly.
 	maxRelayed = 128
@@ -28,7 +30,7 @@ const (
 // Relay says how to reach a store through another store.
 type Relay struct {
 	Address string        // the address of the store that relays the connection
-	Target  ident.StoreID // the store to reach, whose own address is Caller.Address
+	Target  ident.StoreID // the store that the caller wants to reach through the relay
 }
 
 var errNotRelayed = errors.New("it does not reach the target, relays too many connections, or is of an older release")
@@ -65,7 +67,8 @@ func (c Caller) requestRelay(relay net.Conn) error {
 	return nil
 }
 
-// Relayed returns the number of connections that the server relays.
+// Relayed returns how many connections this server is forwarding to other stores, for callers that cannot reach those
+// stores directly.
 func (s *Server) Relayed() int { return len(s.relayed) }
 
 // relay forwards a connection that began with relayHeader. It returns when the caller or the target disconnects, or
@@ -80,8 +83,8 @@ func (s *Server) relay(caller net.Conn) {
 	default:
 		return
 	}
-	// This needs a timer instead of a deadline, because gRPC clears the connection's deadline after it has handed
-	// the connection over.
+	// Limit the wait for the relay request with a timer. A read deadline would not work, because the gRPC server that
+	// accepted the connection clears the deadline after handing the connection over.
 	late := time.AfterFunc(idleTimeout, cancel)
 	address := s.readTarget(caller)
 	late.Stop()
@@ -96,7 +99,8 @@ func (s *Server) relay(caller net.Conn) {
 	if _, err := io.WriteString(caller, relayHeader); err != nil {
 		return
 	}
-	// The errors of io.Copy are ignored. They mean that a connection has ended, which both ends notice themselves.
+	// Copy bytes in both directions until either connection ends. Errors need no handling: both connections are then
+	// closed, so the caller and the target both notice.
 	s.served.Go(func() {
 		defer cancel()
 		_, _ = io.Copy(target, caller)

@@ -30,7 +30,7 @@ type Server struct {
 	Locate func(ident.StoreID) string
 
 	relayed chan struct{}     // holds one element for each relayed connection
-	methods map[string]method // set before the first connection
+	methods map[string]method // the RPC handlers by full method name; filled before the first connection
 	drpc    *drpcserver.Server
 	ctx     context.Context
 	stop    context.CancelFunc
@@ -55,7 +55,7 @@ func NewServer() *Server {
 	return s
 }
 
-// RegisterService implements grpc.ServiceRegistrar for services of streams.
+// RegisterService implements grpc.ServiceRegistrar. It registers only the service's streaming methods.
 func (s *Server) RegisterService(desc *grpc.ServiceDesc, service any) {
 	for i := range desc.Streams {
 		d := &desc.Streams[i]
@@ -81,8 +81,8 @@ func (s *Server) HandleRPC(from drpc.Stream, name string) error {
 	return finalStatus{status.Convert(m.serve(m.service, serverStream{stream{from}}))}
 }
 
-// WrapCredentials returns an option that makes a gRPC server use the given credentials, and hand the DRPC connections
-// over to this Server.
+// WrapCredentials returns an option that lets this DRPC Server share the port of a gRPC server. The gRPC server does
+// each handshake with the given credentials, and hands the connection over to this Server if the client speaks DRPC.
 func (s *Server) WrapCredentials(c credentials.TransportCredentials) grpc.ServerOption {
 	return grpc.Creds(protocolMux{c, s})
 }
@@ -97,7 +97,8 @@ func (d protocolMux) Clone() credentials.TransportCredentials {
 	return protocolMux{d.TransportCredentials.Clone(), d.server}
 }
 
-// ServerHandshake chooses the protocol by the first bytes after the TLS handshake.
+// ServerHandshake does the TLS handshake, and then reads the first bytes to tell which protocol the client speaks. It
+// hands DRPC connections and relay requests to d.server, and returns all other connections to gRPC.
 func (d protocolMux) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	c, info, err := d.TransportCredentials.ServerHandshake(raw)
 	if err != nil {
@@ -139,7 +140,7 @@ func (s *Server) serveStreams(c net.Conn) {
 	_ = s.drpc.ServeOne(s.ctx, c) // the error only says that the connection has ended
 }
 
-// Close cuts all connections and waits until no stream is served.
+// Close closes all connections, and waits for the goroutines that serve them to end.
 func (s *Server) Close() {
 	s.mu.Lock()
 	s.closed = true
@@ -148,7 +149,8 @@ func (s *Server) Close() {
 	s.served.Wait()
 }
 
-// peekedConn replays the bytes that ServerHandshake has read.
+// peekedConn is a connection whose first bytes were already read to detect its protocol. Read returns those bytes
+// again before any others.
 type peekedConn struct {
 	net.Conn
 

@@ -16,7 +16,7 @@ import (
 // receives.
 type stream struct{ drpc.Stream }
 
-// SendMsg returns io.EOF when the other side has ended the stream. RecvMsg then returns the cause.
+// SendMsg sends a message. It returns io.EOF if the other side has ended the stream. Call RecvMsg to learn why.
 func (s stream) SendMsg(m any) error {
 	err := s.MsgSend(m, encoding{})
 	if err == nil || errors.Is(err, io.EOF) {
@@ -38,7 +38,7 @@ func (s serverStream) RecvMsg(m any) error {
 	return status.Error(codes.Unavailable, plain(err))
 }
 
-// Headers and trailers are not carried: no service uses them.
+// These streams do not support gRPC headers and trailers, because no service uses them.
 
 func (serverStream) SetHeader(metadata.MD) error  { return nil }
 func (serverStream) SendHeader(metadata.MD) error { return nil }

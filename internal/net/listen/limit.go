@@ -17,7 +17,8 @@ type Limited struct {
 	surplus, rejected atomic.Int64
 }
 
-// Limit bounds the connections of a listener. The server can get the Slot of each connection from SlotOf.
+// Limit wraps a listener so that it enforces the connection limit in "shares". Each admitted connection occupies a
+// Slot, which the server can look up with SlotOf.
 func Limit(l net.Listener, shares *Shares) *Limited { return &Limited{Listener: l, shares: shares} }
 
 // Open returns the number of open connections. Rejected returns how many connections have exceeded the limit.
@@ -43,7 +44,8 @@ func (c *Limited) Accept() (net.Conn, error) {
 	}
 }
 
-// newSurplus returns a connection that closes itself after surplusTimeout.
+// newSurplus wraps a surplus connection: one that exceeds the connection limit, and is accepted only so that the
+// server can send an error. The connection closes itself after surplusTimeout.
 func (c *Limited) newSurplus(nc net.Conn) net.Conn {
 	uncount := sync.OnceFunc(func() { c.surplus.Add(-1) })
 	timer := time.AfterFunc(surplusTimeout, func() {

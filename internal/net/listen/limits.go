@@ -2,30 +2,34 @@ package listen
 
 import "time"
 
-// For limit.go.
+// The handling of connections that arrive while a port is full (limit.go).
 const (
-	// maxSurplus bounds the connections above the limit.
+	// maxSurplus is how many connections a full port may keep open beyond its limit, only to send them an error.
 	maxSurplus = 64
-	// surplusTimeout is how long a connection above the limit stays open.
+	// surplusTimeout is how long a full port keeps an excess connection open, so that the server can send it an
+	// error.
 	surplusTimeout = 2 * time.Second
 )
 
-// For shares.go.
+// These constants control how a port's connection limit is divided among its clients (shares.go).
 const (
-	// If there are several tenants, each must leave 1/sparedPart of the available slots to the others, as in
-	// budget.Shared.
+	// sparedPart keeps the clients of one namespace from taking all of a port's connections, if there are several
+	// namespaces. Each namespace must leave 1/8 of the available connections free. For example, if other namespaces
+	// leave room for 80 connections, it may open 70.
 	sparedPart = 8
-	// 1/adminPart of the connections are reserved for administrators, but at most maxAdminRoom.
+	// A port reserves 1/32 of its connection limit for administrators, up to 8 connections.
 	adminPart, maxAdminRoom = 32, 8
-	// loginTime is how long a full port must not close a new connection to admit another. The time is enough for a
-	// handshake and for hashing a password.
+	// loginTime is the grace period in which a new connection can log in. If it has not logged in by then, a full
+	// port may close it to admit another connection. The period is long enough for a handshake and for hashing a
+	// password.
 	loginTime = 2 * time.Second
 )
 
-// For ports.go.
+// These constants control how FreePorts searches for unused ports (ports.go).
 const (
 	firstPort = 12_000
-	// A few tries per port are plenty: most ports are free.
+	// triesPerPort is how many candidates FreePorts may try for each requested port. That is plenty, because most
+	// ports are free.
 	triesPerPort = 50
 )
 

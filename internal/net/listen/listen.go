@@ -1,7 +1,8 @@
-// Package listen opens TCP listeners whose errors name cause and remedy.
+// Package listen opens TCP listeners. If a port is taken, the error names the port, the process that holds it
+// (holder.go), and the flag to change.
 //
-// An error names the port, the process that holds it (holder.go) and the flag to change.
-// limit.go limits connections; ports.go finds free ports for playgrounds and tests.
+// The package also limits the number of connections (limit.go). For local trial clusters and tests, it finds free
+// ports (ports.go).
 package listen
 
 import (
@@ -22,7 +23,7 @@ func TCP(addr, flag string) (net.Listener, error) {
 	return l, nil
 }
 
-// Func listens on a simulated network. Nil means TCP.
+// Func opens a listener. It lets a simulated network take the place of TCP. A nil Func means real TCP.
 type Func func(addr string) (net.Listener, error)
 
 // On listens on an address. The second argument names the flag that the address came from, and appears in errors.
@@ -52,7 +53,9 @@ func CheckAdvertised(addr, advertised string) error {
 	host, _, err := net.SplitHostPort(advertised)
 	switch {
 	case err != nil && own:
-		return nil // the later attempt to listen reports this error with the flag's name
+		// Let a malformed listening address pass. The later attempt to listen on it fails with an error that names
+		// the right flag.
+		return nil
 	case err != nil:
 		return fmt.Errorf("cannot advertise %s: set --advertise-addr to the host:port at which peers reach this process: %w", advertised, err)
 	}

@@ -9,16 +9,16 @@ import (
 	"sync"
 )
 
-// candidates is the queue of ports that FreePorts tries. A tried port goes to the back of the queue, because the
-// caller that received the port may not be listening yet.
+// candidates is the queue of ports that FreePorts tries. Each tried port goes to the back of the queue. This avoids
+// handing out a port twice, because a port can look free until its server starts to listen.
 var candidates struct {
 	sync.Mutex
 
 	ports []int // in random order; nil before the first call of FreePorts
 }
 
-// FreePorts reserves n unused loopback ports. They lie below the ephemeral range, so that a
-// restarted process finds its port still free.
+// FreePorts reserves n unused loopback ports. The ports lie below the ephemeral range. Otherwise an outgoing
+// connection could take a port while its server restarts.
 func FreePorts(n int) ([]int, error) {
 	candidates.Lock()
 	defer candidates.Unlock()

@@ -38,8 +38,11 @@ func Reserve(ports ...int) bool {
 	return true
 }
 
-// reserveOne reserves a port by binding it for UDP, and then checks that the TCP port is free. In this order, the
-// check never occupies a port that another caller has reserved and is about to listen on.
+// reserveOne reserves a port number by binding it for UDP. It then listens briefly on the TCP port, to check that the
+// port is free.
+//
+// The order matters. If another caller has reserved the port, even a brief listener could keep that caller's server
+// from starting.
 func reserveOne(port int) (net.PacketConn, error) {
 	addr := fmt.Sprintf("127.0.0.1:%d", port)
 	socket, err := net.ListenPacket("udp", addr)
@@ -51,12 +54,12 @@ func reserveOne(port int) (net.PacketConn, error) {
 		_ = socket.Close()
 		return nil, err
 	}
-	_ = l.Close() // nothing has connected
+	_ = l.Close() // an error is harmless, because the listener only tested the port
 	return socket, nil
 }
 
 func closeSockets(sockets []net.PacketConn) {
 	for _, socket := range sockets {
-		_ = socket.Close() // nothing was sent
+		_ = socket.Close() // an error is harmless, because the socket never sent data
 	}
 }

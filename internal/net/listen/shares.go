@@ -10,39 +10,46 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// Shares bounds the connections of a port, and keeps one tenant from taking them all. It is safe for concurrent use.
+// Shares bounds the connections of a port, and keeps one tenant (the clients of one namespace) from taking them all.
+// It is safe for concurrent use.
 //
 // A connection gets a Slot when it is accepted. Once its tenant is known, Slot.Claim counts the slot towards that
 // tenant's share:
 //
-//   - A few slots are reserved for administrators. Their further connections count for their tenant.
+//   - A few slots are reserved for administrators. When those are taken, an administrator's connection counts towards
+//     its tenant's share.
 //   - If no other tenant may connect, a tenant may take all remaining slots. Otherwise it gets seven eighths of what
 //     the other tenants leave. This rule needs no list of tenants, and never takes a connection away.
-//   - Unclaimed slots reduce no tenant's share. Instead, a full port closes the oldest unclaimed connection to admit
-//     a new one.
-//   - Under a memory ceiling, a port is also full when the ceiling grants it no more memory. A tenant must leave an
-//     eighth of that memory to the other tenants too.
+//   - Connections whose tenant is still unknown reduce no tenant's share. Instead, if MayEvict allows it, a full port
+//     closes the oldest of them to admit a new connection.
+//   - If the port counts against the process's memory limit (see Join), it is also full when no memory is left for
+//     another connection. A tenant must leave an eighth of the available memory to the other tenants too.
 type Shares struct {
-	// Max is the connection limit. Neither Max nor the next three fields may change.
+	// Max is the connection limit. None of the exported fields may change once the Shares is in use.
 	Max int
 	// Flag is the name of the flag that sets Max, for error messages.
 	Flag string
-	// MayEvict reports whether a full port may close connections whose tenant is still unknown. It should return true
-	// if clients are expected to identify themselves. Nil means false.
+	// MayEvict keeps clients without credentials from filling the port. It reports whether a full port may make room
+	// by closing connections that have not logged in yet. It should return true if clients are expected to log in. A
+	// nil function means false.
 	MayEvict func() bool
 	// OnEvict is called for each evicted connection. It is required if MayEvict is set.
 	OnEvict func()
 
-	account *budget.Account // nil unless the port is under a memory ceiling
+	account *budget.Account // the port's part of the process's memory limit; nil if no such limit applies
 
-	mu        sync.Mutex
-	open      atomic.Int64     // the number of open connections; atomic because the memory ceiling reads it without the mutex
-	unclaimed list.List        // holds the *Slot of each connection that counts for no tenant or router, oldest first
-	held      map[claimant]int // the number of slots of each claimant that has any
-	ofTenants int              // the number of slots that all tenants hold together
+	mu   sync.Mutex
+	open atomic.Int64 // the number of open connections; atomic because budget.Ceiling reads it without the mutex
+	// unclaimed holds the *Slot of each connection whose client has not been identified yet, oldest first.
+	unclaimed list.List
+	// held counts the connections of each claimant: a namespace's clients, the administrators, or the other routers.
+	// A claimant without connections has no entry.
+	held      map[claimant]int
+	ofTenants int // ofTenants is the total number of connections that count towards the shares of tenants (namespaces).
 }
 
-// claimant identifies the party against whose share a claimed slot counts.
+// claimant identifies a group of clients whose connections are counted together. The group is either a tenant (the
+// clients of one namespace), or all administrators, or all other routers.
 type claimant struct {
 	kind   claimantKind
 	tenant uint64
@@ -56,11 +63,13 @@ const (
 	heldByRouters
 )
 
-// Tenant describes the client of a connection.
+// Tenant describes the client of a connection. The clients of one namespace have the same ID, and their connections
+// are counted together.
 type Tenant struct {
 	ID            uint64
 	Administrator bool
-	// HasNeighbours says that other tenants may connect, even if none is connected now.
+	// HasNeighbours says that clients of other namespaces may connect. This namespace must then leave some of the
+	// port's connections free for them, even if none of them is connected now.
 	HasNeighbours bool
 }
 
@@ -72,25 +81,34 @@ type Slot struct {
 	claimed atomic.Bool
 
 	// Guarded by shares.mu.
-	waiting  *list.Element // the slot's element in the list Shares.unclaimed
-	claimant claimant      // whose share the slot counts against; valid while the slot is claimed
-	tenant   uint64        // the client's tenant, even for an administrator; valid while the slot is claimed
+	// waiting is this connection's entry in Shares.unclaimed, the list of connections whose clients are not
+	// identified yet.
+	waiting *list.Element
+	// claimant says whose share of the port this connection uses: a namespace's, the administrators', or the other
+	// routers'. It is valid while Claimed returns true.
+	claimant claimant
+	// tenant is the ID of the client's namespace. The field "claimant" is not enough, because it names no namespace
+	// if the connection uses the administrators' share. The ID is valid while Claimed returns true.
+	tenant   uint64
 	released bool
 }
 
-// Join puts the port's connections under a memory ceiling. Call it before the first connection arrives. The account
-// may be nil.
+// Join makes the port's connections count against the process's memory limit, through the given account. Call it
+// before the first connection arrives. A nil account means no memory limit.
 func (s *Shares) Join(a *budget.Account) *Shares {
 	a.Track(&s.open, int64(s.Max))
 	s.account = a
 	return s
 }
 
-// Explain returns a remark for the text of a refusal if the memory ceiling has lowered the limit.
+// Explain returns a note to append to an error message. The note says that a memory shortage has lowered the
+// connection limit. If the limit is not lowered, the note is empty.
 func (s *Shares) Explain() string { return s.account.Explain() }
 
-// Admit returns the slot for a new connection, or nil if the port is full. The connection's Close method must not
-// block.
+// Admit counts a new connection against the port's limit, and returns its Slot. If the port is full, Admit tries to
+// close an older connection that has not logged in. If it cannot make room that way, it returns nil.
+//
+// conn.Close must not block, because a later Admit may call it.
 func (s *Shares) Admit(conn io.Closer) *Slot {
 	s.mu.Lock()
 	var victim, slot *Slot
@@ -111,13 +129,14 @@ func (s *Shares) Admit(conn io.Closer) *Slot {
 	return slot
 }
 
-// Open counts the connections.
+// Open returns the number of open connections.
 func (s *Shares) Open() int { return int(s.open.Load()) }
 
-// Shares returns the Shares that the slot belongs to.
+// Shares returns the connection limiter of the port that admitted this connection.
 func (t *Slot) Shares() *Shares { return t.shares }
 
-// Claimed reports whether the connection has been attributed to a tenant or to another router.
+// Claimed reports whether the connection has been assigned to a tenant (the clients of one namespace), or recognized
+// as coming from another router.
 func (t *Slot) Claimed() bool { return t.claimed.Load() }
 
 // Released reports whether the connection has been closed or evicted.
@@ -127,8 +146,10 @@ func (t *Slot) Released() bool {
 	return t.released
 }
 
-// Claim counts the connection towards a tenant's share. If that share is used up, Claim leaves the slot unclaimed,
-// and returns the tenant's number of connections and false. A slot that already counts for this tenant stays claimed.
+// Claim assigns the connection to a tenant (the clients of one namespace). Each tenant may use only a share of the
+// port's connections. If that share is used up, Claim leaves the connection unassigned and returns false. The result
+// "held" then says how many connections the tenant has. Claiming a connection again for the same tenant always
+// succeeds.
 func (t *Slot) Claim(tenant Tenant) (held int, ok bool) {
 	s := t.shares
 	s.mu.Lock()
@@ -153,7 +174,8 @@ func (t *Slot) Claim(tenant Tenant) (held int, ok bool) {
 	return 0, true
 }
 
-// ClaimForRouter protects the connection of another router from eviction. The slot may be nil.
+// ClaimForRouter marks the connection as coming from another router, so that a full port never closes it to make
+// room. The slot may be nil.
 func (t *Slot) ClaimForRouter() {
 	if t == nil || t.Claimed() {
 		return
@@ -188,14 +210,15 @@ func (s *Shares) share(tenant Tenant) int {
 	return room
 }
 
-// sparesMemory reports whether the memory ceiling would still have room for other tenants if this tenant got one more
-// connection.
+// sparesMemory reports whether a tenant (the clients of one namespace) can get one more connection and still leave
+// enough memory for the connections of other tenants.
 func (s *Shares) sparesMemory(tenant claimant) bool {
 	claimed := int64(s.Open() - s.unclaimed.Len())
 	return s.account.Allows(claimed + 1 + budget.Spare(int64(s.held[tenant]+1)))
 }
 
-// evict releases the slot of the oldest connection that counts for no tenant, if its client has had time to log in.
+// evict makes room on a full port. It picks the oldest connection that has not logged in, frees its slot, and returns
+// the slot. It returns nil if eviction is off, or if every such connection is younger than loginTime.
 func (s *Shares) evict() *Slot {
 	if s.unclaimed.Len() == 0 || s.MayEvict == nil || !s.MayEvict() {
 		return nil
@@ -221,7 +244,7 @@ func (s *Shares) unclaim(t *Slot) {
 	}
 	s.count(t.claimant, -1)
 	t.claimed.Store(false)
-	t.opened = time.Now() // keeps the unclaimed list sorted by this time
+	t.opened = time.Now() // Treat the connection as newly opened, so that s.unclaimed stays sorted by opening time.
 	t.waiting = s.unclaimed.PushBack(t)
 }
 

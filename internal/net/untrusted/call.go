@@ -15,9 +15,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// transport is gRPC's internal stream, which the context of a call holds. gRPC's public API returns only whole
-// messages, so these methods are the only way to see a message begin. gRPC does not promise to keep these methods. If
-// one of them changes, every call fails, and so does every test of a router.
+// transport lists methods of gRPC's internal stream type, which is found in the context of a call. They let this
+// package learn a message's size before reading the message. gRPC's public API returns only whole messages.
+//
+// gRPC does not promise to keep these methods. If an upgrade changes one, every call fails, so any test of a router
+// reveals the change.
 type transport interface {
 	grpc.ServerTransportStream
 	HeaderWireLength() int
@@ -27,12 +29,16 @@ type transport interface {
 	WriteStatus(*status.Status) error // ends the call, and interrupts a blocked Read
 }
 
-// call holds the budget charges and the deadline of one gRPC call. It is owned by the goroutine that receives the
-// call's messages. On a stream, that goroutine can still run after the handler has returned and the close method has
-// been called.
+// call tracks the reserved memory and the deadline of one gRPC call. It is owned by the goroutine that receives the
+// call's messages.
+//
+// On a stream, that goroutine can outlive the handler, and so can run concurrently with the close method. A mutex
+// therefore guards the memory reservations.
 type call struct {
-	gate         *Gate
-	receiveUnary func(any) error // a method value that is created only once
+	gate *Gate
+	// receiveUnary reads the request of a unary call. The closure is stored here to avoid allocating a new one for
+	// each call.
+	receiveUnary func(any) error
 	ctx          context.Context
 	stream       transport
 	trust        Trust
@@ -40,21 +46,25 @@ type call struct {
 	manyMessages bool // the client may send many messages
 
 	header   [5]byte
-	message  mem.Buffer // nil between messages
+	message  mem.Buffer // the received message that is being decoded; nil between messages
 	rest     []byte     // the part of the current message that is not decoded yet
-	overhead int        // bytes charged for decoding the current message
+	overhead int        // the additional bytes of memory reserved for decoding the current message
 	received int        // the total bytes of the messages received
 
-	timer   *time.Timer
-	expired bool        // the timer has fired, and its goroutine may still use this struct
-	idle    atomic.Bool // true while the timer measures the wait between two messages
+	timer *time.Timer
+	// expired says that the timer has fired. This struct must then not be reused, because the timer's goroutine may
+	// still access it.
+	expired bool
+	// idle says what the timer is waiting for: the start of a stream's next message if true, or the rest of the
+	// current message if false.
+	idle atomic.Bool
 
 	mu            sync.Mutex
 	closed        bool
 	own, messages charge
 }
 
-// charge is what a call holds of one budget.
+// charge records how many bytes a call has acquired from one memory budget.
 type charge struct {
 	budget *budget.Budget
 	bytes  int
@@ -68,7 +78,9 @@ func (c *charge) release() {
 func newCall(g *Gate) *call {
 	c := &call{gate: g}
 	c.receiveUnary = func(request any) error {
-		defer c.releaseMessage() // from here on, the server's own admission control applies
+		// c.receive reserves memory while it reads and decodes the request. Release that memory afterwards, because
+		// the server's handler counts the decoded request against its own limits.
+		defer c.releaseMessage()
 		return c.receive(request)
 	}
 	c.timer = time.AfterFunc(time.Hour, c.expire)
@@ -76,7 +88,7 @@ func newCall(g *Gate) *call {
 	return c
 }
 
-// open decides from a call's headers whether to admit the call.
+// open admits or refuses a new gRPC call before any of its messages is read. It reserves memory for an admitted call.
 func (c *call) open(ctx context.Context, trust Trust) error {
 	stream, ok := grpc.ServerTransportStreamFromContext(ctx).(transport)
 	if !ok {
@@ -92,8 +104,9 @@ func (c *call) open(ctx context.Context, trust Trust) error {
 	return c.chargeAs(trust)
 }
 
-// chargeAs moves the call's charges to the budgets for callers with the given trust. It may be used only between two
-// messages.
+// chargeAs selects the memory budgets that the call counts against. Users and unidentified callers have separate
+// budgets, so a stream switches budgets if its caller is identified later. Do not use chargeAs while a message is
+// being received.
 func (c *call) chargeAs(trust Trust) error {
 	if admit := c.gate.config.AdmitUser; trust == User && admit != nil {
 		if err := admit(c.ctx, c.stream.Method()); err != nil {
@@ -106,7 +119,8 @@ func (c *call) chargeAs(trust Trust) error {
 	c.own.release()
 	c.own.budget, c.messages.budget = &to.calls, &to.messages
 	c.mu.Unlock()
-	const headerGrowth = 2 // headers grow when their Huffman coding is undone
+	// headerGrowth is the factor by which compressed HTTP/2 headers are assumed to grow when they are decoded.
+	const headerGrowth = 2
 	if !c.acquire(&c.own, max(CallBytes, headerGrowth*c.stream.HeaderWireLength()), c.lasting) {
 		return c.busy("too many gRPC calls are open")
 	}
@@ -140,7 +154,8 @@ func (c *call) close() {
 	c.messages.release()
 }
 
-// recycle closes a unary call. It returns the struct to the Gate's pool, unless the call's timer has fired.
+// recycle closes a unary call, and returns the struct to the Gate's pool. If the call's timer has fired, the struct
+// is not reused, because the timer's goroutine may still be using it.
 func (c *call) recycle() {
 	c.close()
 	if !c.expired {
@@ -163,7 +178,9 @@ func (c *call) expire() {
 	switch {
 	case !c.idle.Load():
 		c.abort(c.refusal(kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the rest of the request did not come within %v: send it again", timeout)))
-	case c.gate.config.Trust(c.ctx) == Unknown: // a router that is starting cannot identify callers yet
+	// The stream is idle, and its caller was not identified. Try once more to identify the caller before ending the
+	// stream. The earlier attempt may have failed only because the router was still starting.
+	case c.gate.config.Trust(c.ctx) == Unknown:
 		c.abort(status.Errorf(codes.Unauthenticated, "a stream without valid credentials was idle for %v: authenticate", timeout))
 	}
 }
@@ -185,8 +202,9 @@ func (c *call) busy(cause string) error {
 	return c.refusal(d)
 }
 
-// refusal returns the error for a refused call. It omits the ErrorDetail if the client may send many messages. A
-// detail promises that the call had no effect, but earlier messages may have taken effect.
+// refusal builds the gRPC error for a refused call. The error normally carries d, which tells the client that the
+// call had no effect. On a client stream that could be false, because earlier messages may have taken effect. There,
+// the error carries only a status code and a message.
 func (c *call) refusal(d *kvpb.ErrorDetail) error {
 	err := kvpb.Error(d)
 	if c.manyMessages {

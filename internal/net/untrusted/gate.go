@@ -1,12 +1,13 @@
-// Package untrusted bounds the memory that callers cause in a gRPC server before a handler runs.
+// Package untrusted bounds the memory that callers can make a gRPC server use before a handler runs.
 //
-// gRPC itself opens any number of calls, waits for the rest of each message without a deadline,
-// and decodes it before a handler or unary interceptor can refuse it. An empty nested message
-// takes two bytes on the wire and over a hundred in memory. So a Gate takes these steps instead:
+// gRPC itself opens any number of calls, waits for the rest of each message without a deadline, and decodes the
+// message before a handler or unary interceptor can refuse it. Decoding can multiply the size: an empty nested
+// message takes two bytes on the wire and over a hundred in memory. So a Gate receives the messages instead, and
+// reserves memory from a budget at each step:
 //
-//  1. It identifies the caller by the headers, and charges the open call (call.go).
-//  2. It reads each message in parts, with a charge and a deadline for each (receive.go).
-//  3. It estimates and charges what decoding will take (measure.go).
+//  1. It identifies the caller by the headers, and reserves memory for the open call (call.go).
+//  2. It reads each message in parts. For each part it reserves memory and sets a deadline (receive.go).
+//  3. It estimates and reserves the memory that decoding will take (measure.go).
 package untrusted
 
 import (
@@ -21,12 +22,12 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// Trust is what a server knows of a caller.
+// Trust classifies a caller as unidentified, as a user, or as a process of the cluster.
 type Trust uint8
 
 const (
-	// Unknown is a caller that has not been identified. All such callers share small budgets, and their streams may
-	// not stay idle.
+	// Unknown is a caller that has not been identified. All such callers share a small amount of memory, and their
+	// streams are closed if they stay idle.
 	Unknown Trust = iota
 	// User is a caller that has valid credentials, or needs none.
 	User
@@ -38,29 +39,33 @@ const (
 type Config struct {
 	// Trust identifies a caller. It may block, and its result may change during a stream. Required.
 	Trust func(context.Context) Trust
-	// AdmitUnknown may refuse the call of an unknown caller before any message is read.
+	// AdmitUnknown runs for each call of an unidentified caller, before any message is read. It refuses the call by
+	// returning an error.
 	AdmitUnknown func(ctx context.Context, fullMethod string) error
-	// AdmitUser may refuse the call of a caller whose Trust is User, as AdmitUnknown does for unknown callers.
+	// AdmitUser can refuse a user's call by returning an error. It runs as soon as the caller is identified as a
+	// user, before the next message is read.
 	AdmitUser func(ctx context.Context, fullMethod string) error
-	// MaxCalls bounds the open calls of users. MaxBytes bounds the total size of the messages that are being received
-	// from users.
+	// MaxCalls bounds the open calls of all identified users together. MaxBytes bounds the total size of the messages
+	// that are being received from them.
 	MaxCalls, MaxBytes int64
 	// Timeout bounds the wait for the next 64 KiB of a message. Default 30 s.
 	Timeout time.Duration
-	// OnBusy, if not nil, is invoked whenever a gRPC call is refused because a budget is full.
+	// OnBusy, if not nil, is invoked whenever a gRPC call is refused because open calls or their messages use too
+	// much memory.
 	OnBusy func()
 }
 
-// Gate receives the messages of a gRPC server. Register all services through Registrar, and make
-// InterceptStream the first stream interceptor. It is safe for concurrent use.
+// Gate receives the messages of a gRPC server, and bounds the memory that calls use before their handlers run.
+// Register all services through Registrar, and make InterceptStream the first stream interceptor. A Gate is safe for
+// concurrent use.
 type Gate struct {
 	config         Config
 	users, unknown budgets
 	unaryCalls     sync.Pool // a pool of *call, so that the Gate allocates nothing for a unary call
 }
 
-// budgets has separate budgets for open calls and for their messages, so that large messages leave room for small
-// calls.
+// budgets holds one memory budget for open calls, and one for their messages. They are separate so that large
+// messages cannot use up the memory that is needed to open a small call.
 type budgets struct{ calls, messages budget.Budget }
 
 // NewGate returns a Gate for one server.
@@ -75,20 +80,23 @@ func NewGate(c Config) *Gate {
 	return g
 }
 
-// Join puts the two budgets for callers with the given trust under a memory ceiling. It must run before the first
-// gRPC call arrives.
+// Join connects the Gate to the process's memory limit. It must run before the first gRPC call arrives.
+//
+// Users and unidentified callers are counted separately, and "trust" selects one of these groups. The first account
+// tracks the memory of the group's open calls. The second tracks its incoming messages.
 func (g *Gate) Join(trust Trust, calls, messages *budget.Account) {
 	g.budgetsOf(trust).calls.Join(calls)
 	g.budgetsOf(trust).messages.Join(messages)
 }
 
-// Used returns the bytes that open calls and their messages are charged.
+// Used returns how many bytes of memory are reserved for open calls and their messages.
 func (g *Gate) Used() int64 {
 	return g.users.calls.Used() + g.users.messages.Used() + g.unknown.calls.Used() + g.unknown.messages.Used()
 }
 
-// Registrar returns a wrapper of server that guards each service that is registered through it. An interceptor cannot
-// guard unary calls, because it runs after their message is decoded.
+// Registrar wraps a gRPC server, so that the Gate's memory and time limits apply to the unary calls of each service
+// registered through the wrapper. An interceptor could not enforce those limits, because it runs after the request is
+// decoded.
 func (g *Gate) Registrar(server *grpc.Server) grpc.ServiceRegistrar { return registrar{g, server} }
 
 type registrar struct {
@@ -120,7 +128,8 @@ func (g *Gate) guardUnary(handle grpc.MethodHandler) grpc.MethodHandler {
 	}
 }
 
-// InterceptStream is a grpc.StreamServerInterceptor.
+// InterceptStream is a grpc.StreamServerInterceptor that applies the Gate's memory and time limits to a streaming
+// call. Calls from the cluster's own processes are exempt.
 func (g *Gate) InterceptStream(srv any, in grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	trust := g.config.Trust(in.Context())
 	if trust == Node {

@@ -1,25 +1,25 @@
 package untrusted
 
-// For gate.go.
+// The sizes that bound the memory of open calls (gate.go).
 const (
-	// MaxHeaderBytes bounds the metadata of a call. gRPC's default is 16 MiB, which compression lets
-	// a client send in a few KiB.
+	// MaxHeaderBytes bounds the metadata of a call. gRPC's default of 16 MiB is too high, because a client can
+	// compress that much metadata into a few KiB.
 	MaxHeaderBytes = 128 << 10
 	// CallBytes estimates the memory of an open call: its goroutines, contexts and headers.
 	CallBytes = 16 << 10
-	// These are the sizes of the budgets that all unidentified callers share. They allow one message with a value of
-	// the maximum size.
+	// These bound the memory that all unidentified callers together may use for open calls and for messages. There is
+	// room for one message with a value of the maximum size.
 	unknownCallBytes    = 512 * CallBytes
 	unknownMessageBytes = 16 << 20
 )
 
-// For measure.go.
+// The estimates and limits for the memory that a protobuf request takes once it is decoded (measure.go).
 const (
-	// maxOverhead is how much more memory a decoded request may take than its encoding. It is enough for the largest
-	// access policy.
+	// maxOverhead is how much more memory a decoded request may take than its encoding. It is enough for a request
+	// that carries the largest access policy (the cluster's users, roles and namespaces).
 	maxOverhead = 12 << 20
-	// When a message is decoded in parts, a part ends once decoding it takes partOverhead bytes more than its
-	// encoding.
+	// partOverhead limits the extra memory for decoding a message that holds many requests. Such a message is decoded
+	// in parts. A part ends once its decoded size exceeds its encoded size by this many bytes.
 	partOverhead = 1 << 20
 	// These are the estimated bytes that decoding adds for a nested message, a list element and a packed number.
 	messageOverhead = 128
@@ -27,19 +27,20 @@ const (
 	numberOverhead  = 8
 )
 
-// For receive.go.
+// The limits for reading a message (receive.go).
 const (
-	// partBytes is the size of the parts in which a message is read and charged. Each part must arrive within
-	// Config.Timeout.
+	// partBytes is how much of a message is read at a time. Memory is reserved separately for each such part, and
+	// each part must arrive within Config.Timeout.
 	partBytes = 64 << 10
-	// A part that arrives in more than maxPartFrames frames is copied into one buffer, because each frame holds a
-	// buffer of its own.
+	// Each HTTP/2 frame of a message occupies a buffer of its own, which wastes memory if the frames are small. So if
+	// one read returns more than maxPartFrames frames, the frames are copied into a single buffer.
 	maxPartFrames = 8
-	// unmeasuredBytes is the size up to which a user's message is decoded without first estimating the memory needed.
-	// The estimate would slow down small requests.
+	// Before decoding a message, the server normally estimates how much memory the result will need. That would slow
+	// down small requests. So the server skips the estimate if an identified user's message has at most
+	// unmeasuredBytes.
 	unmeasuredBytes = 256 << 10
-	// quietBytes is how much an unidentified caller may send before it is charged for a whole flow-control window. A
-	// caller that has sent more can block its handler by not reading the responses. The handler then stops reading,
-	// and gRPC buffers a whole window.
+	// A caller can fill gRPC's receive buffer for a stream, by sending requests and never reading the responses. The
+	// buffer holds up to one flow-control window. The server reserves memory for this buffer as soon as an
+	// unidentified caller has sent more than quietBytes on the stream.
 	quietBytes = 4 << 10
 )

@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// measure returns how many of the encoded bytes to decode next, and their overhead: the additional memory that they
-// take once decoded. For malformed bytes the overhead exceeds maxOverhead.
+// measure decides how many bytes of an encoded message to decode next. That length is normally the whole message. But
+// a batch of independent requests (kvpb.Requests) may be too large, and then only its first requests are selected.
 //
-// A valid message of KV.Stream may hold too many requests to decode at once. Its requests are independent, so it is
-// decoded in parts.
+// The result "overhead" estimates by how much the selected bytes grow when they are decoded. If they are malformed,
+// the overhead exceeds maxOverhead.
 func measure(wire []byte, into proto.Message) (length, overhead int) {
 	of := into.ProtoReflect().Descriptor()
 	if _, divisible := into.(*kvpb.Requests); !divisible {
@@ -29,8 +29,8 @@ func measure(wire []byte, into proto.Message) (length, overhead int) {
 	return length, overhead
 }
 
-// roomAfter subtracts the additional memory that decoding a message takes from the argument room. The result is
-// negative if the message does not fit or is malformed.
+// A message takes more memory when decoded than on the wire. roomAfter estimates this growth, and returns "room"
+// minus the growth. The result is negative if the growth exceeds "room", or if the message is malformed.
 func roomAfter(wire []byte, of protoreflect.MessageDescriptor, room int) int {
 	for len(wire) > 0 && room >= 0 {
 		number, kind, size := protowire.ConsumeField(wire)

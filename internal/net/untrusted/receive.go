@@ -20,8 +20,9 @@ import (
 
 const noRoom = "the gRPC requests that are being received leave no room for this one"
 
-// receive decodes the next message, or the next part of the current message. Like gRPC's RecvMsg, it ends the call on
-// an error. A message stays charged until the handler asks for the next message.
+// receive decodes the call's next message into "request". A large batch of requests is delivered in parts, one part
+// each time. Like gRPC's RecvMsg, receive ends the call on an error. On a stream, a message's memory stays reserved
+// until the handler asks for the next message.
 func (c *call) receive(request any) (err error) {
 	if c.message == nil {
 		err = c.nextMessage()
@@ -75,8 +76,9 @@ func (c *call) nextOfMany() error {
 	}
 	c.startTimer()
 	c.idle.Store(false)
-	// Trust only rises. A caller whose credentials are revoked keeps the users' budgets, so that its requests still
-	// reach the handler and are refused there.
+	// If the caller is still unidentified, try again to identify it. On success, move the call to the memory budgets
+	// of users. The call stays there even if its credentials are revoked later. In that case, the handler refuses its
+	// requests.
 	if c.trust == Unknown && c.gate.config.Trust(c.ctx) != Unknown {
 		if err := c.chargeAs(User); err != nil {
 			return err
@@ -92,16 +94,17 @@ func (c *call) nextOfMany() error {
 	return nil
 }
 
-// readMessage reads a message of the size that its header announces. Bytes are charged as they arrive, so a message
-// that is announced but never sent does not block other messages.
+// readMessage reads a message of the size that its header announces. It reserves memory only as the bytes arrive, so
+// a message that is announced but never sent does not block other messages.
 func (c *call) readMessage() error {
 	size := int(binary.BigEndian.Uint32(c.header[1:]))
 	if size > callstream.MaxMessageBytes {
 		return errTooLong
 	}
 	c.received += len(c.header) + size
-	// A refusal would end the whole stream, so a large message waits for room while most of it is still with the
-	// client. Unary calls do not wait: there can be many, and each would hold a flow-control window of memory.
+	// On a stream, wait for free memory before reading a large message, because refusing the message would end the
+	// whole stream. Flow control keeps most of the message on the client meanwhile. Unary calls do not wait: there
+	// can be many, and gRPC would buffer a flow-control window of data for each.
 	if c.manyMessages && c.trust != Unknown && size > callstream.StreamWindow {
 		c.messages.budget.AwaitRoom(c.ctx, size)
 	}
@@ -132,8 +135,8 @@ func (c *call) readMessage() error {
 
 var errTooLong = status.Errorf(codes.ResourceExhausted, "received message larger than max (%d bytes): send less at once", callstream.MaxMessageBytes)
 
-// grow charges n more bytes for a message of the given size. The last eighth of the budget is reserved for the
-// messages in which streams carry small requests.
+// grow reserves n more bytes of memory for an incoming message whose total length is "size". Unary calls and large
+// messages must leave an eighth of the memory budget free, so that streams can still receive small messages.
 func (c *call) grow(n, size int) error {
 	sparing := !c.manyMessages || size > callstream.StreamWindow
 	if c.acquire(&c.messages, n, sparing) {
@@ -173,7 +176,8 @@ func (c *call) decompress(frames mem.BufferSlice) error {
 	var plain bytes.Buffer
 	from, err := compressor.Decompress(packed)
 	for err == nil {
-		if err := c.grow(2*partBytes, plain.Len()); err != nil { // charge twice the size, because the buffer grows by doubling
+		// Reserve twice as much memory as is read, because the buffer grows by doubling.
+		if err := c.grow(2*partBytes, plain.Len()); err != nil {
 			return err
 		}
 		_, err = io.CopyN(&plain, from, partBytes)
@@ -188,7 +192,8 @@ func (c *call) decompress(frames mem.BufferSlice) error {
 	return nil
 }
 
-// decode charges the additional memory that a message takes once decoded, and then decodes the message.
+// decode decodes the message, or its next part. If the message is large or the caller is unidentified, decode first
+// reserves the additional memory that the decoded form will take.
 func (c *call) decode(request proto.Message) error {
 	wire, size := c.rest, c.message.Len()
 	if c.trust == Unknown || size > unmeasuredBytes {
@@ -199,7 +204,9 @@ func (c *call) decode(request proto.Message) error {
 		if overhead > maxOverhead {
 			return c.refusal(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the request is malformed or has too many fields: send less at once"))
 		}
-		overhead = max(overhead, c.overhead) // each part reuses the charge of the previous part
+		// Reserve the extra memory that decoding this part of the message needs. The message's earlier parts have
+		// already reserved c.overhead bytes for decoding. Reuse those bytes, and acquire only the difference.
+		overhead = max(overhead, c.overhead)
 		if err := c.grow(budget.Cost(overhead)-budget.Cost(c.overhead), size); err != nil {
 			return err
 		}

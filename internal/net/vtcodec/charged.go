@@ -9,9 +9,8 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// Charged is a message together with the bytes that it has acquired from a budget. The transport releases the bytes
-// when it has written or dropped the message. Without a budget, gRPC would queue any amount for a client that does
-// not read.
+// Charged is an outgoing message whose bytes count against a memory budget until gRPC has written or dropped the
+// message. Without a budget, gRPC would queue any amount of data for a client that does not read.
 type Charged struct {
 	Message
 
@@ -19,8 +18,8 @@ type Charged struct {
 	Bytes  int
 }
 
-// Charge attaches to a message the n bytes that the caller has already acquired from the budget. The result must be
-// sent exactly once.
+// Charge wraps a message, so that n bytes return to the memory budget once gRPC has written or dropped the message.
+// The caller must have acquired those bytes already. The result must be sent exactly once.
 func Charge(m Message, b *budget.Budget, n int) any {
 	if n == 0 {
 		return m
@@ -40,11 +39,13 @@ func (c *Charged) marshal() (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(b, pool)}, nil
 }
 
-// releasingPool releases a message's charge when gRPC returns the message's buffer.
+// releasingPool returns a message's bytes to the memory budget when gRPC frees the message's buffer.
 //
-// gRPC does not return the buffers that are queued on a broken connection, so a garbage collection cleanup releases
-// their charges. Any other connection can delay one such cleanup. That connection's framer keeps pointing to its last
-// buffer until it reads its next message, even if gRPC has reused the buffer.
+// If a connection breaks, gRPC never frees its queued buffers. Their bytes return to the budget only when the buffers
+// are garbage collected.
+//
+// That can take a long time, because all connections share a pool of buffers. An idle connection still points to the
+// last buffer that it read into. That stale pointer keeps the buffer from being collected.
 type releasingPool struct {
 	mem.BufferPool
 
@@ -56,8 +57,8 @@ func (p *releasingPool) Put(b *[]byte) {
 	p.charge.release()
 }
 
-// charge records the bytes that a message holds of a budget. It must not refer to the message, because the reference
-// would keep the message from being garbage collected.
+// charge records how many bytes were acquired from a memory budget for one message. It must not refer to the message,
+// because the reference would keep the message from being garbage collected.
 type charge struct {
 	budget *budget.Budget
 	bytes  atomic.Int64

@@ -11,29 +11,30 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/proto" // registers the codec for messages without vtprotobuf code
+	_ "google.golang.org/grpc/encoding/proto" // registers gRPC's standard codec, which is the fallback
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 )
 
 // Buffers is a pool of buffers for encoded messages. The smallest buffer has 1,152 bytes. Any larger buffer is at
-// most twice as large as its message. gRPC's default pool gives 1 MiB to a message of 33 KiB, and no budget would
-// count the excess.
+// most twice as large as its message. gRPC's default pool would use 1 MiB for a message of 33 KiB, and the server's
+// memory limits would not account for that waste.
 var Buffers = newBuffers()
 
 func newBuffers() mem.BufferPool {
 	var sizes []int
 	for size := 1 << 10; size <= 16<<20; size *= 2 {
-		// The size of a value is often a power of two, so leave some space for its key.
+		// Make each buffer a little larger than a power of two. The size of a stored value is often an exact power of
+		// two, and the message needs room for the key too.
 		sizes = append(sizes, size+min(size/8, 8<<10))
 	}
 	return mem.NewTieredBufferPool(sizes...)
 }
 
-// ServerOption makes a gRPC server speak through the codec.
+// ServerOption makes a gRPC server encode and decode messages with this package's codec.
 func ServerOption() grpc.ServerOption { return grpc.ForceServerCodecV2(New()) }
 
-// DialOption makes a client connection speak through the codec.
+// DialOption makes a gRPC client encode and decode messages with this package's codec.
 func DialOption() grpc.DialOption {
 	return grpc.WithDefaultCallOptions(grpc.ForceCodecV2(New()))
 }
@@ -79,8 +80,9 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(pooled, Buffers)}, nil
 }
 
-// fill encodes m into a buffer of exactly the size that m has reported. It fails if the size has changed since then,
-// because the message would be sent with garbage in front.
+// fill encodes m into a buffer whose length is an earlier result of m.SizeVT. It fails if the size of m has changed
+// since then. Without this check, a message that has shrunk would be sent with garbage in front, because the encoder
+// fills the buffer from the end.
 func fill(m Message, to []byte) error {
 	n, err := m.MarshalToSizedBufferVT(to)
 	if err != nil {
@@ -102,7 +104,8 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 	return Read(whole.ReadOnlyData(), m)
 }
 
-// Append appends a message to a buffer, for transports with their own framing.
+// Append encodes a protobuf message, and appends the bytes to a buffer. It adds no length prefix, so the transport
+// must mark where the message ends.
 func Append(to []byte, v any) ([]byte, error) {
 	m, ok := v.(Message)
 	if !ok {

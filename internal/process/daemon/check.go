@@ -62,11 +62,14 @@ func (o *instance) check() error {
 	})
 }
 
-// dryRun implements --print-config. It may run on another machine, as another user, or without the flags of a systemd
-// unit. So anything that is merely missing causes only a warning. An invalid value causes an error.
+// dryRun implements --print-config: it checks and prints the configuration. An invalid value is an error.
+//
+// If a file is missing or a required flag is not set, dryRun only warns. The real daemon may well have both: it may
+// run on another machine, as another user, or with more flags from systemd.
 func (o *instance) dryRun(out io.Writer) error {
 	var text bytes.Buffer
-	// Print before o.check, which fills in the flags of the memory budgets.
+	// Format the configuration before o.check runs. o.check stores computed memory limits in the flags, and those
+	// must not appear in the output.
 	if err := o.each(func(i *instance) error { return i.config.Print(&text) }); err != nil {
 		return err
 	}

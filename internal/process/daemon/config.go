@@ -3,14 +3,17 @@ package daemon
 import "time"
 
 const (
-	// defaultTimerSlack is the default of --timer-slack. With this value, a cluster needs 0.82 times as much CPU per
-	// operation as with --timer-slack=0, as measured on release 0.2 (scripts/bench-runtime timer-slack).
+	// defaultTimerSlack is the default of --timer-slack, which says how late Linux may wake a sleeping thread. With
+	// this value, a cluster needs 0.82 times as much CPU per operation as with --timer-slack=0, as measured on
+	// release 0.2 (scripts/bench-runtime timer-slack).
 	defaultTimerSlack = 5 * time.Millisecond
-	// maxTimerSlack is the upper limit of --timer-slack. It is well below a Raft tick.
+	// maxTimerSlack is the upper limit of --timer-slack, which says how late Linux may wake a sleeping thread. The
+	// limit is well below a Raft tick.
 	maxTimerSlack = 10 * time.Millisecond
-	// maxCores is the largest number of cores that Linux supports. A limit is needed because Go allocates memory for
-	// each core.
+	// maxCores is the upper limit of --cores, and equals the most cores that Linux supports. The flag needs a limit
+	// because Go allocates memory for each core.
 	maxCores = 8192
-	// embeddedMemoryDivisor gives a router a quarter of the memory that it shares with a store.
+	// embeddedMemoryDivisor sets the default memory of a router that runs inside a store's process: a quarter of the
+	// process's memory.
 	embeddedMemoryDivisor = 4
 )

@@ -54,14 +54,15 @@ type Daemon struct {
 	Essential, Obsolete []string
 	// Addresses names the flags that hold addresses. Their values are checked before Start is called.
 	Addresses Addresses
-	// Memory says how to divide --memory among the daemon's budgets. The division happens before Start.
+	// Memory says how to divide the amount given by --memory among the parts of the daemon. The division happens
+	// before Start is called.
 	Memory Memory
-	// Required names the string flags that the Check function requires. With --print-config, a missing one causes
-	// only a warning.
+	// Required names the string flags that the user must set. The function Check fails if one of them is missing.
+	// With --print-config, a missing flag causes only a warning.
 	Required []string
-	// Check validates everything that can be validated without opening a port or a directory. It runs after the
-	// memory has been divided. Its errors must name flags in the form --flag, so that the file and line where a flag
-	// was set can be added.
+	// Check validates all settings that can be validated without opening a port or a directory. It runs after the
+	// daemon's memory limits have been derived from --memory. Its errors must name flags in the form --flag, so that
+	// this package can add the file and line where the flag was set.
 	Check func(Common) error
 	// Start opens ports and directories, before the pid file is written.
 	Start func(Common) (Runner, error)
@@ -75,7 +76,7 @@ type Common struct {
 	TLS tlsconfig.Files
 	// Insecure silences the warnings about an unsecured cluster.
 	Insecure bool
-	// MetricsReach says from where metrics and profiles can be read.
+	// MetricsReach says which clients, local or remote, can read the daemon's metrics and profiles.
 	MetricsReach telemetry.Reach
 	// HostHeap is set for a daemon that is embedded in another daemon's process. It is the part of Go's memory limit
 	// that the other daemon has planned for itself.
@@ -98,12 +99,13 @@ func Main(d Daemon) {
 	}
 }
 
-// instance is a daemon with the values of the common flags.
+// instance holds the runtime state of one daemon, including the values of the flags that all daemons have.
 type instance struct {
 	daemon Daemon
 	flags  *pflag.FlagSet
 	runner Runner
-	// If two daemons share a process, these fields point from each daemon's instance to the other's.
+	// These fields link two daemons that share a process. In the embedded daemon, "host" points to the main daemon.
+	// In the main daemon, "embedded" points to the embedded daemon.
 	host, embedded *instance
 
 	common              Common
@@ -194,7 +196,7 @@ func (o *instance) run(ctx context.Context, out io.Writer) error {
 	}
 	// Catch signals only after o.tune, which may re-execute the program. A signal caught before that would be lost.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // later signals have their usual effect
+	context.AfterFunc(ctx, stop) // Stop catching signals after the first one, so that a second signal kills the process.
 	if err := o.each(func(i *instance) error { return i.start(ctx) }); err != nil {
 		return err
 	}
@@ -240,8 +242,8 @@ func (o *instance) serve(ctx context.Context) error {
 	return nil
 }
 
-// tune applies the flags --cores and --timer-slack. The script scripts/bench-runtime measures what the timer slack
-// saves.
+// tune applies the flags --cores and --timer-slack. Timer slack lets Linux wake sleeping threads late, which saves
+// CPU. scripts/bench-runtime measures how much.
 func (o *instance) tune() {
 	if o.cores > 0 {
 		sched.SetProcs(int(o.cores))

@@ -14,32 +14,35 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// Embedded is a second daemon that can run in the process of another daemon, which is called its host.
+// Embedded is a second daemon that can run in the process of another daemon, such as a router inside a store. The
+// outer daemon is called the host.
 //
 // The embedded daemon reads its configuration file and environment variables as it would in a process of its own. It
 // has its own ports, certificate, metrics and readiness. Settings that exist only once per process come from the
-// host: see processFlags and shareMemory. The embedded daemon may use the host, because the host starts first and
-// stops last.
+// host: see processFlags and shareMemory. The embedded daemon can rely on the host being up, because the host starts
+// first and stops last.
 type Embedded struct {
 	Daemon
 
-	// ConfigFlag is the host daemon's flag that names the embedded daemon's configuration file. If the flag's value
-	// is empty, the host runs alone.
+	// ConfigFlag names a flag of the process's main daemon. That flag gives the path of the embedded daemon's
+	// configuration file. If the path is empty, the main daemon runs alone.
 	ConfigFlag string
 }
 
-// ErrHostEnded is the cause with which the context of an embedded daemon ends if its host has failed.
+// ErrHostEnded is the cancellation cause that an embedded daemon gets when the main daemon of its process has failed.
 var ErrHostEnded = errors.New("the other daemon of this process has ended")
 
 var (
-	// inheritedFlags are the flags for which an embedded daemon uses the host daemon's values by default.
+	// inheritedFlags are the flags whose values an embedded daemon takes by default from the main daemon of its
+	// process.
 	inheritedFlags = []string{"pd", "insecure", "log-level", "log-format"}
-	// processFlags are the flags that apply to a whole process. They have no effect on an embedded daemon.
+	// processFlags are the flags that apply to a whole process. If two daemons share a process, only the main
+	// daemon's values take effect.
 	processFlags = []string{"cores", "timer-slack", "pid-file"}
 )
 
-// loadEmbedded creates the instance of the embedded daemon, if the host daemon's flags name a configuration file for
-// it.
+// loadEmbedded sets up a second daemon in this process, such as a router inside a store. It does so only if the main
+// daemon's flags name a configuration file for the second daemon.
 func (o *instance) loadEmbedded() error {
 	if o.daemon.Embedded == nil {
 		return nil
@@ -72,8 +75,8 @@ func (o *instance) loadEmbedded() error {
 	return e.attribute(e.config.Locate(errors.Join(e.checkHostPorts(), e.checkHostTLS())))
 }
 
-// attribute prefixes an error of an embedded daemon with that daemon's name, because the host has flags of the
-// same names.
+// attribute prefixes an error of an embedded daemon with that daemon's name. Both daemons of the process have flags
+// with the same names, so the error would otherwise be ambiguous.
 func (o *instance) attribute(err error) error {
 	if err == nil || o.host == nil {
 		return err
@@ -92,8 +95,8 @@ func (o *instance) checkHostPorts() error {
 	return nil
 }
 
-// checkHostTLS fails if the host daemon uses TLS but the embedded daemon has no certificate. The certificates on the
-// host's command line do not apply to the embedded daemon.
+// checkHostTLS fails if the process's main daemon uses TLS but the daemon embedded in it has no certificate. The
+// certificates on the command line apply only to the main daemon.
 func (o *instance) checkHostTLS() error {
 	if o.host.common.TLS.Enabled() && !o.common.TLS.Enabled() {
 		return fmt.Errorf("it has no certificate, but %s uses TLS: set tls-cert, tls-key and tls-ca in %s", o.host.daemon.Name, o.value("config"))
@@ -101,8 +104,8 @@ func (o *instance) checkHostTLS() error {
 	return nil
 }
 
-// shareMemory divides the host daemon's --memory, which covers the whole process, between the host and the embedded
-// daemon. Each reports only its own part, so that the sum for a machine is the same as with separate processes.
+// shareMemory divides the process's --memory between the main daemon and the daemon embedded in it. Each daemon
+// reports only its own part to the placement driver, so that a machine's memory is not counted twice.
 func (o *instance) shareMemory() error {
 	e := o.embedded
 	both := Memory{Min: o.daemon.Memory.Min + e.daemon.Memory.Min}
@@ -124,13 +127,16 @@ func (o *instance) shareMemory() error {
 	return nil
 }
 
-// partOfMemory returns the embedded daemon's part of the process's memory. The argument is the least memory that the
-// process is assumed to have.
+// partOfMemory returns how much memory an embedded daemon gets, such as a router inside a store's process. If the
+// process has less memory than minTotal, the calculation uses minTotal instead.
 func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
 	available, _ := memory.Available()
 	total := max(cmp.Or(o.host.memory.Of(available), available), minTotal)
 	part := o.memory.Of(available)
-	if part != 0 && o.memory == o.host.memory { // both daemons have probably read the same top-level key
+	// Ignore the embedded daemon's --memory if it equals that of the main daemon (the host), and use the default
+	// instead. Both have probably read the value from the top level of one configuration file, where it means the
+	// memory of the whole process.
+	if part != 0 && o.memory == o.host.memory {
 		o.config.Warn("memory", "it is the memory of the whole process, which both daemons share")
 		part = 0
 	}
@@ -142,8 +148,8 @@ func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
 	return part, nil
 }
 
-// serveBoth runs the host daemon and the embedded daemon, until ctx ends or one of the daemons stops. The embedded
-// daemon then finishes its requests, and only afterwards is the host told to stop.
+// serveBoth runs the process's main daemon (the host) and the daemon embedded in it, until ctx ends or either daemon
+// stops. At shutdown, the embedded daemon finishes its requests before the host is told to stop.
 func (o *instance) serveBoth(ctx context.Context) error {
 	hostCtx, stopHost := context.WithCancel(context.WithoutCancel(ctx))
 	ctx, stopEmbedded := context.WithCancelCause(ctx)

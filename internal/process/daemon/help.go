@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// These common flags are added to each daemon's Essential and Obsolete lists.
+// These flags are common to all daemons. The output of --help lists the first set as essential, and the second as
+// obsolete.
 var (
 	commonEssential = []string{
 		"memory", "config", "print-config", "tls-cert", "tls-key", "tls-ca", "tls-require-role", "insecure", "log-level", "version", "help",
@@ -16,11 +17,11 @@ var (
 	commonObsolete = []string{"gc-headroom-bytes"}
 )
 
-// groupHelp makes --help list the daemon's flags in three groups.
+// groupHelp makes --help list the daemon's flags in three groups: essential, tuning and obsolete.
 func groupHelp(root *cobra.Command, d Daemon) {
 	standard := root.UsageFunc()
 	root.SetUsageFunc(func(cmd *cobra.Command) error {
-		if cmd != root { // the command that prints completion scripts
+		if cmd != root { // the subcommand for shell completion keeps the standard help
 			return standard(cmd)
 		}
 		return d.printUsage(cmd)

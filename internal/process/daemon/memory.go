@@ -15,7 +15,8 @@ import (
 // Memory says how a daemon uses --memory.
 type Memory struct {
 	Min memory.Size
-	// Divide sets the memory budgets that no flag has set. If Divide is nil, the daemon has no memory limit.
+	// Divide distributes the total memory among the daemon's caches and buffers, and keeps any sizes that flags have
+	// set. If Divide is nil, the daemon has no memory limit.
 	Divide func(total memory.Size) memory.Plan
 }
 
@@ -26,10 +27,12 @@ func (m Memory) check(given memory.Size) error {
 	return nil
 }
 
-// apply divides the daemon's memory among its budgets, sets Go's memory limit and logs the result. It returns the
-// size that it has divided. The argument configured lists the other daemons in the configuration file.
+// apply divides the daemon's memory among its caches and buffers, sets Go's memory limit, and logs the plan. It
+// returns the total that it has divided.
 //
-// Too little memory causes only a warning, because the process may never see the load that fills its buffers.
+// If the plan needs more memory than there is, apply only warns, because the buffers may never fill up. It also warns
+// if other daemons may compete for the memory. For that check, "configured" lists the other daemons in the
+// configuration file.
 func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger) memory.Size {
 	if m.Divide == nil {
 		return 0
@@ -63,9 +66,9 @@ func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger)
 	return divided
 }
 
-// warnOfSharing warns if this daemon plans to use all available memory although other daemons may share that memory.
-// The daemon cannot choose a share itself, because it cannot be sure which daemons will run here. One file may
-// configure several machines, and the first daemon to start sees no other process.
+// warnOfSharing warns if this daemon plans to use all available memory although other daemons may need some of it.
+// The daemon only warns, because it cannot be sure which daemons will run on this machine. A configuration file may
+// describe several machines, and the first daemon to start sees no other process.
 func warnOfSharing(source string, configured, running []string, log *slog.Logger) {
 	if len(running) > 0 || len(configured) > 0 && source == memory.Machine {
 		log.Warn("this process plans all the memory, but other daemons may share it", "from", source, "running", running, "configured", configured,

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/internal/net/address"
 )
 
-// placeMetrics applies the default of --metrics-addr, which is to listen both on the host of --addr and on 127.0.0.1.
-// It sets the flag to that host, and reports whether to listen on 127.0.0.1 too.
+// placeMetrics fills in --metrics-addr if the user has not set it. It takes the host from --addr, and adds the
+// default metrics port. It returns true if metrics should be served on 127.0.0.1 as well.
 func (a Addresses) placeMetrics(flags *pflag.FlagSet) (alsoLoopback bool) {
 	metrics := flags.Lookup("metrics-addr")
 	if metrics == nil || metrics.Changed && metrics.Value.String() != "" {
@@ -19,8 +19,11 @@ func (a Addresses) placeMetrics(flags *pflag.FlagSet) (alsoLoopback bool) {
 	}
 	host, _, _ := net.SplitHostPort(cmp.Or(flags.Lookup("addr").Value.String(), "127.0.0.1:0"))
 	if metrics.DefValue == "" {
-		// A placement driver derives its metrics host and port itself. If it listens on another loopback address, such
-		// as 127.0.0.2, it must leave 127.0.0.1 to the driver that runs there.
+		// This daemon is the placement driver, the only one without a default for --metrics-addr. It computes the
+		// address itself, so leave the flag alone.
+		//
+		// Return true to serve metrics on 127.0.0.1 as well. But if the host is a loopback address such as 127.0.0.2,
+		// return false: another placement driver may be using 127.0.0.1.
 		return !net.ParseIP(host).IsLoopback()
 	}
 	_, port, _ := net.SplitHostPort(metrics.DefValue)

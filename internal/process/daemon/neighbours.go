@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// neighbours returns the names of the other daemons in the /proc file system. The argument self is the PID of this
-// process. If sameCgroup is true, only daemons in the cgroup of this process are returned.
+// neighbours returns the names of the other Miruvor daemons that run on this machine, according to /proc. "self" is
+// the PID of this process. If sameCgroup is true, only daemons in the cgroup of this process are returned.
 func neighbours(proc fs.FS, self int, sameCgroup bool) (names []string) {
 	read := func(pid, file string) string {
 		text, _ := fs.ReadFile(proc, path.Join(pid, file)) // the process may have ended

@@ -12,11 +12,13 @@ import (
 	"github.com/miruvor/miruvor/internal/net/address"
 )
 
-// Addresses names the flags of a daemon that hold addresses.
+// Addresses says which of a daemon's flags hold network addresses.
 type Addresses struct {
-	// Listen names the flags of the daemon's listeners. Optional names the flags of listeners that may be "off".
+	// Listen and Optional hold the names of the flags that give addresses to listen on. The flags in Optional also
+	// accept "off".
 	Listen, Optional []string
-	// Dial has the flags of addresses that this daemon or other processes connect to, each with its syntax check.
+	// Dial lists the flags with addresses that this daemon or other processes connect to. It maps each flag's name to
+	// the function that checks its syntax.
 	Dial map[string]address.Form
 }
 
@@ -66,6 +68,6 @@ func checkFlag(flag *pflag.Flag, form address.Form, log *slog.Logger) error {
 }
 
 // bypassProxies makes all connections of the process ignore HTTP proxies, because a daemon talks only to its cluster.
-// Only the environment can set this for gRPC, the etcd client and the embedded etcd together. The embedded etcd's
-// peer transport has no option for proxies.
+// It uses an environment variable, which gRPC, the etcd client and the embedded etcd all obey. The embedded etcd
+// offers no other way to turn proxies off.
 func bypassProxies() error { return os.Setenv("NO_PROXY", "*") }

@@ -9,18 +9,22 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The page /flags needs no authentication, and goes into bug reports. So it shows only the values of the flags that
-// are listed here. Flags for paths are not listed, because a user may pass a secret itself instead of its file name.
+// These lists say which flag values the HTTP page /flags may show. That page must reveal no secret, because it needs
+// no authentication and is included in bug reports. Flags that take a path are not listed, because a user may
+// mistakenly pass a secret instead of the name of its file.
 var (
-	// publicTypes are the types of flags that cannot hold free text, and so no secret.
+	// publicTypes lists the flag types whose values are safe to show. These types hold no free text, so they cannot
+	// contain a secret.
 	publicTypes = strings.Fields("bool duration float64 int int32 int64 size uint uint32 uint64")
 	// publicChoices are the flags that accept only a few fixed words or a duration, and so cannot hold a secret.
 	publicChoices = strings.Fields(`copied-raft-log log-format log-level raft-log redis-multi-key redis-notify-keyspace-events
 		redis-pipelines tls-client-auth wal-sync wal-sync-interval`)
-	// publicAddresses are the flags whose values are shown if they match plainAddresses.
+	// publicAddresses lists the flags that hold addresses. The public page /flags shows such a value only if it
+	// matches plainAddresses. A URL does not match, because it could contain a password.
 	publicAddresses = strings.Fields(`addr advertise-addr advertise-peer-addr etcd-client-addr etcd-peer-addr http-addr initial-cluster
 		join metrics-addr name pd redis-addr sentinel-addr sentinel-master-addr sentinel-replica-addr`)
-	// plainAddresses matches only addresses without the credentials, path or query of a URL.
+	// plainAddresses matches a list of host:port addresses. It does not match a URL, whose credentials, path or query
+	// could hold a secret.
 	plainAddresses = regexp.MustCompile(`^[\w.:,=\[\] -]*$`)
 )
 

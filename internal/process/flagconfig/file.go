@@ -21,7 +21,9 @@ func (l *Loader) loadFile() error {
 	switch info, err := os.Stat(l.file); {
 	case err != nil:
 		return fmt.Errorf("--config %s: %w", l.file, errors.Unwrap(err))
-	case !info.Mode().IsRegular(): // a pipe would be empty when the daemon has re-executed itself
+	// Refuse pipes and other special files. The daemon re-executes itself during startup, and so reads its
+	// configuration twice. A pipe would be empty the second time.
+	case !info.Mode().IsRegular():
 		return fmt.Errorf("--config %s: give a regular file", l.file)
 	}
 	top, err := input.YAML(l.file)
@@ -51,7 +53,7 @@ func (l *Loader) loadFile() error {
 	return errors.Join(errs...)
 }
 
-// OtherDaemons returns the other daemons that have a section in the file.
+// OtherDaemons returns the names of the other daemons that have a section in the configuration file.
 func (l *Loader) OtherDaemons() []string { return l.others }
 
 func (l *Loader) apply(e input.Entry) error {
@@ -72,8 +74,11 @@ func (l *Loader) apply(e input.Entry) error {
 	return l.checkUnitDir(f, e.Where(), strings.Join(values, ","))
 }
 
-// arguments converts an entry of the configuration file to arguments for its flag. A flag that can be repeated takes
-// a list. A flag whose help shows name=value takes a list or a mapping.
+// arguments converts an entry of the configuration file to command-line values for the flag f. If the flag can be
+// repeated, the entry may be a YAML list.
+//
+// Some flags take pairs, and show an argument such as `name=value` in their help text. For these flags, the entry may
+// be a list or a mapping.
 func arguments(f *pflag.Flag, e input.Entry) (values []string, err error) {
 	placeholder, _ := pflag.UnquoteUsage(f)
 	pairs := strings.Contains(placeholder, "=")

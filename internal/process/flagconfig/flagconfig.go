@@ -1,9 +1,11 @@
 // Package flagconfig sets a daemon's flags from the environment and from a YAML file.
 //
-// The flags are the schema: --max-scans of the router is the key max-scans in the section
-// router (file.go) and the variable MIRUVOR_ROUTER_MAX_SCANS. A flag that all daemons share
-// may omit the section. Each flag takes its whole value from the first source that has one:
-// command line, environment, file. print.go writes the result.
+// All names derive from the flags. For example, the router's flag --max-scans can be set by the variable
+// MIRUVOR_ROUTER_MAX_SCANS, or by the key "max-scans" in the file's section "router" (file.go). For a flag that all
+// daemons share, the daemon's name may be left out.
+//
+// The command line overrides the environment, which overrides the file. Values from different sources are never
+// merged. print.go prints the resulting configuration.
 package flagconfig
 
 import (
@@ -27,9 +29,11 @@ const commandLine = "the command line"
 
 var (
 	sections = []string{"pd", "kvnode", "router"}
-	// actions are the flags that only the command line can give.
+	// actions are the flags that make the program print something and exit. They cannot be set by the environment or
+	// the configuration file.
 	actions = []string{"help", "version", "print-config"}
-	// serviceLink matches the variables that Kubernetes sets for a service such as miruvor-pd.
+	// serviceLink matches environment variables that Kubernetes sets for a service, such as MIRUVOR_PD_SERVICE_HOST.
+	// They look like settings of a daemon, but must not cause a warning about an unknown flag.
 	serviceLink = regexp.MustCompile(`_(SERVICE|PORT)(_|$)`)
 	flagName    = regexp.MustCompile(`--([a-z][a-z0-9-]*)`)
 )
@@ -44,13 +48,13 @@ type Loader struct {
 	sources map[string]string
 	// ignored holds an explanation for each environment variable or file key that has no effect.
 	ignored []string
-	// doubts are the values that may not mean what the user intended.
+	// doubts holds warnings about flag values that may not mean what the user intended.
 	doubts []doubt
 	others []string
-	// unitDir is the directory that systemd gives the daemon for its data, if it runs as a unit.
+	// unitDir is the data directory that systemd provides. It is empty unless the daemon runs as a systemd unit.
 	unitDir string
-	// host is the Loader of the daemon in whose process this daemon runs (see Embed). The field inherited lists the
-	// flags that default to the host's values.
+	// host is nil unless this daemon runs inside the process of another daemon. It is then the Loader of that other
+	// daemon, and "inherited" lists the flags that take their defaults from there.
 	host      *Loader
 	inherited []string
 }
@@ -60,8 +64,8 @@ type doubt struct{ flag, warning string }
 // Error is a mistake in the configuration.
 type Error struct{ error }
 
-// New returns a Loader, and adds --config to the flag set. The flags that the set has at this point count as shared
-// by all daemons.
+// New returns a Loader, and adds the flag --config. Call New after defining the flags that all daemons share, and
+// before defining the daemon's own flags. The Loader tells the two kinds apart by that order.
 func New(section string, flags *pflag.FlagSet) *Loader {
 	l := &Loader{section: section, flags: flags, sources: map[string]string{}}
 	flags.StringVar(&l.file, "config", "", fmt.Sprintf("YAML `file` with flags as keys, in the section %s; $%s and the command line override it",
@@ -70,16 +74,17 @@ func New(section string, flags *pflag.FlagSet) *Loader {
 	return l
 }
 
-// Embed prepares the loader of a daemon that runs in the process of a host daemon, and so has no command line. Call
+// Embed prepares the loader of a daemon that runs inside another daemon (its host), and so has no command line. Call
 // Embed before Load, which then reads the given file. The last argument lists the flags that take the host's values
 // unless the file or the environment sets them.
 func (l *Loader) Embed(file string, host *Loader, inherited []string) {
 	l.file, l.host, l.inherited = file, host, inherited
-	l.flags.Lookup("config").Changed = true // so that no environment variable can name another file
+	// Mark --config as set, so that no environment variable can select another file.
+	l.flags.Lookup("config").Changed = true
 }
 
-// Load sets the flags that the command line left out, from the environment and the configuration file. These flags
-// then count as changed. The argument has the form of os.Environ.
+// Load reads the environment and the configuration file, and sets the flags that the command line left out. It marks
+// each flag that it sets as Changed. The argument has the form of os.Environ.
 func (l *Loader) Load(environ []string) error {
 	l.flags.Visit(func(f *pflag.Flag) { l.sources[f.Name] = commandLine })
 	if err := errors.Join(l.loadEnvironment(environ), l.loadFile(), l.inherit()); err != nil {
@@ -93,8 +98,9 @@ func (l *Loader) Load(environ []string) error {
 	return nil
 }
 
-// Locate wraps a validation error in an *Error. To each line of the message that names a flag, it adds where that
-// flag was set.
+// Locate tells the user where an invalid setting came from. It looks for a flag's name in each line of the error
+// message. If a file or an environment variable has set that flag, Locate puts this source in front of the line. The
+// result is an *Error.
 func (l *Loader) Locate(err error) error {
 	if err == nil {
 		return nil
@@ -111,11 +117,12 @@ func (l *Loader) Locate(err error) error {
 	return &Error{errors.New(strings.Join(lines, "\n"))}
 }
 
-// Warn saves a warning about a flag's value, which the Log method prints later. No logger exists until all flags are
-// read.
+// Warn saves a warning about a flag's value, which the Log method prints later. The warning cannot be logged at once,
+// because no logger exists until all flags are read.
 func (l *Loader) Warn(flag, warning string) { l.doubts = append(l.doubts, doubt{flag, warning}) }
 
-// Log reports the sources that Load used, what it ignored, and the warnings.
+// Log logs which file and environment variables the configuration came from. It also warns about ignored settings and
+// doubtful values.
 func (l *Loader) Log(log *slog.Logger) {
 	variables := slices.DeleteFunc(slices.Sorted(maps.Values(l.sources)), func(s string) bool { return s[0] != '$' })
 	if l.file != "" || len(variables) > 0 {
@@ -153,7 +160,8 @@ func (l *Loader) loadEnvironment(environ []string) error {
 			delete(values, name)
 		}
 	}
-	// Other programs share the environment, so an unknown name is not an error.
+	// Warn about each environment variable that has this daemon's prefix but matches no flag. This is not an error,
+	// because the variable may be meant for another program.
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if rest, ok := strings.CutPrefix(name, variable(l.section+"-")); ok && !serviceLink.MatchString(name) {
 			l.ignored = append(l.ignored, fmt.Sprintf("$%s names no flag: %s", name, l.suggest(rest)))
@@ -229,7 +237,8 @@ func remedy(f *pflag.Flag, err error) string {
 	return redact(f, errors.Unwrap(err).Error())
 }
 
-// suggest names the key that a misspelled name is closest to.
+// suggest returns a hint for a misspelled flag name. The hint names the most similar flag, or points to --help if
+// none is similar.
 func (l *Loader) suggest(name string) string {
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
 	best, least := fmt.Sprintf("miruvor-%s --help lists the flags", l.section), 3

@@ -17,8 +17,9 @@ var (
 	urlUserinfo = regexp.MustCompile(`://[^/]*@`)
 )
 
-// Print writes the configuration as a file for --config, with the source of each value. Default values are commented
-// out: some are derived from other flags, and setting them explicitly would stop that.
+// Print writes the configuration in the format of a --config file, with the source of each value. Default values are
+// commented out, because some defaults are computed from other flags. If the file set those values, they would no
+// longer adapt when the other flags change.
 func (l *Loader) Print(w io.Writer) error {
 	var set, defaults strings.Builder
 	for _, f := range l.keys() {
@@ -63,7 +64,8 @@ func (l *Loader) node(f *pflag.Flag) *yaml.Node {
 	return scalar(f.Value.String())
 }
 
-// redact hides the value of a flag that is named like a secret, and credentials in a URL.
+// redact removes secrets from a flag's value. It hides the whole value if the flag's name suggests a secret.
+// Otherwise it hides only the credentials in a URL.
 func redact(f *pflag.Flag, value string) string {
 	if value != "" && f.Value.Type() != "bool" && secretName.MatchString(f.Name) {
 		return "REDACTED"

@@ -10,10 +10,11 @@ import (
 	"github.com/miruvor/miruvor/internal/text/input"
 )
 
-// checkUnitDir fails if the user has configured a directory, but the command line of the systemd unit overrides it.
-// The user has not seen that command line, and the daemon would store data on an unintended disk.
+// checkUnitDir fails if the user's configuration and the systemd unit name different data directories. The unit's
+// command line would win, so the daemon would store data on a disk that the user did not intend.
 //
-// The check passes if the unit's directory already holds data, so that a restart never causes an outage.
+// The conflict is tolerated if the unit's directory already holds data. An existing installation can thus always
+// restart.
 func (l *Loader) checkUnitDir(f *pflag.Flag, source, overridden string) error {
 	if l.unitDir == "" || l.sources[f.Name] != commandLine || f.Value.String() != l.unitDir {
 		return nil

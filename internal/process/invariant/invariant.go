@@ -1,7 +1,7 @@
-// Package invariant stops the process when something that must hold does not.
+// Package invariant provides assertions that stop the process when they fail.
 //
-// A store with a broken invariant must not answer: a crash is a fault that the
-// others survive, a wrong answer is not.
+// A store with a broken invariant must not answer requests. The cluster tolerates a store that crashes, but not one
+// that gives wrong answers.
 package invariant
 
 import "fmt"

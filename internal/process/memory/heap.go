@@ -5,7 +5,7 @@ import (
 	"runtime/metrics"
 )
 
-// Live returns the size of the objects that the last garbage collection has found in use, and of all stacks.
+// Live returns the memory in use: the live heap as of the last garbage collection, plus all goroutine stacks.
 func Live() Size {
 	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(samples)
@@ -15,8 +15,8 @@ func Live() Size {
 // NextCollection returns a channel that is closed after the next garbage collection.
 func NextCollection() <-chan struct{} {
 	collected := make(chan struct{})
-	// The object holds a pointer so that it gets an allocation of its own. The runtime packs tiny objects without
-	// pointers together, which could delay the cleanup.
+	// Allocate an unreachable object whose cleanup closes the channel. The object holds a pointer, because the
+	// runtime packs tiny pointer-free objects into one allocation, where a live neighbour could delay the cleanup.
 	runtime.AddCleanup(new(*byte), func(c chan struct{}) { close(c) }, collected)
 	return collected
 }

@@ -48,8 +48,9 @@ func Available() (size Size, source string) {
 	return wholeMiB(Size(machine)), Machine
 }
 
-// throttledAbove returns the lowest memory.high (systemd's MemoryHigh) of this process's cgroup and its ancestors, or
-// 0. Only cgroup v2 has this setting.
+// throttledAbove returns the memory usage above which the kernel throttles this process, or 0 if there is no such
+// limit. The limit is the cgroup v2 setting memory.high, which systemd calls MemoryHigh. The lowest value among the
+// process's cgroup and its ancestors applies.
 func throttledAbove(root fs.FS) (limit uint64) {
 	cgroups, _ := fs.ReadFile(root, "proc/self/cgroup")
 	for line := range strings.Lines(string(cgroups)) {

@@ -12,18 +12,18 @@ const (
 	MinDriver Size = 128 * MiB
 )
 
-// Plan lists the most memory that a process will use, by purpose.
+// Plan says how a process divides its memory. It has an upper limit for each purpose.
 type Plan struct {
-	// Go is the soft limit of the Go runtime.
+	// Go is the soft memory limit of the Go runtime, as with GOMEMLIMIT.
 	Go Size
 	// Outside lists the memory that the Go runtime does not manage.
 	Outside []Part
-	// Within lists the budgets that count towards Go's limit. A router's budgets share memory, so their sum can
-	// exceed that limit.
+	// Within lists the limits of the buffers and caches on the Go heap. In a router, their sum can exceed Go's memory
+	// limit. That is safe, because the router also limits what they use together.
 	Within []Part
 }
 
-// Part is one use of memory.
+// Part is the memory that is planned for one purpose, such as the block cache.
 type Part struct {
 	Name string
 	Size Size
@@ -38,8 +38,8 @@ func (p Plan) Total() Size {
 	return total
 }
 
-// Plus adds the plan of a second daemon in the same process, given that daemon's name and total memory. The names of
-// the added parts are prefixed with the daemon's name.
+// Plus returns the combined memory plan of two daemons that share a process. The arguments are the second daemon's
+// name, total memory and plan. That daemon's parts get its name as a prefix, as in "router_requests".
 func (p Plan) Plus(name string, size Size, other Plan) Plan {
 	named := func(parts ...Part) (renamed []Part) {
 		for _, part := range parts {
@@ -57,33 +57,37 @@ func (p Plan) Plus(name string, size Size, other Plan) Plan {
 // program is the memory that is set aside for code, thread stacks, sockets and the buffers of compactions.
 const program = 48 * MiB
 
-// Store holds the budgets of a store.
+// Store holds the memory limits of a store's caches and buffers.
 type Store struct {
 	BlockCache, ValueCache, Memtables Size
 	// Log bounds the retained Raft log entries. Each entry is held twice: in the Go heap, and in the log's files.
 	Log Size
-	// MinLog is a lower bound for the default of the field Log.
+	// MinLog is a lower bound for the default value of Log. It has no effect if Log is set explicitly.
 	MinLog Size
-	// Requests is the size of two separate budgets: one for unanswered requests, and one for replies that are not
-	// sent yet.
+	// Requests limits the memory of unanswered requests. Replies that are not sent yet have a separate limit of the
+	// same size.
 	Requests Size
-	// Collections bounds the appliers' caches of collection data: head records and tree nodes.
+	// Collections limits the memory in which a store caches collections, such as hashes and lists, while it applies
+	// writes to them.
 	Collections Size
 	// Recency is the size of the table that tracks recently used keys for eviction. Most stores never allocate the
-	// table, so the plan does not raise Go's limit for it. Its memory comes out of the garbage collector's headroom.
+	// table, so Go's memory limit is not raised for it. If a store does allocate it, the table uses memory that was
+	// meant as headroom for the garbage collector.
 	Recency Size
 }
 
-// Divide derives each budget that is still zero from the total memory. To make room for explicitly set budgets, it
-// shrinks first the memtables and then the block cache.
+// Divide distributes a store's total memory. It gives a default to each limit in s that is still zero. If explicitly
+// set limits need more room, it shrinks the default of the memtables first, and then that of the block cache.
 func (s *Store) Divide(total Size) Plan {
 	s.ValueCache = cmp.Or(s.ValueCache, fraction(total, 16, 32, 64))
 	s.Log = cmp.Or(s.Log, fraction(max(total, 16*s.MinLog), 16, 32, 256))
 	s.Requests = cmp.Or(s.Requests, fraction(total, 16, 32, 256))
-	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 1024)) // divided among the workers
+	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 1024)) // the total for all of the store's workers
 	s.Recency = cmp.Or(s.Recency, fraction(total, 128, 4, 256))
 	p := Plan{
-		// A Raft log may exceed its budget during a snapshot, and the garbage collector needs headroom.
+		// Go's memory limit must cover the buffers on the heap. s.Log counts three times, because the Raft log may
+		// exceed its limit during a snapshot, and the garbage collector needs headroom. s.Requests counts twice: once
+		// for requests, and once for replies.
 		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests+s.Collections),
 		Outside: []Part{
 			{"program", program},
@@ -99,8 +103,9 @@ func (s *Store) Divide(total Size) Plan {
 		},
 	}
 	pageCache := total / 16
-	// Larger memtables make writes cheaper, but slow down a start after a crash. The plan counts their size twice, to
-	// cover their indexes and the memtables that wait for a flush.
+	// Choose the size of the memtables from the memory that is left. Large memtables make writes cheaper, but slow
+	// down recovery after a crash, so the size has a cap. The plan sets aside twice the chosen size, because indexes
+	// and memtables that await a flush need memory too.
 	spare := total - p.Total() - pageCache - cmp.Or(s.BlockCache, total/4)
 	s.Memtables = cmp.Or(s.Memtables, fraction(min(spare, total/4), 2, 32, 1024))
 	p.Outside = append(p.Outside, Part{"memtables", 2 * s.Memtables})
@@ -109,12 +114,12 @@ func (s *Store) Divide(total Size) Plan {
 	return p
 }
 
-// LogFiles returns the budget for a store's Raft log files. It covers the retained entries, as much again for
-// obsolete entries in old files, and some slack.
+// LogFiles returns how many bytes a store's Raft log files may take, given the size of the entries that the store
+// retains. It doubles that size, because old files also hold obsolete entries, and adds a margin.
 func LogFiles(retained Size) Size { return 2*retained + 64*MiB }
 
-// GoOnly returns the plan of a process without caches outside the Go runtime. The plan leaves a tenth of the memory
-// unused, because Go's limit is soft.
+// GoOnly returns the memory plan for a process that keeps all its caches on the Go heap. The plan leaves a tenth of
+// the memory unused, because the Go runtime can exceed its memory limit.
 func GoOnly(total Size) Plan {
 	return Plan{Go: wholeMiB(total - total/10 - program), Outside: []Part{{"program", program}}}
 }

@@ -6,31 +6,33 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// Router holds the budgets of a router. Their limits add up to several times its memory, so that any one
-// kind of load can use much of it. A ceiling bounds their sum:
+// Router holds a router's budgets, each of which limits the memory for one purpose. The budgets add up to several
+// times the router's memory, so that any one kind of load can use much of that memory. A shared limit, the ceiling,
+// bounds what they use together:
 //
-//	--memory = a tenth unused + program + Go's limit
+//	--memory   = a tenth unused + program + Go's limit
 //	Go's limit = an eighth for the runtime and its collector + caches + ceiling
-//	ceiling = the reserves of all budgets + room that goes to the budgets that ask first
+//	ceiling    = a guaranteed reserve for each budget + memory for the budgets that ask first
 type Router struct {
 	Requests, Responses, Redis, HTTP, ScanWindow, WatchRing Size
-	// These limits are counts, not bytes. Divide sets no default for Scans.
+	// These fields limit the number of concurrent clients, watches and scans. The caller must set Scans. For the
+	// other fields, zero lets Router.Divide choose a default.
 	GRPCClients, RedisClients, HTTPClients, Watches, Scans int
-	// StoreHeap is the part of Go's limit that a store in the same process has planned.
+	// StoreHeap is the Go heap memory that is set aside for a store, if the router runs in that store's process.
 	StoreHeap Size
 
 	total, goLimit, ceiling Size
 }
 
-// The memory of one unit, for the budgets that count things instead of bytes.
+// Some limits count items, such as connections, instead of bytes. These constants estimate the memory of one item.
 const (
-	connectionBytes = 64 << 10 // a connection with TLS and its buffers
-	watchBytes      = 64 << 10 // a watch with a full queue; an idle watch takes a quarter of this
-	callBytes       = 16 << 10 // a small request with its goroutine
-	jobBytes        = 2 << 10  // a job with a small command and its reply
+	connectionBytes = 64 << 10 // memory of a TLS connection, including its buffers
+	watchBytes      = 64 << 10 // memory of a watch with a full queue; an idle watch takes a quarter of this
+	callBytes       = 16 << 10 // memory of a small request, including its goroutine
+	jobBytes        = 2 << 10  // memory of a small job, including its command and its reply
 )
 
-// Divide derives each budget that is still zero from the total memory.
+// Divide distributes a router's total memory. It gives defaults to the limits in r that are still zero, except Scans.
 func (r *Router) Divide(total Size) Plan {
 	var buffers, largest Size
 	for _, b := range []*Size{&r.Requests, &r.Responses, &r.Redis, &r.HTTP} {
@@ -50,8 +52,10 @@ func (r *Router) Divide(total Size) Plan {
 	r.total, r.goLimit = total, p.Go
 	caches := RedisCachesOf(int64(r.Redis)).total()
 	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing)
-	// The ceiling must be high enough for the largest budget to fill, even if a flag has raised that budget. The plan
-	// shows any excess over the available memory as "overcommitted".
+	// Set the ceiling, which limits the memory of all the router's budgets together. It is normally the available
+	// room. But it must be large enough for all budgets' guaranteed minimums, plus the full size of the largest
+	// budget. If a flag makes that budget very large, the ceiling exceeds the room. The plan then lists the excess as
+	// "overcommitted".
 	r.ceiling = max(room, r.reserved()+largest)
 	if r.ceiling > room {
 		p.Outside = append(p.Outside, Part{"overcommitted", r.ceiling - room})
@@ -70,13 +74,15 @@ func (r *Router) Divide(total Size) Plan {
 	return p
 }
 
-// MaxLive is the size of the live heap above which the router stops granting more memory to its budgets. The rest of
-// Go's limit is for the budgets' reserves, and for allocations until the next garbage collection measures the heap
-// again.
+// MaxLive returns the live heap size at which the router is about to run out of memory: 80% of Go's memory limit.
+// Above that size, no memory budget may grow beyond its guaranteed minimum.
+//
+// The other 20% is a margin. Budgets can still grow up to their minimums, and the heap is measured only at each
+// garbage collection.
 func (r *Router) MaxLive() Size { return wholeMiB((r.goLimit + r.StoreHeap) / 5 * 4) }
 
-// Accounts holds each router budget's account with the memory ceiling. The zero value stands for a router without a
-// ceiling.
+// Accounts tracks a router's memory by purpose. Each field counts one kind of use, such as scans, against the
+// router's overall memory limit. If the router has no such limit, all fields are nil.
 type Accounts struct {
 	Requests, KeyWaits, Scans, Gathered, Watches                         *budget.Account
 	GRPCConnections, GRPCCalls, GRPCMessages, GRPCResponses, GRPCBacklog *budget.Account
@@ -86,7 +92,8 @@ type Accounts struct {
 	HTTPConnections, HTTPRequests, HTTP                                  *budget.Account
 }
 
-// NewCeiling creates the ceiling with an account for each budget. Call it after Divide.
+// NewCeiling creates the ceiling, the limit on all the router's memory budgets together. It also returns one account
+// per budget, through which that budget counts against the ceiling. Call it after Divide.
 func (r *Router) NewCeiling() (*budget.Ceiling, Accounts) {
 	ceiling := budget.NewCeiling(int64(r.ceiling))
 	var accounts Accounts
@@ -102,11 +109,12 @@ type accountRow struct {
 	reserve, unit Size
 }
 
-// table lists the budgets that share the memory ceiling. The tests of package router fail if a budget is missing
-// here.
+// table has one row for each of the router's memory budgets. The row configures the budget's account, which counts
+// the budget's usage against the router's overall memory limit. The tests of package router fail if a budget is
+// missing here.
 func (r *Router) table(a *Accounts) []accountRow {
-	// These are the sizes of the budgets' guaranteed reserves. With at least 512 MiB of memory, a large reserve holds
-	// the largest batch, and a medium reserve holds the largest value.
+	// Each row below gives one budget a guaranteed minimum of memory, in one of these four sizes. If the router has
+	// at least 512 MiB, "large" is enough for the largest batch, and "medium" for the largest value.
 	large := min(r.total/32, 64*MiB)
 	medium, small, tiny := large/2, large/4, large/16
 	return []accountRow{
@@ -139,9 +147,10 @@ func (r *Router) table(a *Accounts) []accountRow {
 	}
 }
 
-// unit returns the bytes to charge for one item, such as a connection. Its arguments are an item's usual size and the
-// allowed number of items. If that many items would not fit in a quarter of the memory, the administrator evidently
-// expects smaller items. Each item is then charged an equal part of that quarter.
+// unit returns how much memory to count for one item, such as a connection. "size" is the usual estimate, and "count"
+// is the configured limit on such items. If that many items would take more than a quarter of the router's memory,
+// unit lowers the estimate until they fit. It assumes that an administrator who sets such a high limit expects small
+// items.
 func (r *Router) unit(size Size, count int) Size {
 	return max(1, min(size, r.total/4/Size(max(1, count))))
 }
@@ -153,15 +162,16 @@ func (r *Router) reserved() (sum Size) {
 	return sum
 }
 
-// RedisCaches holds the sizes in bytes of the caches that serve Redis clients. A cache stays full, so it gets memory
-// of its own instead of sharing the memory ceiling with the router's budgets.
+// RedisCaches holds the sizes in bytes of the caches that serve Redis clients. Each cache gets a fixed amount of
+// memory. The caches cannot share memory with the router's request buffers, because a full cache never gives memory
+// back.
 type RedisCaches struct {
 	Cursors, Records, Tracking int
-	// Scripts is the size of two separate caches: one for the scripts of SCRIPT LOAD, and one for all other scripts.
+	// Scripts is the size of each of two caches: one for the scripts of SCRIPT LOAD, and one for all other scripts.
 	Scripts int
 }
 
-// RedisCachesOf derives the sizes of the caches from the size of the budget for Redis commands.
+// RedisCachesOf returns the sizes of a router's Redis caches, as fractions of its memory limit for Redis commands.
 func RedisCachesOf(budgetBytes int64) RedisCaches {
 	eighth := int(budgetBytes / 8)
 	return RedisCaches{Cursors: eighth, Records: eighth, Tracking: 2 * eighth, Scripts: min(eighth, 32*MiB)}

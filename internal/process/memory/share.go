@@ -11,8 +11,8 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// Share is the memory that a daemon may use, and the limits that it has in common with other
-// processes. Sizes are zero if they are unknown.
+// Share describes a daemon's part of the memory: how much the daemon may use, and how much its machine and its cgroup
+// have in total. Sizes are zero if they are unknown.
 type Share struct {
 	Size    Size
 	Machine Size
@@ -22,7 +22,8 @@ type Share struct {
 	Cgroup      string
 }
 
-// ShareOf returns the Share of this process, given the memory that it may use.
+// ShareOf returns a Share for a daemon that may use "size" bytes of memory. It fills in the memory limits of the
+// machine and of the cgroup.
 func ShareOf(size Size) Share {
 	machine, _ := memlimit.FromSystem()
 	share := Share{Size: size, Machine: Size(machine)}
@@ -33,8 +34,9 @@ func ShareOf(size Size) Share {
 	return share
 }
 
-// limitingCgroup returns the outermost cgroup of this process that has the given limit. With cgroup v1 it returns the
-// process's own cgroup.
+// limitingCgroup returns the name of the cgroup that imposes the given memory limit on this process. That is the
+// process's own cgroup or an ancestor. If several of them have this limit, the outermost wins. With cgroup v1, the
+// result is always the process's own cgroup.
 func limitingCgroup(root fs.FS, limit Size) (name string) {
 	cgroups, _ := fs.ReadFile(root, "proc/self/cgroup")
 	for line := range strings.Lines(string(cgroups)) {
@@ -65,13 +67,13 @@ func readLimit(root fs.FS, dir, file string) uint64 {
 
 type shareKey struct{}
 
-// WithShare attaches a Share to the context in which a daemon runs, so that the daemon can include the Share in its
-// reports.
+// WithShare attaches a daemon's memory limits to its context, so that the daemon can report them to the placement
+// driver.
 func WithShare(ctx context.Context, share Share) context.Context {
 	return context.WithValue(ctx, shareKey{}, share)
 }
 
-// ShareFrom returns the Share that WithShare has attached to ctx, or the zero Share.
+// ShareFrom returns the memory limits that WithShare has attached to ctx, or the zero Share.
 func ShareFrom(ctx context.Context) Share {
 	share, _ := ctx.Value(shareKey{}).(Share)
 	return share

@@ -1,7 +1,8 @@
-// Package sched changes how this process is scheduled: its GOMAXPROCS and the timer
-// slack of its threads. The daemons size their work by runtime.GOMAXPROCS(0), never by
-// runtime.NumCPU, which ignores the CPU limit of a container. The default timer slack is in
-// internal/process/daemon/config.go.
+// Package sched changes how this process is scheduled. It sets GOMAXPROCS and the timer slack, which is how late the
+// kernel may wake a sleeping thread. The default slack is in internal/process/daemon/config.go.
+//
+// The daemons size their work by runtime.GOMAXPROCS(0), never by runtime.NumCPU, which ignores the CPU limit of a
+// container.
 package sched
 
 import (
@@ -21,7 +22,8 @@ var procs struct {
 	extra int  // the sum of the arguments of all AddProcs calls
 }
 
-// SetProcs fixes GOMAXPROCS at n, whatever the CPU limit is or becomes.
+// SetProcs sets GOMAXPROCS to n, plus any increase made with AddProcs. From then on, GOMAXPROCS no longer follows the
+// CPU limit.
 func SetProcs(n int) {
 	procs.Lock()
 	defer procs.Unlock()
@@ -29,8 +31,8 @@ func SetProcs(n int) {
 	runtime.GOMAXPROCS(n + procs.extra)
 }
 
-// AddProcs raises GOMAXPROCS by n, and AddProcs(-n) undoes that. Once all raises are undone, Go follows the CPU limit
-// again, unless SetProcs or the environment has fixed the number.
+// AddProcs raises GOMAXPROCS by n, and AddProcs(-n) undoes that. Once all raises are undone, Go again derives
+// GOMAXPROCS from the available CPUs, unless SetProcs or the environment has fixed the number.
 func AddProcs(n int) {
 	procs.Lock()
 	defer procs.Unlock()

@@ -17,7 +17,7 @@ import (
 // page of a deadlocked process may hang, and the page with the goroutine stacks must then still be readable.
 const maxPageReads = 2
 
-// Pages serves the pages of a Server over gRPC, to the processes of the cluster.
+// Pages lets other processes of the cluster read a Server's HTTP pages, such as /metrics, over gRPC.
 type Pages struct {
 	diagpb.UnimplementedDiagnosticsServer
 
@@ -28,7 +28,9 @@ type Pages struct {
 }
 
 func newPages(o Options, metricsAddr string) *Pages {
-	o.Reach.RemoteProfiles = true // callers are checked before the handler runs
+	// The HTTP handler normally serves pprof profiles only to clients on loopback. Lift that restriction for pages
+	// that are read over gRPC. This is safe, because gRPC callers are authorized first.
+	o.Reach.RemoteProfiles = true
 	p := &Pages{handler: newMux(o), tls: o.TLS, metricsAddr: metricsAddr, reads: map[diagpb.Page]*semaphore.Weighted{}}
 	for page := range diagpb.Page_name {
 		p.reads[diagpb.Page(page)] = semaphore.NewWeighted(maxPageReads)
@@ -36,8 +38,8 @@ func newPages(o Options, metricsAddr string) *Pages {
 	return p
 }
 
-// GetPage implements diagpb.DiagnosticsServer. Without TLS every caller counts as a process of the cluster,
-// and gets only what the metrics port shows to all.
+// GetPage returns a diagnostic page, such as /metrics, to another process of the cluster. Without TLS, callers cannot
+// be identified. Any caller may then read the pages that are public on the metrics port, but no profiles.
 func (p *Pages) GetPage(ctx context.Context, req *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error) {
 	switch peer := tlsconfig.PeerFrom(ctx); {
 	case !p.tls.AdmitsAsNode(peer), req.Page.IsProfile() && !peer.Verified:
@@ -48,7 +50,7 @@ func (p *Pages) GetPage(ctx context.Context, req *diagpb.GetPageRequest) (*diagp
 	return p.Read(ctx, req)
 }
 
-// Read returns a page for a caller that is already authorized.
+// Read returns a diagnostic page, such as /metrics. It does not check permissions, so the caller must have done that.
 func (p *Pages) Read(ctx context.Context, req *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error) {
 	get, err := http.NewRequestWithContext(ctx, http.MethodGet, req.Path(), nil)
 	if err != nil || req.Path() == "" {

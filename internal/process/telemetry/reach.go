@@ -6,17 +6,19 @@ import (
 	"net/netip"
 )
 
-// Reach says from where a Server can be used, and what it reveals.
+// Reach says which clients can reach the metrics server, and what they may read.
 type Reach struct {
 	// AlsoLoopback opens the same port on 127.0.0.1 too. The server starts if either listener can be opened.
 	AlsoLoopback bool
 	// RemoteProfiles serves /debug/pprof/ to all clients, not only to those on loopback.
 	RemoteProfiles bool
-	// PublicFlags is the JSON of /flags, which every client may read.
+	// PublicFlags is the content of the HTTP page /flags: the process's command-line flags as JSON. Every client may
+	// read it.
 	PublicFlags string
 }
 
-// openListeners returns at least one listener, or an error.
+// openListeners opens the metrics port on addr, and also on 127.0.0.1 if o.Reach.AlsoLoopback is set. It fails only
+// if it can open neither.
 func openListeners(addr string, o Options) ([]net.Listener, error) {
 	var listeners []net.Listener
 	first, err := o.Listen.On(addr, "metrics-addr")
@@ -41,7 +43,8 @@ func openListeners(addr string, o Options) ([]net.Listener, error) {
 	return listeners, nil
 }
 
-// guardProfile refuses remote clients: a profile shows internals and costs CPU.
+// guardProfile wraps a pprof handler so that it refuses remote clients, unless r.RemoteProfiles is set. Profiles are
+// restricted because they reveal internals and cost CPU.
 func (r Reach) guardProfile(profile http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		if client, _ := netip.ParseAddrPort(req.RemoteAddr); !r.RemoteProfiles && !client.Addr().IsLoopback() {

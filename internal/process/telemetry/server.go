@@ -22,20 +22,22 @@ import (
 	"github.com/miruvor/miruvor/internal/version"
 )
 
-// Options says what a Server shows. The zero value shows a process without
-// metrics of its own that is always ready.
+// Options configures a Server. With the zero value, the server exports only the standard metrics and always reports
+// the process as ready.
 type Options struct {
 	// Registry holds the metrics. The server adds the metrics of the Go runtime and of the process. If Registry is
 	// nil, the server creates a registry.
 	Registry *prometheus.Registry
-	// Ready returns nil if the process can serve, else a reason for the operator. It is called for
-	// each request, from any goroutine.
+	// Ready returns nil if the process is ready to serve, and otherwise an error that says why not. It is called for
+	// each request to /readyz, from any goroutine.
 	Ready func() error
 	// Log receives connection errors. Nil discards them.
 	Log   *slog.Logger
 	Reach Reach
-	// TLS names the process's certificate files. The server reports their expiry, and Pages uses them to decide which
-	// callers to admit. The metrics port itself has no TLS.
+	// TLS holds the process's TLS settings. They do not apply to the metrics port, which is never encrypted. The
+	// server uses them for two other purposes:
+	//   - It exports the expiry of the certificates as a metric.
+	//   - It authorizes the callers of Pages, the gRPC service that offers /metrics and the other HTTP pages.
 	TLS tlsconfig.Files
 	// Listen, if not nil, opens the listeners on a simulated network instead of TCP.
 	Listen listen.Func
@@ -87,10 +89,11 @@ func Listen(addr string, o Options) (*Server, error) {
 // the address asked for port 0.
 func (s *Server) Addr() string { return s.listeners[0].Addr().String() }
 
-// Pages returns a gRPC service that serves this server's pages on the main port of the process.
+// Pages returns a gRPC service that offers this server's HTTP pages, such as /metrics, on the main port of the
+// process.
 func (s *Server) Pages() *Pages { return s.pages }
 
-// Serve answers until Close, and then returns nil.
+// Serve serves HTTP requests until Close is called, and then returns nil.
 func (s *Server) Serve() error {
 	ended := make(chan error, len(s.listeners))
 	for _, l := range s.listeners {
@@ -103,7 +106,7 @@ func (s *Server) Serve() error {
 	return fmt.Errorf("serve metrics on %s: %w", s.Addr(), err)
 }
 
-// Close lets requests under way finish until ctx ends, then cuts them off.
+// Close stops the server, and waits for running requests to finish. If ctx ends first, Close aborts them.
 func (s *Server) Close(ctx context.Context) error {
 	if err := s.http.Shutdown(ctx); err == nil {
 		// Close the listeners here, because http.Server does not know them if Serve was never called.

@@ -6,8 +6,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ResetAdministrator makes the user FirstAdministrator an enabled administrator whose only password is the given one.
-// It creates the user if needed. An existing user keeps its other roles and its tokens.
+// ResetAdministrator restores access to the user "admin" (FirstAdministrator), and creates that user if needed. It
+// enables the user, gives it the admin role, and replaces its passwords with the given one. An existing user keeps
+// its other roles and its tokens.
 func ResetAdministrator(p *pdpb.AccessPolicy, password *pdpb.Secret) {
 	u := Find(p.Users, FirstAdministrator)
 	if u == nil {

@@ -21,13 +21,13 @@ const (
 	Failed  = "failed"
 )
 
-// Event is a line of the audit log. No field may hold a secret or a stored value. The field User is empty unless the
-// user exists, because an unknown name may be a password that was typed in the wrong place.
+// Event is a line of the audit log. No field may hold a secret or a stored value. If a client gives an unknown user
+// name, User stays empty, because that name may be a password typed in the wrong place.
 type Event struct {
 	User, Remote string
 	Listener     string // grpc, http, redis or admin
 	Action       string // the command or call
-	Target       string // the key, channel or change
+	Target       string // the key or channel that the action affects, or a description of what it changes
 	Outcome      string
 	Cause        string
 }
@@ -55,8 +55,9 @@ func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 	return a, nil
 }
 
-// Record writes an event, whatever the log level. It omits refusals and repeated events that exceed their rate
-// limits. A later line says how many were omitted.
+// Record writes an event to the audit log, regardless of the log level. It limits the rate of lines for refused
+// requests and for frequently repeated actions, such as the steps of a backup. A later line says how many events were
+// omitted.
 func (a *Audit) Record(e Event) {
 	repeated, ok := a.repeats.admit(e, time.Now())
 	if !ok {
@@ -94,8 +95,8 @@ func (a *Audit) Record(e Event) {
 	_ = a.log.Handler().Handle(context.Background(), line) // if this fallback fails too, there is nowhere to report it
 }
 
-// printable quotes text that could drive a terminal or reorder a line. JSON's escapes are not
-// enough: they miss DEL, C1 and bidirectional controls, and jq -r undoes them.
+// printable quotes text that has unprintable characters, which could control a terminal or reorder a displayed line.
+// JSON's escapes are not enough: they miss DEL, C1 and bidirectional controls, and jq -r undoes them.
 func printable(text string) string {
 	if utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
 		return text
@@ -103,7 +104,7 @@ func printable(text string) string {
 	return strconv.Quote(text)
 }
 
-// appender is the path of a file that is opened for each write.
+// appender is an io.Writer that appends to the file with this path. It opens the file again for each write.
 type appender string
 
 func (path appender) Write(line []byte) (int, error) {

@@ -9,19 +9,21 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// routineActions are the actions that a continuous backup or a standby repeats for each delta. None of them changes
-// keys, users or settings. The spellings differ because some names come from routers and some from placement drivers.
+// routineActions are the actions whose lines in the audit log are rate-limited. Continuous backups, standby clusters
+// and miructl's polling repeat them often. None of them changes keys, users or settings. The names mix snake case and
+// camel case, because some come from routers and some from placement drivers.
 var routineActions = map[string]bool{
 	"create_cut": true, "release_cut": true, "export_access": true, "report_backup": true, "ExportAccess": true,
-	"VerifyShards": true, "RebuildReplica": true, "IsolateNamespace": true, "ReadKeptCopy": true, // miructl repeats these until they are done
+	// miructl repeats these calls until the requested work is done, so logging each one would flood the audit log.
+	"VerifyShards": true, "RebuildReplica": true, "IsolateNamespace": true, "ReadKeptCopy": true,
 }
 
 // remotePort matches the ports in "HOST:PORT" and "HOST:PORT via HOST:PORT", which change with each connection.
 var remotePort = regexp.MustCompile(`:\d+( |$)`)
 
-// repeats limits the rate of routine actions, so that they do not flood the audit log. The limit applies to each
-// series: the events that differ only in their remote ports. Another user or machine therefore always gets lines of
-// its own.
+// repeats keeps routine actions, such as those of a continuous backup, from flooding the audit log. Events that are
+// equal except for the client's port form a series, and each series has its own rate limit. One user or machine
+// therefore cannot suppress the lines of another.
 type repeats struct {
 	mu     sync.Mutex
 	series map[Event]*series
@@ -49,8 +51,11 @@ func (r *repeats) admit(e Event, now time.Time) (omitted uint64, ok bool) {
 	return omitted, true
 }
 
-// seriesOf returns the rate-limiting state for the repeats of an event. If maxSeries different events are already
-// tracked, the state of a new event is not stored, so all its repeats are logged.
+// seriesOf returns the series for an event. A series is the rate limiter that all identical events share in the audit
+// log.
+//
+// At most maxSeries series are stored. If there is no room for another, seriesOf returns a new series without storing
+// it. The event is then not rate-limited at all.
 func (r *repeats) seriesOf(e Event, now time.Time) *series {
 	if s := r.series[e]; s != nil {
 		return s

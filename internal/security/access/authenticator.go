@@ -15,13 +15,13 @@ import (
 )
 
 // Authenticator checks credentials. It caches correct passwords, so each is hashed only once. Hashing uses at most a
-// quarter of the cores, but at least one core. The same Authenticator serves successive policies, and is safe for
-// concurrent use.
+// quarter of the cores, but at least one core. The same Authenticator stays in use when the access policy changes,
+// and is safe for concurrent use.
 type Authenticator struct {
 	slots   chan struct{}
 	waiting atomic.Int32
 	hashes  atomic.Uint64
-	pepper  string // a secret that goes into the keys of the cache
+	pepper  string // a random secret that is mixed into the keys of the password cache
 
 	mu       sync.RWMutex
 	verified map[cacheKey]Identity
@@ -48,10 +48,13 @@ func (a *Authenticator) Authenticate(ctx context.Context, p *Policy, c Credentia
 		return Identity{}, ErrBadCredentials
 	}
 	name := cmp.Or(c.User, DefaultUser)
-	// Redis clients send DefaultUser if they are given only a secret.
+	// Try the secret as a token first. Any user's token is accepted under the name DefaultUser, because Redis clients
+	// send that name if they are given only a secret.
 	id, ok := p.token(c.Secret)
 	if !ok && name == DefaultUser && strings.HasPrefix(c.Secret, tokenPrefix) && len(Find(p.record.Users, name).GetPasswords()) == 0 {
-		return Identity{}, ErrBadCredentials // Refuse a revoked token at once, instead of queueing it for a password hash.
+		// The secret looks like a token, but matches none. Normally it would now be tried as the default user's
+		// password. That user has no password, so skip the slow check and refuse the login at once.
+		return Identity{}, ErrBadCredentials
 	}
 	if !ok || name != id.User && name != DefaultUser {
 		if id, err = a.checkPassword(ctx, p, name, c.Secret); err != nil {
@@ -101,7 +104,7 @@ func (a *Authenticator) cached(p *Policy, key cacheKey) (Identity, bool) {
 	return id, ok && p.identities[id] != nil
 }
 
-// Hash calls HashPassword, subject to the limit on concurrent hashes.
+// Hash hashes a new password. It waits its turn if too many passwords are being hashed at once.
 func (a *Authenticator) Hash(ctx context.Context, password string) (*pdpb.Secret, error) {
 	if err := a.acquire(ctx); err != nil {
 		return nil, err
@@ -111,7 +114,7 @@ func (a *Authenticator) Hash(ctx context.Context, password string) (*pdpb.Secret
 	return HashPassword(password, Iterations)
 }
 
-// Find returns the secret that is the hash of a password, or nil.
+// Find checks a password against the given password hashes. It returns the hash that matches, or nil.
 func (a *Authenticator) Find(ctx context.Context, secrets []*pdpb.Secret, password string) (*pdpb.Secret, error) {
 	if err := a.acquire(ctx); err != nil {
 		return nil, err

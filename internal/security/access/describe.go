@@ -83,11 +83,13 @@ func describeQuota(q *pdpb.Quota) string {
 	return text
 }
 
-// DescribeGrants writes each grant like `read,write on keys "app/"*`.
+// DescribeGrants returns one line of text for each grant (permission), for example `read,write on keys "app/"*`.
 func DescribeGrants(grants []*pdpb.Grant) []string {
 	lines := []string{}
 	for _, g := range grants {
-		if RightsOf(g) == 0 { // ACL SETUSER stores its rules in a grant without rights
+		// A grant that gives no rights is not a real permission. ACL SETUSER uses its Prefix field to store the
+		// original text of the ACL rules. Print that text as a note.
+		if RightsOf(g) == 0 {
 			lines = append(lines, fmt.Sprintf("note %q", g.Prefix))
 			continue
 		}

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// EventLetters are the classes of Redis's notify-keyspace-events, apart from the alias A.
+// EventLetters are the letters that Redis's setting notify-keyspace-events accepts, except "A", which is short for
+// several of them.
 const EventLetters = "g$lshzxetdnKEm"
 
 // CheckKeyspaceEvents returns an error if the text is not a valid value of notify-keyspace-events.

@@ -8,14 +8,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// evictionNames has Redis's name of each policy.
+// evictionNames holds the name that Redis uses for each eviction policy.
 var evictionNames = []string{
 	pdpb.Eviction_EVICTION_UNSPECIFIED:  "noeviction",
 	pdpb.Eviction_EVICTION_ALLKEYS_LRU:  "allkeys-lru",
 	pdpb.Eviction_EVICTION_VOLATILE_LRU: "volatile-lru",
 }
 
-// EvictionName returns the value of maxmemory-policy that stands for a policy.
+// EvictionName returns the name of an eviction policy, as Redis's setting maxmemory-policy spells it.
 func EvictionName(e pdpb.Eviction) string {
 	if e < 0 || int(e) >= len(evictionNames) {
 		return e.String()
@@ -42,12 +42,15 @@ func HasCache(record *pdpb.AccessPolicy) bool {
 	return slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return Evicts(n.Quota) })
 }
 
-// KeepEviction copies the stored eviction settings into a new policy. Use it for a policy from an older release,
-// which drops these settings. A namespace is skipped if it has no data limits in the new policy.
+// KeepEviction copies each namespace's eviction setting from the stored access policy into the new policy, "next".
+// Use it if the new policy comes from an older release, which drops that setting. It skips a namespace whose new
+// quota does not limit its data, because eviction needs such a limit.
 func KeepEviction(next, stored *pdpb.AccessPolicy) {
 	for _, n := range next.Namespaces {
-		// n may be the stored record itself, which other goroutines are reading. In that case the condition is false,
-		// so the record is not written.
+		// An older release drops the eviction setting from a quota, so copy the setting back from the stored policy.
+		//
+		// The two policies may share the record n, and other goroutines may be reading it. A shared record is never
+		// written here, because its old and new quota are the same.
 		if old := Find(stored.Namespaces, n.Name).GetQuota(); Evicts(old) && !Evicts(n.Quota) && limitsData(n.Quota) {
 			n.Quota.Eviction = old.Eviction
 		}

@@ -2,48 +2,54 @@ package access
 
 import "time"
 
-// For audit.go.
+// The limits on the lines of the audit log (audit.go).
 const (
-	// Any client can cause refusals, so the audit log bounds the rate and the size of its lines about refusals.
+	// Any client could flood the audit log with refused requests. So lines about refusals are rate-limited, and each
+	// of their fields is cut to maxRefusalField bytes. In other lines, each field is cut to maxField bytes.
 	refusalsPerSecond = 100
 	refusalBurst      = 2000
 	maxRefusalField   = 256
 	maxField          = 16 << 10
 )
 
-// For audit_repeats.go.
+// The limits on repeated events in the audit log (audit_repeats.go).
 const (
-	// These limit how often the audit log repeats a routine event. The burst is large enough that each backup by an
-	// administrator or an hourly job gets its own line.
+	// Identical events, such as the steps of a backup, form a series. The audit log records up to repeatBurst events
+	// of a series in a row, and then one per repeatInterval. That is enough to log every manual or hourly backup. At
+	// most maxSeries series are tracked.
 	repeatBurst    = 10
 	repeatInterval = time.Hour
 	maxSeries      = 1024
 )
 
-// For authenticator.go.
+// The limits on checking passwords (authenticator.go).
 const (
-	// maxWaiting and maxWait bound the queue for password hashes. The queue is long enough for all logins of a large
-	// connection pool that starts at once. Those logins share a password, so they need only one hash.
+	// Logins wait in a queue to have their password hashed. The queue holds at most maxWaiting logins, and each waits
+	// at most maxWait.
+	//
+	// The queue is long enough for a large connection pool that logs in all at once. Such a burst clears quickly: the
+	// logins share one password, which is cached after the first hash.
 	maxWaiting = 4096
 	maxWait    = 10 * time.Second
 	// maxCached bounds the cache of verified passwords. All passwords of the largest policy fit.
 	maxCached = maxUsers * maxPasswords
 )
 
-// For namespace.go.
+// The limit on the number of namespaces (namespace.go).
 const (
-	// maxNamespaces bounds the number of namespaces, because each router reports on every namespace once a second.
+	// maxNamespaces bounds the number of namespaces in a cluster. A bound is needed because each router sends the
+	// usage of every namespace to the placement driver once a second.
 	maxNamespaces = 1000
 )
 
-// For validate.go.
+// The limits on the size of an access policy (validate.go).
 const (
 	maxUsers = 2000
 	maxRoles = 2000
 	// A user may have only a few passwords, because a failed login costs one hash for each of them.
 	maxPasswords  = 4
 	maxIterations = 4 * Iterations
-	// maxItems bounds each list in a user or role, such as the grants. A permission check reads a user's grants one
-	// by one.
+	// maxItems bounds each list in a user or role, such as the grants. The bound keeps permission checks fast,
+	// because they read a user's grants one by one.
 	maxItems = 256
 )

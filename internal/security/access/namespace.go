@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// NamespaceOf converts a namespace's record to the form that yields its key prefixes. A nil record stands for
-// the root.
+// NamespaceOf converts a stored namespace to a keyspace.Namespace, which computes its key prefixes. Nil stands for
+// the root namespace.
 func NamespaceOf(record *pdpb.Namespace) keyspace.Namespace {
 	return keyspace.Namespace{Name: record.GetName(), Spread: record.GetSpread()}
 }
@@ -19,13 +19,14 @@ func NamespaceOf(record *pdpb.Namespace) keyspace.Namespace {
 // The caller must not change the record.
 func (p *Policy) Namespace(name string) *pdpb.Namespace { return p.namespaces[name] }
 
-// HasKeyspaces reports whether the cluster has reserved the key prefixes of databases and namespaces.
+// HasKeyspaces reports whether the cluster has set aside the key prefixes under which it stores Redis databases and
+// namespaces.
 func (p *Policy) HasKeyspaces() bool {
 	return p.record.Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED
 }
 
-// Members returns the users that are limited to a namespace. It also returns, as "user/token", the tokens that are
-// limited to the namespace but belong to other users.
+// Members returns the users and the tokens that are restricted to a namespace. Tokens have the form "user/token". A
+// token that only inherits the restriction from its user is not listed.
 func Members(record *pdpb.AccessPolicy, namespace string) (users, tokens []string) {
 	for _, u := range record.Users {
 		if u.Namespace == namespace {

@@ -14,7 +14,7 @@ import (
 const (
 	// DefaultUser is the user that is assumed when a client sends a password without a user name, as in Redis.
 	DefaultUser = "default"
-	// FirstAdministrator is the user with which a protected cluster starts.
+	// FirstAdministrator is the name of the initial user of a cluster that requires authentication.
 	FirstAdministrator = "admin"
 )
 
@@ -28,7 +28,7 @@ var (
 // Method is a way to authenticate.
 type Method uint8
 
-// The methods.
+// These are the ways in which a caller can authenticate.
 const (
 	Anonymous Method = iota
 	ByPassword
@@ -36,21 +36,25 @@ const (
 	ByCertificate
 )
 
-// Identity is a successful authentication. The zero value is a caller without credentials.
+// Identity records who a caller is and how it has authenticated. The zero value stands for a caller without
+// credentials.
 type Identity struct {
 	User   string
 	Method Method
 	// ExpiresAtMs is the Unix time from which Policy.Resolve rejects the identity. Zero means never.
 	ExpiresAtMs int64
 
-	proof string // the hash of the secret, or the certificate name that the user's record lists
+	// proof records which of the user's credentials the caller presented. If that credential is later removed, the
+	// Identity stops working. The value is the stored hash of a password or token, or a name from the user's list of
+	// certificates.
+	proof string
 }
 
 // Policy is an immutable snapshot of users and their rights.
 type Policy struct {
 	record       *pdpb.AccessPolicy
 	users        map[string]*User
-	identities   map[Identity]*User // maps each identity of an enabled user to that user
+	identities   map[Identity]*User // the enabled users, with an entry for each of their credentials
 	tokens       map[string]Identity
 	certificates map[string]Identity
 	namespaces   map[string]*pdpb.Namespace // the namespaces by name, except any that are being removed
@@ -119,15 +123,14 @@ func identityOf(user string, m Method, s *pdpb.Secret) Identity {
 // Enabled reports whether callers must authenticate. The other methods of Policy ignore this setting.
 func (p *Policy) Enabled() bool { return p.record.Enabled }
 
-// Record returns the record that was passed to Compile, including the hashes of secrets. The caller must not change
-// it.
+// Record returns the stored form of the policy, including the hashes of secrets. The caller must not change it.
 func (p *Policy) Record() *pdpb.AccessPolicy { return p.record }
 
 // User returns the named user, even if the user is disabled. It returns nil for an unknown name.
 func (p *Policy) User(name string) *User { return p.users[name] }
 
-// Resolve returns the user of an identity. It fails once the user is disabled or removed, or
-// the credential is removed or expired.
+// Resolve returns the current rights of a caller that has authenticated earlier. It fails if the user has since been
+// disabled or removed, or if the credential has been removed or has expired.
 func (p *Policy) Resolve(id Identity, now time.Time) (*User, error) {
 	u := p.identities[id]
 	switch {
@@ -139,9 +142,9 @@ func (p *Policy) Resolve(id Identity, now time.Time) (*User, error) {
 	return u, nil
 }
 
-// Certificate returns the identity of a verified client certificate. That is the user named by the certificate's
-// common name, or else a user that lists one of the certificate's names. It is the zero Identity if cert is nil or
-// belongs to no user.
+// Certificate returns the identity of the user to whom a verified client certificate belongs. It first looks for a
+// user whose name is the certificate's common name. It then looks for the common name and the subject alternative
+// names in the users' lists of certificates. It returns the zero Identity if cert is nil or belongs to no user.
 func (p *Policy) Certificate(cert *x509.Certificate) Identity {
 	if cert == nil || cert.Subject.CommonName == tlsconfig.NodeName {
 		return Identity{}

@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Find returns the user or role with a name, or nil.
+// Find returns the item with the given name from a list of users, roles or namespaces. It returns nil if there is
+// none.
 func Find[T interface{ GetName() string }](list []T, name string) (found T) {
 	if i := slices.IndexFunc(list, func(item T) bool { return item.GetName() == name }); i >= 0 {
 		return list[i]
@@ -17,7 +18,7 @@ func Find[T interface{ GetName() string }](list []T, name string) (found T) {
 	return found
 }
 
-// Redact returns a copy of a record without salts and hashes.
+// Redact returns a copy of an access policy without its secrets, such as the hashes and salts of passwords.
 func Redact(record *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 	record = proto.CloneOf(record)
 	record.Nonces, record.WatchKey = nil, nil

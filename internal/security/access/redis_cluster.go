@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// HasRedisCluster reports whether a namespace of a record serves the clients of Redis Cluster.
+// HasRedisCluster reports whether any namespace in the policy is set up for Redis Cluster clients.
 func HasRedisCluster(record *pdpb.AccessPolicy) bool {
 	return slices.ContainsFunc(record.GetNamespaces(), (*pdpb.Namespace).GetRedisCluster)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Right is a set of rights.
+// Right is a bit set of the permissions Read, Write and Admin.
 type Right uint8
 
 // These are the rights. A grant of Admin includes Read and Write.
@@ -60,7 +60,7 @@ func BuiltinRoles() []*pdpb.AccessRole {
 	}
 }
 
-// User is a user's rights under one Policy. Its checks do not allocate.
+// User holds the rights that a Policy gives to one user. Its permission checks do not allocate.
 type User struct {
 	record *pdpb.User
 	grants [][]*pdpb.Grant // the user's own grants, and the grants of each of the user's roles

@@ -5,31 +5,32 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Permission checks receive full keys, with their namespace and database prefix. Grants name keys without that
-// prefix, as a Redis client sends them (internal/keyspace). A grant therefore applies in each database of the user's
-// namespace, and nowhere else.
+// A grant gives a user rights on a key or key prefix. It names keys as a Redis client sends them, without the prefix
+// of their namespace and database (internal/keyspace). A grant therefore normally applies in each database of the
+// user's namespace, and nowhere else. Permission checks receive full keys, which include that prefix.
 //
-// Two kinds of grants reach further, unless the user is confined to its namespace: a grant on all keys, and a grant
-// that spells out a reserved prefix. A grant on a prefix such as "_", which is only the start of a reserved prefix,
-// does not.
+// Only a user of the root namespace can reach other namespaces, through two kinds of grants:
+//   - A grant on all keys.
+//   - A grant that starts with a whole reserved prefix, such as "__ns:". A shorter prefix such as "_" is not enough.
 
 // Namespace returns the namespace in which the user's grants apply. Nil means the root namespace.
 func (u *User) Namespace() *pdpb.Namespace { return u.namespace }
 
-// ConfinedByToken reports whether only the token in use limits the user to a namespace. With other credentials the
-// user has more rights.
+// ConfinedByToken reports whether the caller's token restricts it to one namespace, although the user itself has no
+// such restriction. The same user would have more rights with other credentials.
 func (u *User) ConfinedByToken() bool { return u.confined && u.record.Namespace == "" }
 
-// In takes a user of the root namespace, and returns a copy whose grants apply in the given namespace instead. The
-// copy keeps any rights to view or administer the cluster.
+// In lets a user of the root namespace work in another namespace. It returns a copy of u. The copy's permissions on
+// keys and channels apply in the given namespace. Its rights to view or administer the cluster are unchanged. Do not
+// call In for users of other namespaces.
 func (u *User) In(namespace *pdpb.Namespace) *User {
 	moved := *u
 	moved.namespace = namespace
 	return &moved
 }
 
-// confinedTo returns a copy of the user whose grants apply in the given namespace, and that has no rights outside it.
-// If the namespace is nil, the copy has no rights at all.
+// confinedTo returns a copy of u that has u's grants inside the given namespace, and no rights outside it. If the
+// namespace is nil, the copy has no rights at all.
 func (u *User) confinedTo(namespace *pdpb.Namespace) *User {
 	moved := u.In(namespace)
 	moved.confined = true
@@ -39,7 +40,8 @@ func (u *User) confinedTo(namespace *pdpb.Namespace) *User {
 	return moved
 }
 
-// Databases returns in how many databases the grants apply.
+// Databases returns how many Redis databases the user can have permissions in. Until the cluster has reserved key
+// prefixes for databases, only database 0 exists, and the result is 1.
 func (u *User) Databases() int {
 	if u.hasKeyspaces {
 		return keyspace.Databases
@@ -47,8 +49,11 @@ func (u *User) Databases() int {
 	return 1
 }
 
-// KeyGrants returns the user's grants on the keys of a database, with the database's prefix added to their keys.
-// Grants that cover more than one database are returned only for database 0.
+// KeyGrants returns the user's grants (permissions) on the keys of one Redis database. The keys in the result include
+// the database's prefix.
+//
+// A grant on all keys covers every database of the namespace at once. It is included only if db is 0, so a loop over
+// all databases sees it just once.
 func (u *User) KeyGrants(db int) (grants []*pdpb.Grant) {
 	namespace := NamespaceOf(u.namespace)
 	add := func(g *pdpb.Grant, prefix []byte) {
@@ -69,7 +74,8 @@ func (u *User) KeyGrants(db int) (grants []*pdpb.Grant) {
 	return grants
 }
 
-// onKeys reports whether the user has the needed rights on a full key, or on a prefix of full keys.
+// onKeys reports whether the user has the needed rights on a key or key prefix. The argument "full" is that key or
+// prefix as it is stored, including the prefix of its namespace and database.
 func (u *User) onKeys(need Right, full []byte, covers func(*pdpb.Grant, []byte) bool) bool {
 	if u.namespace == nil && (!u.hasKeyspaces || !keyspace.Reserved(full)) {
 		return u.has(need, func(g *pdpb.Grant) bool { return !g.Channel && covers(g, full) })
@@ -80,8 +86,9 @@ func (u *User) onKeys(need Right, full []byte, covers func(*pdpb.Grant, []byte) 
 	})
 }
 
-// onChannels reports whether the user has the needed rights on a channel, or on a prefix of channels. All databases
-// of a namespace share their channels.
+// onChannels reports whether the user has the needed rights on "full", which is the name of a pub/sub channel or a
+// prefix of such names. "full" begins with the namespace's prefix. Unlike a key, it has no database number, because
+// all databases of a namespace share their channels.
 func (u *User) onChannels(need Right, full []byte, covers func(*pdpb.Grant, []byte) bool) bool {
 	channel := full
 	if u.namespace != nil {
@@ -90,8 +97,8 @@ func (u *User) onChannels(need Right, full []byte, covers func(*pdpb.Grant, []by
 	return u.reaches(full) && u.has(need, func(g *pdpb.Grant) bool { return g.Channel && covers(g, channel) })
 }
 
-// reaches reports whether a full key or channel is within the user's namespace. The result is always true for a user
-// of the root namespace.
+// reaches reports whether a key or channel begins with the prefix of the user's namespace. The result is always true
+// for a user of the root namespace.
 func (u *User) reaches(full []byte) bool {
 	_, inside := NamespaceOf(u.namespace).Cut(full)
 	return inside || u.namespace == nil

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// Iterations is the number of PBKDF2 iterations for new passwords. Unlike Argon2, PBKDF2 needs almost no memory,
-	// so a process need not plan memory for logins.
+	// Iterations is the number of PBKDF2 iterations for hashing a new password. The project uses PBKDF2 rather than
+	// Argon2 because it needs almost no memory, so logins need no memory budget.
 	Iterations = 600_000
 	// MaxPasswordBytes bounds passwords and tokens.
 	MaxPasswordBytes = 1024
@@ -24,7 +24,7 @@ const (
 )
 
 // HashPassword hashes a new password. Only tests may pass fewer iterations than the constant Iterations. A server
-// that hashes a client's password calls Authenticator.Hash instead.
+// that hashes a client's password calls Authenticator.Hash instead, which limits the number of concurrent hashes.
 func HashPassword(password string, iterations uint32) (*pdpb.Secret, error) {
 	if password == "" || len(password) > MaxPasswordBytes {
 		return nil, fmt.Errorf("a password must have 1 to %d bytes", MaxPasswordBytes)
@@ -62,7 +62,7 @@ type Credentials struct {
 // String omits the secret.
 func (c Credentials) String() string { return c.User }
 
-// Header returns the value of an Authorization header, empty without a secret.
+// Header formats the credentials as the value of an Authorization header. It returns "" if c.Secret is empty.
 func (c Credentials) Header() string {
 	switch {
 	case c.Secret == "":

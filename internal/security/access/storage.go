@@ -2,11 +2,11 @@ package access
 
 import "github.com/miruvor/miruvor/proto/pdpb"
 
-// Older releases do not know storage quotas. These functions keep such a release from dropping a quota when it
-// changes the policy.
+// Clients of older releases do not know storage quotas, and so drop them when they rewrite the access policy. The
+// functions in this file preserve those quotas.
 
-// StorageQuotas returns the limits of storage that are set, by user. The limit of the whole cluster has the
-// empty name.
+// StorageQuotas maps user names to their storage limits, and omits users without a limit. The key "" holds the limit
+// of the whole cluster.
 func StorageQuotas(record *pdpb.AccessPolicy) map[string]uint64 {
 	limits := map[string]uint64{}
 	for _, u := range append([]*pdpb.User{{Quota: record.GetQuota()}}, record.GetUsers()...) {
@@ -17,8 +17,8 @@ func StorageQuotas(record *pdpb.AccessPolicy) map[string]uint64 {
 	return limits
 }
 
-// KeepStorageQuotas copies storage limits from the stored policy into a new policy, wherever the new policy sets
-// none.
+// KeepStorageQuotas copies storage limits from the stored access policy into the new policy, wherever the new policy
+// sets none. Use it if the new policy comes from an older release, which drops those limits.
 func KeepStorageQuotas(next, stored *pdpb.AccessPolicy) {
 	limits := StorageQuotas(stored)
 	keep := func(name string, q *pdpb.Quota) *pdpb.Quota {
@@ -37,8 +37,8 @@ func KeepStorageQuotas(next, stored *pdpb.AccessPolicy) {
 	}
 }
 
-// AddsStorageQuota reports whether a new policy sets a storage limit, for a user or for the cluster, where the stored
-// policy has none.
+// AddsStorageQuota reports whether the policy "next" introduces a storage limit for a user or for the cluster. A
+// change to a limit that the stored policy already has does not count.
 func AddsStorageQuota(next, stored *pdpb.AccessPolicy) bool {
 	before := StorageQuotas(stored)
 	for name := range StorageQuotas(next) {

@@ -18,7 +18,7 @@ var validName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}$`)
 var ErrNoAdministrator = errors.New("the cluster would have no administrator: first give another enabled user the role admin, " +
 	"and a password, a certificate name or a token that does not expire")
 
-// Validate returns why a record must not be stored, or nil.
+// Validate returns an error if an access policy is invalid, and so must not be stored.
 func Validate(record *pdpb.AccessPolicy) error {
 	if len(record.Users) > maxUsers || len(record.Roles) > maxRoles {
 		return fmt.Errorf("a cluster has at most %d users and %d roles", maxUsers, maxRoles)
@@ -80,8 +80,9 @@ func validateUser(u *pdpb.User, roles names) error {
 	return validateGrants(u.Grants)
 }
 
-// validateCredentials checks a user's credentials. A token or certificate name must identify only one user, so the
-// function records these in the given set to detect duplicates.
+// validateCredentials checks a user's passwords, tokens and certificate names. No two users may share a token or a
+// certificate name. To detect duplicates, the function records each token and certificate name in the set "taken".
+// Pass the same set for all users.
 func validateCredentials(u *pdpb.User, taken names) error {
 	passwords, tokens := names{}, names{}
 	for _, s := range u.Passwords {

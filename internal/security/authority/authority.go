@@ -1,5 +1,5 @@
-// Package authority is a certificate authority in a directory. The file ca.pem lists the trusted
-// authorities, and ca.key is the key of the one that signs.
+// Package authority implements a certificate authority (CA) whose state is kept in a directory. The file ca.pem lists
+// all trusted CAs, and ca.key holds the private key of the CA that signs new certificates.
 package authority
 
 import (
@@ -19,7 +19,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// Dir is the directory of an authority and of the certificates that it issues.
+// Dir is a directory that holds a certificate authority (CA) and the certificates that it issues.
 type Dir string
 
 // Validity is the time in which a certificate is valid.
@@ -41,7 +41,7 @@ func (d Dir) oldKey() string { return d.path("ca.key.old") }
 
 func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
 
-// Init creates the first authority. It replaces no file.
+// Init creates the directory's first CA. It fails if the CA's files already exist.
 func (d Dir) Init(v Validity) error {
 	for _, path := range []string{d.CA(), d.Key()} {
 		if _, err := os.Lstat(path); err == nil {
@@ -63,7 +63,8 @@ func (d Dir) Rotate(v Validity) error {
 	return d.create(v, trusted)
 }
 
-// RotateTo is like Rotate, but adopts the signing CA of another directory instead of creating a CA.
+// RotateTo makes d sign new certificates with the CA of another directory, by copying that CA's certificate and key.
+// The former CAs of d stay trusted.
 func (d Dir) RotateTo(other Dir) error {
 	signer, err := other.Signer()
 	if err != nil {
@@ -80,7 +81,8 @@ func (d Dir) RotateTo(other Dir) error {
 	return d.save(signer, key, slices.DeleteFunc(trusted, signer.Equal))
 }
 
-// prepareRotation copies the signing key to ca.key.old, and returns the trusted CAs.
+// prepareRotation runs before the signing CA is replaced by a new one. It backs up the current private key as
+// ca.key.old, and returns the trusted CAs.
 func (d Dir) prepareRotation() ([]*x509.Certificate, error) {
 	trusted, err := d.trusted()
 	if err != nil {
@@ -134,8 +136,8 @@ func (d Dir) create(v Validity, former []*x509.Certificate) error {
 }
 
 func (d Dir) save(cert *x509.Certificate, key []byte, former []*x509.Certificate) error {
-	// Write the certificates before the new key. After a crash between the two writes, the former key still has its
-	// certificate in the file.
+	// Write the CA certificates before the private key. After a crash between the two writes, the old key still
+	// works, because the new CA file still includes the old certificate.
 	if err := durable.WriteFile(d.CA(), append(Encode(cert), Encode(former...)...), 0o644); err != nil {
 		return err
 	}
@@ -154,7 +156,7 @@ func (d Dir) trusted() ([]*x509.Certificate, error) {
 	return all, err
 }
 
-// signer returns the key and the trusted authority that it belongs to.
+// signer returns the private key in ca.key, together with the certificate in ca.pem that matches it.
 func (d Dir) signer() (*tls.Certificate, error) {
 	trusted, err := d.trusted()
 	if err != nil {

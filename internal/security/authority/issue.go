@@ -93,11 +93,12 @@ func (d Dir) Issue(name string, template *x509.Certificate, v Validity) (tlsconf
 	if err := durable.WriteFile(files.Key, key, 0o600); err != nil {
 		return files, err
 	}
-	// A peer that knows only the root needs the intermediate authorities.
+	// Append the intermediate CAs, so that a peer that knows only the root CA can verify the certificate.
 	return files, durable.WriteFile(files.Cert, append(Encode(cert), Encode(slices.DeleteFunc(chain, isRoot)...)...), 0o644)
 }
 
-// chainOf returns a certificate and its issuers, as far as they are among the authorities.
+// chainOf returns a certificate followed by its chain of issuers. The chain ends at the root, or when the next issuer
+// is not among the given CAs.
 func chainOf(cert *x509.Certificate, authorities []*x509.Certificate) []*x509.Certificate {
 	chain := []*x509.Certificate{cert}
 	for !isRoot(cert) {

@@ -11,23 +11,28 @@ import (
 // Ancestry describes the CAs on which a certificate depends. It ignores the current time, so it includes CAs that
 // have expired.
 type Ancestry struct {
-	// Authority is the CA that expires first, in the longest-lived of the certificate's chains. It is nil if unknown.
-	// A chain is followed past a trusted intermediate CA, because clients may trust only the root CA.
+	// Authority is the CA whose expiry will invalidate the certificate, or nil if that CA is unknown.
+	//
+	// A chain of issuers is valid until its first CA expires. A certificate can have several chains, and needs only
+	// one, so Authority is taken from the longest-lasting chain. Chains are followed past a trusted intermediate CA,
+	// because some clients may trust only the root CA.
 	Authority *x509.Certificate
-	// ChainIDs identify the certificates of the chain. A peer must trust one of them. TrustedIDs identify the
-	// certificates in the CA file.
+	// ChainIDs identify the certificate and its issuers. A peer accepts the certificate only if it trusts one of
+	// them. TrustedIDs identify the certificates in this process's own CA file.
 	ChainIDs, TrustedIDs []uint64
 }
 
-// ancestryOf computes the Ancestry of a certificate. The first argument holds the certificates of Files.Cert, the
-// leaf first. The second holds the certificates of Files.CA.
+// ancestryOf finds the CAs on which a certificate depends. The first argument holds the certificates of Files.Cert,
+// the leaf first. The second holds the certificates of Files.CA.
 func ancestryOf(presented, trusted []*x509.Certificate) (a Ancestry) {
 	for _, ca := range trusted {
 		a.TrustedIDs = append(a.TrustedIDs, idOf(ca.RawSubject, ca.SubjectKeyId))
 	}
 	for _, cert := range presented {
 		a.ChainIDs = append(a.ChainIDs, idOf(cert.RawSubject, cert.SubjectKeyId), idOf(cert.RawIssuer, cert.AuthorityKeyId))
-		for _, ca := range issuersOf(cert, trusted) { // a certificate need not name its issuer's key
+		// The line above derives the issuer's ID from cert.AuthorityKeyId, which may be empty. So look for the issuer
+		// among the trusted CAs too, and add the ID of each match.
+		for _, ca := range issuersOf(cert, trusted) {
 			a.ChainIDs = append(a.ChainIDs, idOf(ca.RawSubject, ca.SubjectKeyId))
 		}
 	}
@@ -45,8 +50,8 @@ func ancestryOf(presented, trusted []*x509.Certificate) (a Ancestry) {
 	return a
 }
 
-// chainsOf returns each chain from a certificate up through its issuers, as far as the issuers are among the given
-// CAs.
+// chainsOf returns the certificate chains that can be built from the leaf and the given CAs. Each chain starts with
+// the leaf, and ends where no further issuer is found.
 func chainsOf(leaf *x509.Certificate, cas []*x509.Certificate) (chains [][]*x509.Certificate) {
 	paths := [][]*x509.Certificate{{leaf}}
 	for i := 0; i < len(paths); i++ {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Severity ranks issues.
+// Severity says how serious a problem with a certificate is.
 type Severity int
 
 const (
@@ -29,7 +29,8 @@ type Issue struct {
 
 func (i Issue) String() string { return i.What + ": " + i.Todo }
 
-// Use says what a certificate must be good for, besides identifying a client.
+// Use describes the intended use of a certificate, for Files.Check. If Server is true, the certificate must be valid
+// for a server. It must also cover all Hosts. The checks for a client certificate do not depend on these fields.
 type Use struct {
 	Server bool
 	Hosts  []string // the host names or IP addresses that peers connect to
@@ -64,9 +65,12 @@ func (r Report) Worst() Issue {
 	return r.Issues[0]
 }
 
-// worseThan returns an error if r has a new issue that peers would object to, and that is at least as severe as every
-// issue of the previous report. Issues are compared by their remedy text, because the text of a cause may contain the
-// current time.
+// worseThan returns an error if a new certificate, described by r, is worse than the previous one. It is worse if it
+// has an issue that meets three conditions:
+//   - The issue makes peers refuse the certificate.
+//   - The issue is at least as severe as every previous issue.
+//   - The issue is new. Issues are matched by their remedy (Todo), because their description may contain the current
+//     time.
 func (r Report) worseThan(previous Report) error {
 	known := map[string]int{}
 	for _, i := range previous.Issues {
@@ -81,7 +85,8 @@ func (r Report) worseThan(previous Report) error {
 	return nil
 }
 
-// Check reads the files and reports what peers will object to. The fields f.Key and f.CA may be empty.
+// Check reads the TLS files, and lists the problems that could make peers refuse the certificate. Only f.Cert is
+// required: f.Key and f.CA may be empty.
 func (f Files) Check(use Use, now time.Time) (Report, error) {
 	if f.Cert == "" {
 		return Report{}, errNoCertificate
@@ -112,8 +117,8 @@ func (f Files) check(c *contents, use Use, now time.Time) Report {
 		add(Doubtful, "check the clocks of this machine and of the issuer", "is not valid before %s", date(cert.NotBefore))
 	case c.roots != nil:
 		switch err := c.verify(now); {
-		// Verification has passed because the CA file also trusts an intermediate CA below the expired CA. Clients
-		// may not trust that intermediate.
+		// In this case a CA has expired, but verification still passes. The reason is that this process directly
+		// trusts an intermediate CA below the expired one. Warn anyway, because clients may rely on the expired CA.
 		case authorityExpired && err == nil:
 			add(Expiring, rotate, "has an authority that expired on %s", date(r.Authority.NotAfter))
 		case authorityExpired:
@@ -150,7 +155,7 @@ func (f Files) check(c *contents, use Use, now time.Time) Report {
 	return r
 }
 
-// verify checks the certificate as a peer with the same CAs does.
+// verify checks whether a peer that trusts the same CAs as this process would accept the certificate.
 func (c *contents) verify(now time.Time) error {
 	_, err := c.chain[0].Verify(x509.VerifyOptions{
 		Roots: c.roots, Intermediates: poolOf(c.chain[1:]), CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
@@ -158,8 +163,9 @@ func (c *contents) verify(now time.Time) error {
 	return err
 }
 
-// expiresSoon reports whether a certificate is in its last 30 days, or in the last quarter of its lifetime if that is
-// shorter. Automatic issuers renew when a third is left, so a working issuer never triggers this warning.
+// expiresSoon reports whether to warn that a certificate is about to expire. The warning period is the last 30 days
+// or the last quarter of the lifetime, whichever is shorter. Automatically renewed certificates thus cause no
+// warning, because they are replaced while a third of their lifetime is left.
 func expiresSoon(cert *x509.Certificate, now time.Time) bool {
 	left := cert.NotAfter.Sub(now)
 	return left >= 0 && left < min(30*24*time.Hour, cert.NotAfter.Sub(cert.NotBefore)/4)

@@ -15,13 +15,13 @@ import (
 // texts holds the raw contents of the TLS files. A field is empty if its file is not configured.
 type texts struct{ cert, key, ca string }
 
-// contents are the parsed files. They are immutable.
+// contents holds the parsed certificate, key and CA files. It is immutable.
 type contents struct {
 	texts
 	pair  tls.Certificate
 	chain []*x509.Certificate // the certificates in Files.Cert, the leaf first
 	roots *x509.CertPool      // the trusted CAs; nil if Files.CA is not set
-	// ancestry is zero if Files.Cert is not set.
+	// ancestry describes the CAs on which the certificate depends. It is zero if Files.Cert is not set.
 	ancestry Ancestry
 	// damaged is set if an unreadable certificate in Files.Cert or Files.CA was skipped, as happens with a partly
 	// written file.
@@ -37,8 +37,8 @@ func (f Files) read() (t texts, err error) {
 			continue
 		}
 		text, err := ReadPEM(file.path)
-		// Tolerate an encoding error if the file has a readable block, because the readable blocks may be all that is
-		// needed.
+		// Tolerate a wrong text encoding, such as a byte order mark, if at least one PEM block is readable. The
+		// readable blocks may be all that is needed.
 		if block, _ := pem.Decode(text); err != nil && (block == nil || !errors.Is(err, errEncoding)) {
 			return t, fmt.Errorf("tls: read %s: %w", file.flag, err)
 		}
@@ -86,8 +86,10 @@ func (f Files) load() (*contents, error) {
 
 var errEncoding = errors.New("has a byte order mark or is UTF-16: save it as ASCII, or as UTF-8 without the mark")
 
-// ReadPEM reads a PEM file. If encoding/pem would silently skip one of its blocks, ReadPEM returns both the text and
-// an error. It does not repair the text, because etcd reads the same files by itself.
+// ReadPEM reads a PEM file. If the file has a byte order mark or is UTF-16, it returns an error along with the text.
+// Package encoding/pem would silently skip blocks of such a file.
+//
+// Converting the text here would not be enough. etcd reads the same file directly, and would still skip those blocks.
 func ReadPEM(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// NodeName is the common name in the certificates of the cluster's own processes. The common name carries this role
-// because every issuer can set it and etcd can check it.
+// NodeName is the common name that marks a certificate as that of a store, router or placement driver. The common
+// name is used for this because every issuer can set it and etcd can check it.
 const NodeName = "miruvor-node"
 
 // Peer is what a certificate proves about the other end of a connection. It is zero if that end has no verified

@@ -11,8 +11,9 @@ import (
 // change. That costs far less than the handshake itself, and works no matter how the files are replaced.
 type reloader struct {
 	files Files
-	use   Use  // what a server's reloaded certificate must be valid for
-	once  bool // a file is a pipe and cannot be read again
+	use   Use // use holds the requirements for a reloaded certificate, such as the host names that it must cover.
+	// once disables reloading. It is set if a TLS file is not a regular file, since a pipe can be read only once.
+	once bool
 
 	current atomic.Pointer[contents]
 	// reading is set while a handshake reads the files. Other handshakes skip the read, so a stalled disk delays only
@@ -21,8 +22,8 @@ type reloader struct {
 	report  atomic.Pointer[Report] // the latest check of the files, stored by Files.Open and Files.Watch
 }
 
-// reloader returns the shared reloader that Files.Open has created. If Open was not called, the files are read into a
-// new reloader.
+// reloader returns the object that holds the current contents of the TLS files. It reuses the one that Files.Open has
+// created, if any, and otherwise reads the files into a new one.
 func (f Files) reloader() (*reloader, error) {
 	if f.shared != nil {
 		return f.shared, nil
@@ -48,14 +49,14 @@ func (f Files) reloader() (*reloader, error) {
 // doing so.
 func (r *reloader) latest() *contents {
 	if r.reading.CompareAndSwap(false, true) {
-		_ = r.reload() // Watch reports the error
+		_ = r.reload() // Ignore the error. If it persists, the periodic reload in Files.Watch logs it.
 		r.reading.Store(false)
 	}
 	return r.current.Load()
 }
 
-// reload loads the files if they have changed. After an error the previous contents stay in use. A brief error is
-// normal, because the files are replaced one at a time.
+// reload loads the TLS files if they have changed. After an error, the previous contents stay in use. A brief error
+// is normal during a renewal, for example when the certificate is already new but the key is still old.
 func (r *reloader) reload() error {
 	if r.once {
 		return nil

@@ -1,8 +1,8 @@
-// Package tlsconfig turns certificate files into TLS settings that follow the files (reload.go),
-// checks them (check.go), and identifies peers (peer.go).
+// Package tlsconfig turns certificate files into TLS settings. reload.go updates the settings when the files change,
+// check.go checks the certificates, and peer.go identifies peers.
 //
-// Without files a connection is not encrypted. That is the default, because all processes listen
-// on the loopback interface by default.
+// Without files a connection is not encrypted. That is the default, because all processes listen on the loopback
+// interface by default.
 //
 //	to change                              edit
 //	TLS versions, client authentication    tlsconfig.go
@@ -22,19 +22,22 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// Files names PEM files and says which peers are accepted. No files means no encryption.
+// Files holds the paths of a process's PEM files, and says which peers are accepted. If no path is set, connections
+// are not encrypted.
 type Files struct {
 	Cert string // this process's certificate, with its chain
-	Key  string // the private key of that certificate
+	Key  string // the file with the private key for Cert
 	CA   string // the CAs that must have issued the certificates of peers
 
-	// RequireRole demands a node certificate (see NodeName) from the callers of internal ports, and from the servers
-	// that this process connects to.
+	// RequireRole keeps the holder of a user's certificate from posing as a process of the cluster. If it is true,
+	// such a process must present a certificate with the common name NodeName. This is checked on incoming
+	// connections to internal ports, and on outgoing connections.
 	RequireRole bool
-	// ClientCertOptional admits clients without a certificate, except on internal ports.
+	// ClientCertOptional lets clients connect without a certificate. It does not apply to the ports that only the
+	// cluster's own processes use.
 	ClientCertOptional bool
 
-	shared *reloader // set by Open
+	shared *reloader // holds the loaded contents of the files; nil unless this value came from Open
 }
 
 // Enabled reports whether connections are encrypted.
@@ -60,8 +63,8 @@ func serverCredentials(config *tls.Config, err error) (credentials.TransportCred
 	return credentials.NewTLS(config), nil
 }
 
-// ServerConfig returns the settings of a port that clients use, nil if nothing is to be
-// encrypted. It offers the given ALPN protocols.
+// ServerConfig returns the TLS settings for a port that serves clients, with the given ALPN protocols. It returns nil
+// if TLS is off.
 func (f Files) ServerConfig(protocols ...string) (*tls.Config, error) {
 	base := &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, NextProtos: protocols}
 	if f.ClientCertOptional {
@@ -121,8 +124,8 @@ func (f Files) ClientConfig() (*tls.Config, error) {
 	return c.clientConfig(f.verifyRole), nil
 }
 
-// clientCredentials builds a new tls.Config for each connection. That is how it picks up a changed CA file, because
-// tls.Config has no callback for RootCAs.
+// clientCredentials builds a new tls.Config for each connection, so that a changed CA file takes effect. A single
+// tls.Config would not do, because it has no callback for reloading RootCAs.
 type clientCredentials struct {
 	credentials.TransportCredentials
 
@@ -139,8 +142,9 @@ func (c clientCredentials) ClientHandshake(ctx context.Context, server string, r
 func (c *contents) clientConfig(verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, RootCAs: c.roots, VerifyConnection: verify,
-		// Use the callback instead of the field Certificates. With that field, Go would withhold a certificate that
-		// the server does not trust, and the client would silently become anonymous.
+		// Use this callback so that the client always sends its certificate. With tls.Config.Certificates, Go would
+		// withhold a certificate whose CA the server does not trust. The client would then be anonymous instead of
+		// getting an error.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &c.pair, nil },
 	}
 }

@@ -9,8 +9,10 @@ import (
 	"time"
 )
 
-// Open checks the TLS files of a daemon that peers reach at the given hosts. All credentials that are made from the
-// returned Files share one loaded copy of the files. The methods Watch and Report work on that copy.
+// Open loads and checks a daemon's TLS files. The hosts are the names under which peers reach the daemon.
+//
+// The returned Files holds the loaded certificates. Configure all listeners and gRPC clients from it, so that they
+// share those certificates.
 func (f Files) Open(hosts ...string) (Files, error) {
 	switch {
 	case f.RequireRole && f.CA == "":
@@ -34,7 +36,8 @@ func (f Files) Open(hosts ...string) (Files, error) {
 	return f, nil
 }
 
-// Watch reloads and checks opened files, and logs each change, until ctx ends.
+// Watch periodically reloads and checks the TLS files, and logs each change, until ctx ends. It does nothing unless f
+// was returned by Files.Open.
 func (f Files) Watch(ctx context.Context, log *slog.Logger) {
 	r := f.shared
 	if r == nil {
@@ -49,7 +52,9 @@ func (f Files) Watch(ctx context.Context, log *slog.Logger) {
 		err := r.reload()
 		c := r.current.Load()
 		report := f.check(c, r.use, time.Now())
-		if err != nil && failed { // a single failure may be a replacement in progress
+		// Report a failed reload only if the previous one failed too. A single failure is normal while the files are
+		// being replaced.
+		if err != nil && failed {
 			what := fmt.Sprintf("the previous certificate files stay in use (%v)", err)
 			report.Issues = append(report.Issues, Issue{Expiring, what, "correct the files before the next restart (miructl certs check)"})
 		}
@@ -59,7 +64,8 @@ func (f Files) Watch(ctx context.Context, log *slog.Logger) {
 				"expires", date(report.Cert.NotAfter), "authorities", len(Certificates([]byte(c.ca))))
 		}
 		for _, issue := range report.Issues {
-			// Compare issues by their remedy text, because the text of a cause may contain the current time.
+			// Log only new issues. Recognize a known issue by its severity and remedy (Todo), because its description
+			// may contain the current time.
 			if !slices.ContainsFunc(known, func(k Issue) bool { return k.Severity == issue.Severity && k.Todo == issue.Todo }) {
 				log.Warn("certificate issue", "what", issue.What, "todo", issue.Todo)
 			}
@@ -73,7 +79,8 @@ func (f Files) Watch(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// Report describes the certificate in use without reading a file. The result is zero unless f came from Open.
+// Report returns the result of the latest check of the current certificate. It reads no file. The result is zero
+// unless f came from Files.Open.
 func (f Files) Report() Report {
 	if f.shared == nil {
 		return Report{}
@@ -81,8 +88,9 @@ func (f Files) Report() Report {
 	return *f.shared.report.Load()
 }
 
-// Authorities returns the contents of the CA file that are in use, for a component that reads the files by itself. It
-// also returns an error while the files on disk differ from the contents in use.
+// Authorities reloads the TLS files, and returns the text of the CA file. If the files on disk are unusable, it
+// returns the last good text together with an error. The caller should then not restart a component that reads the
+// files directly, such as etcd.
 func (f Files) Authorities() (string, error) {
 	r, err := f.reloader()
 	if err != nil {

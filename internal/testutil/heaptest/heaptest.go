@@ -1,5 +1,6 @@
-// Package heaptest compares the live heap with what a server has charged to its budgets. Only
-// tests import it, and they must not run in parallel with others.
+// Package heaptest checks that a server accounts for the memory that it uses. It compares the live heap with the
+// bytes that the server has counted against its memory limits. Only tests import it, and they must not run in
+// parallel with others.
 package heaptest
 
 import (
@@ -8,8 +9,10 @@ import (
 	"testing"
 )
 
-// Probe records the most memory that was in use without being charged. Fakes call Sample where the
-// server waits for them, which is where memory piles up. It is safe for concurrent use.
+// Probe detects memory that a server uses but does not count against its limits. It compares the heap with the
+// server's own count, and remembers the largest gap. It is safe for concurrent use.
+//
+// A test should call Sample from inside its fake backends. Memory piles up while the server waits for a backend.
 type Probe struct {
 	charged func() int64
 	before  int64
@@ -20,13 +23,15 @@ type Probe struct {
 	worstLive, worstCharged int64
 }
 
-// Start returns a Probe whose baseline is the present heap. The test's input must already exist, and must stay alive.
+// Start returns a Probe that measures how much the heap grows from now on. The function "charged" must return the
+// bytes that the tested server has counted against its memory limits. Allocate the test's input before Start and keep
+// it alive, or it will distort the measurement.
 func Start(charged func() int64) *Probe {
 	return &Probe{charged: charged, before: live(), visits: map[string]int{}}
 }
 
-// Sample measures the heap at the first, the 100th and every 100,000th call for a place, because each
-// measurement needs a slow garbage collection.
+// Sample measures the heap. The argument names the call site. A measurement is slow, because it needs a garbage
+// collection. So for each call site, only the first call, the 100th and every 100,000th take a measurement.
 func (p *Probe) Sample(place string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -42,7 +47,8 @@ func (p *Probe) Sample(place string) {
 	}
 }
 
-// Check fails the test if, at any sample, the uncharged memory exceeded the given number of bytes.
+// Check fails the test if any sample found too much heap in use. The limit is 1.5 times the bytes that the server had
+// accounted for, plus the given allowance.
 func (p *Probe) Check(t testing.TB, allowance int64) {
 	t.Helper()
 	p.mu.Lock()
@@ -55,13 +61,13 @@ func (p *Probe) Check(t testing.TB, allowance int64) {
 	}
 }
 
-// excess returns by how much the memory in use exceeds 1.5 times the charge. The margin covers the spare
-// capacity of slices and size classes.
+// excess returns how much more heap a server uses than its own count, "charged", can explain. Each counted byte
+// explains 1.5 bytes of heap, because slices have spare capacity and the allocator rounds sizes up.
 func excess(used, charged int64) int64 { return used - charged*3/2 }
 
 func live() int64 {
 	runtime.GC()
-	runtime.GC() // a sync.Pool keeps its contents for one more cycle
+	runtime.GC() // collect twice, because the contents of a sync.Pool survive one collection
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)

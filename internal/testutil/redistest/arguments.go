@@ -10,7 +10,7 @@ import (
 // plainKeys are the keys that random sequences use. They are few, so that commands often use the same key.
 var plainKeys = []string{"a", "b", "counter", "float", "\x00\xff bin", "long" + strings.Repeat("x", 300), "glob*[k]?"}
 
-// taggedKeys share a hash tag and so a shard, for commands that are atomic over several keys.
+// taggedKeys are the keys for atomic multi-key commands. They have the same hash tag, so they lie in one shard.
 var taggedKeys = []string{"{tag}a", "{tag}b", "x{tag}c"}
 
 var values = []string{
@@ -35,7 +35,7 @@ func key(r *rand.Rand) string {
 	return one(r, plainKeys)
 }
 
-// readKey draws a key to read. Now and then that is the empty key, which no record has.
+// readKey picks a random key to read. Occasionally it picks the empty key, which never exists.
 func readKey(r *rand.Rand) string {
 	if r.IntN(30) == 0 {
 		return ""
@@ -84,7 +84,7 @@ func expiry(r *rand.Rand, bare string) []string {
 	return nil
 }
 
-// mixed returns the word, in upper case one time in three.
+// mixed randomizes the case of a word. With a probability of 1/3, it converts the word to upper case.
 func mixed(r *rand.Rand, word string) string {
 	if r.IntN(3) == 0 {
 		return strings.ToUpper(word)

@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// ThreeWays draws n random commands, including some that work on keys of any type. It returns steps that run them
-// from an empty database three times: one by one, in transactions, and in scripts. The scripts omit the commands that
-// the argument notInScripts lists.
+// ThreeWays generates n random commands, including some that work on keys of any type. The returned steps run these
+// commands three times: one by one, in transactions, and in scripts. Each run begins with FLUSHALL. The scripts omit
+// the commands in notInScripts.
 func ThreeWays(seed uint64, n int, keys []string, draw func(*rand.Rand) []string, notInScripts ...string) (steps []Step) {
 	r := rand.New(rand.NewPCG(seed, 3))
 	var groups [][]Step
@@ -53,7 +53,8 @@ func inTransaction(group []Step) []Step {
 	return append(steps, Step{Args: []string{"exec"}, Inner: group})
 }
 
-// inScript wraps a group of commands in one EVAL. The script declares a key that none of them uses.
+// inScript wraps a group of commands in one EVAL. The EVAL passes only a dummy key in KEYS, so it tests a script that
+// accesses keys without declaring them.
 func inScript(group []Step) []Step {
 	s := Step{Args: []string{"eval", runAll, "1", fmt.Sprint("declared", len(group))}, Inner: group}
 	for _, inner := range group {
@@ -62,7 +63,8 @@ func inScript(group []Step) []Step {
 	return []Step{s}
 }
 
-// Succeeded returns those commands of a step that succeeded according to the step's reply.
+// Succeeded returns the commands of this test step that succeeded, given the server's reply. A step has several
+// commands if it is an EXEC or a script.
 func (s Step) Succeeded(answer string) (commands [][]string) {
 	if strings.HasPrefix(answer, "-") || answer == "+QUEUED\r\n" {
 		return nil

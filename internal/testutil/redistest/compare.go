@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// unordered lists the commands whose elements may come in any order.
+// unordered lists the commands whose replies may list their elements in any order.
 var unordered = []string{
 	"keys", "scan",
 	"smembers", "spop", "srandmember", "sscan", "sinter", "sunion", "sdiff",
@@ -37,7 +37,7 @@ func Differ(args []string, redis, ours string) string {
 		if redis == "-ERR increment would produce NaN or Infinity\r\n" && ours == "-ERR value is not a valid float\r\n" {
 			return ""
 		}
-	case "dbsize": // Redis counts expired keys until it notices their expiry
+	case "dbsize": // Redis may report more keys, because it counts expired keys until it removes them
 		if atMost(ours, redis) {
 			return ""
 		}
@@ -74,11 +74,13 @@ func integer(answer string) (int64, bool) {
 	return n, err == nil
 }
 
-// endOfTime is the time above which all expiries count as equal. It is in seconds. The same times in milliseconds are
-// larger numbers, so they exceed it too.
+// endOfTime is a threshold for comparing expiry times. Miruvor supports times only up to 2^62 ms, so very distant
+// times can differ from Redis's. Two replies therefore count as equal if both are at least endOfTime. The same
+// threshold serves for replies in seconds and in milliseconds.
 const endOfTime = (1<<62 - 1<<42) / 1000
 
-// near compares two times with a tolerance.
+// near compares two replies that hold times. It returns "" if they are within the given tolerance, and otherwise
+// describes the difference.
 func near(redis, ours string, most int64) string {
 	a, ok1 := integer(redis)
 	b, ok2 := integer(ours)
@@ -88,7 +90,7 @@ func near(redis, ours string, most int64) string {
 	return fmt.Sprintf("redis answers %q, this one %q", redis, ours)
 }
 
-// sameBulks compares arrays whose order means nothing.
+// sameBulks reports whether two replies hold the same bulk strings, in any order.
 func sameBulks(a, b string) bool {
 	return slices.Equal(bulks(a), bulks(b))
 }

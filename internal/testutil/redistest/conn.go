@@ -38,7 +38,7 @@ func (c *Conn) Do(args ...string) string {
 	return c.Answer()
 }
 
-// Send sends bytes.
+// Send writes raw bytes to the server, and fails the test on an error.
 func (c *Conn) Send(raw string) {
 	c.t.Helper()
 	if _, err := io.WriteString(c.net, raw); err != nil {
@@ -52,11 +52,11 @@ func (c *Conn) Trickle(raw string, every time.Duration) {
 		if _, err := io.WriteString(c.net, raw); err != nil {
 			return
 		}
-		time.Sleep(every) // it is slow on purpose
+		time.Sleep(every) // imitate a slow client
 	}
 }
 
-// Answer reads one answer.
+// Answer reads one reply from the server, and fails the test on an error.
 func (c *Conn) Answer() string {
 	c.t.Helper()
 	answer, err := c.Read()
@@ -87,7 +87,7 @@ func Encode(args ...string) string {
 	return string(raw)
 }
 
-// readAnswer appends one whole answer of RESP2 or RESP3.
+// readAnswer reads one complete RESP2 or RESP3 reply, and appends its bytes to *raw.
 func readAnswer(in *bufio.Reader, raw *[]byte) error {
 	line, err := in.ReadBytes('\n')
 	*raw = append(*raw, line...)

@@ -23,13 +23,14 @@ func InDatabase(db int, steps []Step) (changed []Step) {
 	return changed
 }
 
-// databaseForms are the command templates from which the function Databases draws. K stands for a key, and D for a
-// database.
+// databaseForms are the templates for the random commands that the function Databases generates. K stands for a key,
+// and D for a database.
 var databaseForms = strings.Split("select D; select D; set K 1; set K 2 ex 1000; rpush K a b; sadd K a; del K; type K; ttl K; get K; lrange K 0 -1; "+
 	"move K D; move K D; copy K K db D; copy K K db D replace; rename K K; sort K by nosort get *; lmpop 2 K K left; "+
 	"keys *; keys [ab]; scan 0 count 100; scan 0 count 100 type list; dbsize; dbsize; randomkey; flushdb", "; ")
 
-// Databases draws about n steps that use several databases and list their keys, also in transactions and scripts.
+// Databases generates about n random commands that use several Redis databases and list their keys. Some of the
+// commands run in transactions or scripts.
 func Databases(seed uint64, n int) []Step {
 	r := rand.New(rand.NewPCG(seed, 3))
 	draw := func() Step {
@@ -56,7 +57,7 @@ func Databases(seed uint64, n int) []Step {
 		switch r.IntN(4) {
 		case 0:
 			steps = slices.Concat(steps, []Step{words("multi")}, inner, []Step{{Args: []string{"exec"}, Inner: inner}})
-		case 1: // checks that WATCH applies to the database that was selected when it ran
+		case 1: // check that a watched key stays tied to its database after a SELECT
 			steps = slices.Concat(steps, []Step{words("set a 1"), words("watch a"), words("select " + strconv.Itoa(r.IntN(2))), words("set a 2")},
 				[]Step{words("multi")}, inner, []Step{{Args: []string{"exec"}, Inner: inner}})
 		case 2:
@@ -72,8 +73,8 @@ func Databases(seed uint64, n int) []Step {
 	return steps
 }
 
-// pipelineSteps bounds a pipeline, so that the replies fit into the socket's buffer while the commands are still
-// being sent.
+// pipelineSteps is the maximum number of commands in one pipeline. The test reads no reply until it has sent the
+// whole pipeline, so all replies must fit into the socket's buffer.
 const pipelineSteps = 24
 
 // RunPipelined is like Run, but sends several steps at a time as a pipeline.

@@ -1,8 +1,7 @@
-// Package redistest compares a server of the Redis protocol with Redis itself:
-// a redis-server of its own (server.go), connections that keep answers as the
-// bytes that came (conn.go), random sequences of commands from a seed
-// (sequence.go, arguments.go, collections.go, databases.go) and what may differ between the answers
-// (compare.go).
+// Package redistest compares a server of the Redis protocol with Redis itself. It starts a redis-server (server.go),
+// and sends both servers the same random commands. The generators of those commands are in sequence.go, arguments.go,
+// collections.go and databases.go. conn.go reads the replies as raw bytes, and compare.go decides which differences
+// are allowed.
 //
 // Only tests import it.
 package redistest

@@ -16,7 +16,7 @@ type Step struct {
 	Inner []Step // Inner holds the commands whose replies are nested in the reply of an EXEC or a script.
 }
 
-// Sequence makes n steps from a seed.
+// Sequence generates n random Redis commands from a seed.
 func Sequence(seed uint64, n int) []Step {
 	r := rand.New(rand.NewPCG(seed, 1))
 	steps := make([]Step, 0, n)
@@ -166,7 +166,8 @@ func pairs(r *rand.Rand, name string, key func(*rand.Rand) string) []string {
 
 func tagged(r *rand.Rand) string { return one(r, taggedKeys) }
 
-// offset draws an offset that Redis and Miruvor, with its limit of 4 MiB, either both accept or both refuse.
+// offset returns a random offset for SETRANGE. It avoids offsets that Redis accepts but that exceed Miruvor's limit
+// of 4 MiB for a value.
 func offset(r *rand.Rand) string {
 	return one(r, []string{"0", "1", "5", "100", "3000", "-1", "536870912", "9223372036854775807", "abc", ""})
 }
@@ -207,7 +208,8 @@ func scan(r *rand.Rand) []string {
 		{"type", one(r, []string{"string", "list", "STRING"})},
 		{"bogus"},
 	}
-	// Ask for all keys at once, because their order and the number of calls differ from Redis.
+	// A large COUNT makes one SCAN return all keys. Partial results cannot be compared, because Redis and Miruvor
+	// order and divide the keys differently.
 	return append(append(args, "count", "1000"), options[r.IntN(len(options))]...)
 }
 
@@ -233,13 +235,13 @@ func Run(t testing.TB, theirs, ours *Conn, steps []Step) (answers []string) {
 		}
 		answers = append(answers, got)
 		if s.Pause {
-			time.Sleep(pause) // there is no expiry event to wait for
+			time.Sleep(pause) // let the key expire; no event signals that
 		}
 	}
 	return answers
 }
 
-// pause is the wait for a key to expire. It is longer than the TTLs that the function brief draws.
+// pause is how long a test sleeps to let a key expire. It exceeds the very short TTLs that the random commands set.
 const pause = 40 * time.Millisecond
 
 // history formats the last few steps for a failure message.

@@ -15,7 +15,7 @@ var isRedis70 = sync.OnceValue(func() bool {
 	return strings.Contains(string(version), " v=7.0.")
 })
 
-// node is a parsed reply: a value, or the type and the items of an aggregate.
+// node is a parsed RESP reply. It holds either a single value, or the type and the items of an array, map or set.
 type node struct {
 	text  string
 	items []node
@@ -62,7 +62,8 @@ func sameStreamReplies(name, redis, ours string) bool {
 	return false
 }
 
-// withoutTimes clears the time in each pending entry of a list.
+// withoutTimes clears the times in a Redis stream's list of pending entries, so that the replies of two servers can
+// be compared.
 func withoutTimes(list node) node {
 	for _, entry := range list.items {
 		if at := len(entry.items) - 2; at > 0 && strings.HasPrefix(entry.items[at].text, ":") {
@@ -72,9 +73,11 @@ func withoutTimes(list node) node {
 	return list
 }
 
-// comparableInfo strips an XINFO reply of the parts that may differ. The argument old is true for Redis 7.0. That
-// version has no active times, does not create a consumer whose read returns nothing, and miscounts a group's entries
-// after deletions.
+// comparableInfo removes the parts of an XINFO reply that may differ between Redis and Miruvor. The argument "old" is
+// true for Redis 7.0, which has three further differences:
+//   - It lacks the field "active-time".
+//   - It creates no consumer if a read returns no entries.
+//   - It miscounts a group's entries after deletions.
 func comparableInfo(n node, old bool) node {
 	reduced := node{text: n.text}
 	if len(n.items) == 0 || n.items[0].name() != "name" && n.items[0].name() != "length" {
@@ -104,7 +107,7 @@ func comparableInfo(n node, old bool) node {
 	return reduced
 }
 
-// isIdleConsumer reports whether n describes a consumer without pending entries.
+// isIdleConsumer reports whether n, a part of an XINFO reply, describes a stream consumer without pending entries.
 func isIdleConsumer(n node) bool {
 	fields := map[string]string{}
 	for pair := range slices.Chunk(n.items, 2) {

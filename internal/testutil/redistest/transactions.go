@@ -22,7 +22,7 @@ return replies`
 
 var runAllSHA = fmt.Sprintf("%x", sha1.Sum([]byte(runAll)))
 
-// Transactions makes about n steps with transactions and scripts over the keys of one tag.
+// Transactions generates about n random commands with transactions and scripts. Their keys share one hash tag.
 func Transactions(seed uint64, n int) []Step {
 	r := rand.New(rand.NewPCG(seed, 2))
 	steps := []Step{words("script flush"), words("flushall")}
@@ -42,7 +42,7 @@ func Transactions(seed uint64, n int) []Step {
 	return steps
 }
 
-// TransactionsOverAnyKeys is Transactions with keys that have no tags.
+// TransactionsOverAnyKeys is like Transactions, but its keys have no hash tags, and so may be in different shards.
 func TransactionsOverAnyKeys(seed uint64, n int) []Step { return untagged(Transactions(seed, n)) }
 
 func untagged(steps []Step) (changed []Step) {
@@ -72,14 +72,14 @@ func transaction(r *rand.Rand) (steps []Step) {
 		s := onOneTag(r)
 		switch r.IntN(20) {
 		case 0:
-			// MULTI does not queue these commands.
+			// Add a command that fails at once inside MULTI. It is never queued, so EXEC has no reply for it.
 			steps = append(steps, words(one(r, []string{"multi", "watch {tag}a", "nosuch"})))
 		case 1:
 			s = words(one(r, []string{"unwatch", "select 0", "client getname"}))
 		case 2:
 			s = Step{Args: []string{"script", "load", runAll}}
-			// Load the script before the transaction too. An EXEC that fails may load the script in Miruvor, but not
-			// in Redis.
+			// Also load the script before MULTI. Otherwise a failed EXEC could leave the script loaded in Miruvor but
+			// not in Redis, and later replies would differ.
 			steps = append([]Step{s}, steps...)
 		case 3, 4:
 			s = eval(r)
@@ -107,7 +107,7 @@ func eval(r *rand.Rand) Step {
 	return s
 }
 
-// onOneTag draws a command that has keys, and replaces them with keys that share one hash tag.
+// onOneTag returns a random command whose keys all share one hash tag.
 func onOneTag(r *rand.Rand) Step {
 	if r.IntN(10) == 0 {
 		return renaming(r)
@@ -134,8 +134,9 @@ func renaming(r *rand.Rand) Step {
 	return words(fmt.Sprintf(form, tagged(r), tagged(r)))
 }
 
-// repeatable reports whether a command's reply can be compared between the servers. It rejects numbers that Lua
-// cannot hold, and comparisons of TTLs that depend on whether a millisecond has passed.
+// repeatable reports whether Redis and Miruvor can be expected to give the same reply to a command. It rejects
+// numbers that Lua cannot hold. It also rejects EXPIRE and PEXPIRE with GT or LT, whose result can depend on whether
+// a millisecond has passed.
 func repeatable(args []string) bool {
 	relative := args[0] == "expire" || args[0] == "pexpire"
 	return !slices.ContainsFunc(args, func(arg string) bool {
@@ -153,7 +154,8 @@ func oddity(r *rand.Rand) Step {
 	}))
 }
 
-// differ is like the function Differ, but also handles a reply that nests the replies of other commands.
+// differ describes how Miruvor's reply to this step differs from Redis's reply. It returns "" if they agree. A reply
+// may contain the replies of several commands, as with EXEC. These inner replies are compared one by one.
 func (s Step) differ(redis, ours string) string {
 	head := fmt.Sprintf("*%d\r\n", len(s.Inner))
 	if len(s.Inner) == 0 || !strings.HasPrefix(redis, head) || !strings.HasPrefix(ours, head) {

@@ -27,7 +27,8 @@ func WellFormed(from io.Reader) error {
 	}
 }
 
-// strictly checks what readAnswer does not, such as line ends, numbers and the lengths of strings.
+// strictly returns an error if a RESP reply is malformed. It checks the line endings, the numbers and the string
+// lengths. The ordinary parser, readAnswer, is more lenient.
 func strictly(raw []byte) error {
 	for len(raw) > 0 {
 		line, rest, ended := bytes.Cut(raw, []byte("\r\n"))

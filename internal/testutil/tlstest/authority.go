@@ -45,5 +45,5 @@ func (a Authority) Client(t testing.TB, user string) tlsconfig.Files {
 	return files
 }
 
-// Anonymous returns the files of a client without a certificate.
+// Anonymous returns the TLS files for a client that trusts this authority but has no certificate of its own.
 func (a Authority) Anonymous() tlsconfig.Files { return tlsconfig.Files{CA: a.CA()} }

@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// Certificate returns a TLS config with a certificate for 127.0.0.1, which both client and server present and trust.
+// Certificate returns a TLS config that both a client and a server can use. It holds a self-signed certificate for
+// 127.0.0.1. Both sides present this certificate and trust it.
 func Certificate(t testing.TB) *tls.Config {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

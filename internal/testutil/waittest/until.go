@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// timeout is generous, so that a busy machine does not fail a test.
+// timeout is how long a test waits for a condition. It is generous, so that a busy machine does not fail the test.
 const timeout = time.Minute
 
 // Until waits until a condition holds, and fails the test if it never does.

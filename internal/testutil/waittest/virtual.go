@@ -7,13 +7,12 @@ import (
 	"testing/synctest"
 )
 
-// InVirtualTime runs a test in a bubble of [synctest], where the clock advances only while all of the bubble's
-// goroutines wait.
+// InVirtualTime runs a test with the fake clock of [synctest], which advances only while all of the test's goroutines
+// wait.
 //
-// Under the race detector, the process is limited to one core during the test. Go 1.26 runs all timers of a bubble in
-// one context of the detector, which crashes if two cores use that context at once (https://go.dev/issue/78156). The
-// detector finds races on one core too, because it looks for missing synchronization and not for simultaneous
-// accesses.
+// Under the race detector, the process is limited to one core during the test. Otherwise the detector of Go 1.26 can
+// crash when two cores run the test's timers at once (https://go.dev/issue/78156). The detector still finds races on
+// one core, because it looks for missing synchronization, not for simultaneous accesses.
 func InVirtualTime(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	if raceDetector {
@@ -25,7 +24,8 @@ func InVirtualTime(t *testing.T, test func(*testing.T)) {
 
 var oneCore coreLimit
 
-// coreLimit keeps GOMAXPROCS at 1 until the last of several parallel tests has released it.
+// coreLimit keeps GOMAXPROCS at 1 while any test needs to run on a single core. Parallel tests share the limit. The
+// previous GOMAXPROCS is restored when the last of them ends.
 type coreLimit struct {
 	mu       sync.Mutex
 	holders  int

@@ -16,8 +16,8 @@ var (
 	pathPlaceholders = []string{"file", "directory", "binary", "program"}
 )
 
-// Command calls the function Flags for the flags of a command and of all its subcommands. Warnings go to the
-// command's standard error.
+// Command installs this package's parsers for sizes, paths and integers on the flags of a command and of all its
+// subcommands. Warnings go to the command's standard error.
 func Command(cmd *cobra.Command) {
 	warn := func(flag, warning string) { cmd.PrintErrf("%s: warning: --%s: %s\n", cmd.Root().Name(), flag, warning) }
 	Flags(cmd.PersistentFlags(), warn)
@@ -27,8 +27,9 @@ func Command(cmd *cobra.Command) {
 	}
 }
 
-// Flags chooses a parser for each flag by the placeholder in its help text. A flag that shows `bytes` accepts units.
-// A flag that shows `file` or `directory` is expanded by Path. All integers are read as decimal.
+// Flags installs this package's parsers on the flags. The word in backquotes in a flag's help text selects the
+// parser. With `bytes`, the flag accepts units such as MiB. With `file` or `directory`, "~/" and environment
+// variables are expanded. All integers are read as decimal.
 func Flags(flags *pflag.FlagSet, warn func(flag, warning string)) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		_, done := f.Value.(*value)
@@ -59,7 +60,7 @@ func readerOf(f *pflag.Flag) reader {
 	return nil
 }
 
-// value wraps a flag's pflag.Value, and passes the user's text through a reader function first.
+// value wraps a pflag.Value, and rewrites the user's text before the flag parses it. For example, 1KiB becomes 1024.
 type value struct {
 	pflag.Value
 

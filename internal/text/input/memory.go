@@ -9,13 +9,13 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// maxMemory keeps the sums of a memory plan from overflowing.
+// maxMemory is the largest value of --memory. It keeps sums of memory sizes from overflowing.
 const maxMemory = 1 << 50
 
 // Memory is the value of --memory. At most one field is set.
 type Memory struct {
 	Size memory.Size
-	// Percent is a share of the available memory.
+	// Percent is set if the flag gives a percentage of the available memory. For --memory=50% it is 50.
 	Percent float64
 }
 

@@ -24,7 +24,7 @@ func Size(text string) (uint64, error) {
 		return 0, errors.New("write a size without a comma, such as 512MiB or 1.5GiB")
 	case err != nil:
 		return 0, errors.New("give a size such as 512MiB or 1.5GiB")
-	// A tiny size must not round down to 0, which often means no limit.
+	// Reject a size such as 0.5, which would round down to 0 bytes. For many settings, 0 means no limit.
 	case n == 0 && strings.ContainsAny(text, "123456789"):
 		return 0, errors.New("this is less than one byte: add a unit such as MiB")
 	}
@@ -47,8 +47,8 @@ func inBytes(text string, warn func(string)) (string, error) {
 	if _, err := strconv.ParseInt(text, 0, 64); err == nil || text == "" {
 		return text, nil
 	}
-	// Sizes such as 1,000,000 and 1000.0 are accepted, because scripts rely on them. They cause a warning, because in
-	// many countries comma and point have swapped roles.
+	// Accept sizes such as 1,000,000 and 1000.0, because users' shell scripts rely on them. But warn that they are
+	// ambiguous: many countries use the comma for decimals and the point for thousands.
 	plain := text
 	if thousands.MatchString(text) {
 		plain = strings.ReplaceAll(text, ",", "")

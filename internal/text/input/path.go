@@ -9,15 +9,17 @@ import (
 )
 
 var (
-	// expandable matches the parts of a path that Path expands. Except at the start, a variable needs braces, because
-	// a dollar sign may be part of a file name.
+	// expandable matches what Path expands: ~ or $NAME at the start of a path, and ${NAME} anywhere. A $NAME later in
+	// the path is left alone, because file names may contain dollar signs.
 	expandable = regexp.MustCompile(`^~(/|$)|^\$[A-Za-z_]\w*|\$\{[A-Za-z_]\w*\}`)
-	// placeholder matches what shells, Kubernetes and template engines replace.
+	// placeholder matches text such as $NAME, $(NAME) or {{name}}, which a shell, Kubernetes or a template engine
+	// would normally have replaced with a value.
 	placeholder = regexp.MustCompile(`^~\w*|\$[A-Za-z_]\w*|\$\{[^}]*\}|\$\([^)]*\)|\{\{[^}]*\}\}`)
 )
 
-// Path expands ${NAME}, and a leading ~ or $NAME. A path that exists under its unexpanded name is left as it is,
-// because it may hold a daemon's data. The same goes for the path of a new file in such a directory.
+// Path expands ${NAME} anywhere in a path, and ~ or $NAME at its start. But if a file or directory exists under the
+// literal name, such as a directory called "~", the path is not expanded: a daemon may have stored its data there.
+// The path of a new file in such a directory is not expanded either.
 func Path(text string, warn func(string)) (string, error) {
 	expanded, err := expand(text)
 	if literal := literalPart(text); literal == text && text != "" || literal != "" && !exists(expanded) {
@@ -55,8 +57,9 @@ func expand(text string) (string, error) {
 	return expanded, nil
 }
 
-// literalPart returns the longest prefix of the path that contains ~ or a variable, yet exists on disk under that
-// literal name. It returns "" if there is none.
+// literalPart checks whether a ~ or a variable in the path is really the name of an existing file or directory. It
+// returns the longest such prefix of the path, or "". For example, it returns "~" for "~/data" if an empty directory
+// is literally named "~".
 func literalPart(path string) string {
 	for ; expandable.MatchString(path); path = filepath.Dir(path) {
 		if exists(path) {

@@ -14,8 +14,8 @@ import (
 
 const maxYAMLBytes = 1 << 20
 
-// Entry is one "key: value" of a YAML file. Values stay text, so that YAML's own rules do not turn
-// a zone "no" into false, or a rack 010 into 8.
+// Entry is one "key: value" pair of a YAML file. The value is kept as text. Otherwise YAML's type rules would read
+// "zone: no" as false, and "rack: 010" as 8.
 type Entry struct {
 	Key string
 
@@ -24,8 +24,8 @@ type Entry struct {
 	line  int
 }
 
-// YAML returns the top-level entries of a file with one document. It omits keys that begin with
-// "x-", which only hold anchors.
+// YAML reads a YAML file and returns its top-level entries. The file must not hold several documents. Keys that begin
+// with "x-" are omitted: they let users define YAML anchors for use elsewhere in the file.
 func YAML(file string) ([]Entry, error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -44,7 +44,8 @@ func YAML(file string) ([]Entry, error) {
 	return slices.DeleteFunc(entries, func(e Entry) bool { return strings.HasPrefix(e.Key, "x-") }), err
 }
 
-// document returns the only document that is not empty.
+// document parses a YAML file and returns its root node. It fails if the file has several non-empty YAML documents,
+// separated by "---".
 func document(text []byte) (*yaml.Node, error) {
 	if len(text) > maxYAMLBytes {
 		return nil, errors.New("give a file of at most 1 MiB")
@@ -77,7 +78,7 @@ func (e Entry) Empty() bool { return e.value.Tag == "!!null" }
 // IsMapping reports whether the value has entries of its own.
 func (e Entry) IsMapping() bool { return e.value.Kind == yaml.MappingNode }
 
-// Text returns the entry's value. It fails if the value is missing, a list or a mapping.
+// Text returns the entry's value. It fails if there is no value, or if the value is a list or a mapping.
 func (e Entry) Text() (string, error) {
 	switch {
 	case e.Empty():

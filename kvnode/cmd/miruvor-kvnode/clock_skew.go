@@ -10,9 +10,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// clockFlags adds flags with which miruchaos shifts the store's wall clock, and changes the OS boot ID to simulate a
-// power failure. The clock cannot be shifted from outside: Go bypasses the C library to read the time, and Linux time
-// namespaces do not affect the wall clock.
+// clockFlags adds two flags for the fault-injection tool miruchaos. One shifts the store's wall clock. The other
+// replaces the OS boot ID, to simulate a power failure.
+//
+// The store must shift its clock itself: Go bypasses the C library to read the time, and Linux time namespaces do not
+// affect the wall clock.
 func (o *options) clockFlags(f *pflag.FlagSet) {
 	var c shiftedClock
 	f.StringVar(&c.file, "clock-offset-file", "", "`file` with a duration that is added to the wall clock")
@@ -40,7 +42,8 @@ func (c *shiftedClock) now() time.Time {
 	now := time.Now()
 	if now.Sub(c.read) > 20*time.Millisecond {
 		c.read = now
-		text, _ := os.ReadFile(c.file) // a file that is missing or being written changes nothing
+		// If the file is missing or is being written, parsing fails below, and the previous offset stays in effect.
+		text, _ := os.ReadFile(c.file)
 		if offset, err := time.ParseDuration(string(text)); err == nil {
 			c.offset = offset
 		}

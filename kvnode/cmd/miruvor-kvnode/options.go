@@ -46,10 +46,11 @@ func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.
 	return e, metrics.Register(e.Collector())
 }
 
-// openKeptEngine opens the database of a replaced store, so that the old data can be read. This second engine runs
-// beside the store's own engine, with only enough memory for one scan.
+// openKeptEngine opens the old database that was set aside when a store was replaced, so that its data can be read.
+// This second engine runs beside the store's own engine, with only enough memory for one scan.
 func (o *options) openKeptEngine(dir string) (engine.Engine, error) {
-	if files, _ := os.ReadDir(dir); len(files) == 0 { // RocksDB would create a new database in an empty directory.
+	// Refuse an empty directory. RocksDB would otherwise create a new database in it.
+	if files, _ := os.ReadDir(dir); len(files) == 0 {
 		return nil, fmt.Errorf("%s is missing or empty", dir)
 	}
 	c := o.rocks
@@ -73,7 +74,8 @@ func (o *options) check(daemon.Common) error {
 	return r.Check()
 }
 
-// divide derives from the total memory each budget that no flag has set.
+// divide splits the total memory among the store's caches and buffers. If the user has set a size with a flag, that
+// size stays unchanged.
 func (o *options) divide(total memory.Size) memory.Plan {
 	c, r := &o.config, &o.rocks
 	s := memory.Store{

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/router"
 )
 
-// embeddedRouter describes the router that --router-config runs in the store's process. No other code connects the
-// packages of a store and a router.
+// embeddedRouter sets up the router that --router-config runs inside the store's process. This is the only place that
+// connects the store's packages to the router's.
 func (o *options) embeddedRouter() *daemon.Embedded {
 	var c router.Config
 	d := router.Daemon(&c)
@@ -22,8 +22,9 @@ func (o *options) embeddedRouter() *daemon.Embedded {
 	return &daemon.Embedded{Daemon: d, ConfigFlag: "router-config"}
 }
 
-// leaveFilesToStore limits the embedded router's clients to a third of the process's file descriptors, because a
-// store that cannot open a file must stop. RocksDB's tables take half, and the rest is for logs, snapshots and peers.
+// leaveFilesToStore limits the embedded router's connections to a third of the process's file descriptors. Otherwise
+// clients could use up all descriptors, which would stop the store when it next opens a file. RocksDB's SST files may
+// take half of the descriptors. The remaining sixth is for logs, snapshots and peers.
 func leaveFilesToStore(c *router.Config, log *slog.Logger) {
 	const divisor = 3
 	var limit syscall.Rlimit

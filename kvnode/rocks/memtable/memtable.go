@@ -1,18 +1,18 @@
 // Package memtable replaces the skip list in RocksDB's memtables.
 //
-// A skip list keeps its entries in order, so each write searches it: some 25 comparisons, most
-// of them cache misses. But only scans and flushes need the order. Here a write appends its
-// entry and updates one slot of a hash table, which serves gets (hashindex.h). Entries are
-// sorted a few thousand at a time, or earlier if an iterator needs them (runs.h).
+// A skip list keeps its entries in order, so each write searches it: some 25 comparisons, most of them cache misses.
+// But only scans and flushes need the order. In this package, a write appends its entry and updates one slot of a
+// hash table. Gets use that hash table (hashindex.h). Entries are sorted a few thousand at a time, or earlier if an
+// iterator needs them (runs.h).
 //
-// Nothing that RocksDB stores depends on this, so a database opens with either memtable.
+// The choice of memtable does not affect RocksDB's files, so a database opens with either kind.
 //
-// Requirements: the bytewise comparator, and no tailing or refreshed iterators, because an
-// iterator sees only the entries that preceded it.
+// The database must use the bytewise comparator. An iterator sees only the entries that existed when it was created,
+// so tailing or refreshed iterators do not work.
 package memtable
 
 /*
-// Release builds of RocksDB, such as that of `make rocksdb`, export no type information.
+// -fno-rtti is needed because release builds of RocksDB, as from `make rocksdb`, export no type information.
 #cgo CXXFLAGS: -std=c++20 -Wall -fno-rtti
 #cgo LDFLAGS: -lrocksdb
 #include <stdint.h>
@@ -32,11 +32,13 @@ import (
 
 var register = sync.OnceValue(func() string { return C.GoString(C.miruvor_register_memtable()) })
 
-// Fits reports whether this memtable was compiled for the RocksDB that is loaded. RocksDB changes
-// its C++ classes between minor versions, yet some systems upgrade it without renaming the library.
+// Fits reports whether the loaded RocksDB library is the version that this package's C++ code was compiled for. The
+// code is unusable otherwise, because RocksDB changes its classes between minor versions. A mismatch is possible on
+// systems that upgrade RocksDB without renaming the library.
 func Fits() bool { return C.miruvor_memtable_fits() != 0 }
 
-// NewOptions returns RocksDB's default options, with this memtable if it fits. Destroy them after use.
+// NewOptions returns RocksDB options that select this package's memtable. If the package was compiled for another
+// version of RocksDB, it returns the default options instead. The caller must destroy the options after use.
 func NewOptions() *grocksdb.Options {
 	if !Fits() {
 		return grocksdb.NewDefaultOptions()

@@ -7,24 +7,24 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A journal record is stored as the blob of a PutLogData, which RocksDB logs with its write batch and otherwise
-// ignores. Most bytes of a record are values that the same batch has just put. Writing these values twice would
-// double the log, so the blob refers to them:
+// A journal record is added to a write batch with PutLogData. RocksDB writes such a blob to the write-ahead log, and
+// otherwise ignores it. Most bytes of a record are values that the same batch has just put. Writing these values
+// twice would double the log, so the blob is a series of pieces that refer to them:
 //
-//	blob   u8 format; uvarints for shard, generation, first and last; pieces
-//	piece  uvarint length and literal bytes; uvarint distance and length of bytes in the batch
+//	blob   u8 format; uvarints for shard, generation, first and last Raft index; pieces
+//	piece  uvarint length and literal bytes; uvarint distance and length of bytes to copy from the batch
 //
-// A distance counts back from the blob's tag. An offset from the batch's start would not work, because RocksDB joins
-// concurrent batches into one.
+// A distance counts backwards from the start of the PutLogData operation. An offset from the batch's start would not
+// work, because RocksDB joins concurrent batches into one.
 const journalFormat = 1
 
 const (
-	// valueHeadBytes is an upper bound on the header of a stored value: the part before the bytes that come from the
-	// command.
+	// A value in the engine consists of a header with metadata, followed by the client's data. valueHeadBytes is an
+	// upper bound on the size of that header.
 	valueHeadBytes = 32
 	// probeBytes is how many bytes of a value are used to search for that value in a journal record.
 	probeBytes = 32
-	// BatchHeaderBytes precede the first operation of a batch.
+	// BatchHeaderBytes is the size of the header of a RocksDB write batch. The first operation follows it.
 	BatchHeaderBytes = 12
 )
 
@@ -39,15 +39,20 @@ const (
 	tagDeleteRange         = 0xf
 )
 
-// AppendJournal appends the encoding of a journal record to its first argument. The last argument is the part of the
-// write batch that directly precedes the record. Values that the batch puts in that part are encoded as references.
-// The search for these values follows the order of the record, and takes linear time.
+// AppendJournal encodes a journal record and appends it to blob. "operations" is the part of the encoded write batch
+// that directly precedes the record.
+//
+// The record usually repeats values that the batch already holds. To save space, AppendJournal replaces these values
+// with references into the batch. It makes only one pass, so a value is replaced only if the record and the batch
+// have the values in the same order.
 func AppendJournal(blob []byte, key engine.JournalKey, record, operations []byte) []byte {
 	blob = append(blob, journalFormat)
 	for _, v := range [...]uint64{key.Shard, uint64(key.Generation), key.First, key.Last} {
 		blob = binary.AppendUvarint(blob, v)
 	}
-	budget := 4 * len(record) // bounds the work of failed searches
+	// The loop searches the record for each value of the batch. A failed search reads all the rest of the record, so
+	// "budget" limits the total bytes that failed searches may read.
+	budget := 4 * len(record)
 	for d := (decoder{rest: operations}); len(d.rest) > 0 && len(record) >= probeBytes && budget > 0; {
 		tag, value := d.operation()
 		if tag != tagPutInFamily || len(value) < valueHeadBytes+probeBytes {
@@ -64,8 +69,9 @@ func AppendJournal(blob []byte, key engine.JournalKey, record, operations []byte
 	return appendPiece(blob, record, 0, 0)
 }
 
-// findSuffix returns the position and length of a stored value within a journal record. The match may lack up to
-// valueHeadBytes of the value's beginning. The length is zero if there is no match.
+// findSuffix searches a journal record for the bytes of a stored value, and returns the position and length of the
+// match. The first valueHeadBytes of the value need not match, because they may be a header that the record lacks.
+// The length is zero if there is no match.
 func findSuffix(record, value []byte) (at, length int) {
 	head := valueHeadBytes
 	at = bytes.Index(record, value[head:head+probeBytes])
@@ -105,8 +111,8 @@ func (r *JournalRecord) Data() (data []byte) {
 	return data
 }
 
-// ScanJournal visits the records of the batches between two offsets of a log, up to the first damage.
-// It returns the offset from which a later scan can go on. The log may be growing.
+// ScanJournal calls visit for each journal record between two offsets of a write-ahead log. It stops at the first
+// corrupt batch, and returns the offset at which a later scan can resume. RocksDB may append to the log meanwhile.
 func ScanJournal(path string, from, to int64, visit func(*JournalRecord)) (int64, error) {
 	var record JournalRecord
 	r := recordReader{intact: from}
@@ -130,13 +136,14 @@ func ScanJournal(path string, from, to int64, visit func(*JournalRecord)) (int64
 	return r.intact, err
 }
 
-// decoder reads a batch or a blob. After a failure, its remaining input is empty.
+// decoder parses a RocksDB write batch or an encoded journal record. After a failure, its remaining input is empty.
 type decoder struct {
 	rest   []byte
 	failed bool
 }
 
-// operation returns the tag and the last field of the next operation.
+// operation decodes the next operation of a RocksDB write batch. It returns the operation's type tag and its last
+// field, such as the value of a put.
 func (d *decoder) operation() (tag uint64, last []byte) {
 	tag = d.uvarint()
 	switch tag {

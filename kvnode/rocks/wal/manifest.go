@@ -10,20 +10,26 @@ import (
 	"strings"
 )
 
-// manifest is what RocksDB's MANIFEST file says about the logs.
+// manifest holds the facts from RocksDB's MANIFEST file that are needed to check the write-ahead logs. It says which
+// logs are still needed, and which commits have been flushed to table files.
 type manifest struct {
-	minLog     uint64            // logs with a lower number are obsolete
-	familyLogs map[uint64]uint64 // the oldest log that each column family needs
-	// flushedAt has the numbers of the logs that were started by a flush which has since completed. A flush syncs all
-	// earlier logs before it is recorded.
+	minLog     uint64            // write-ahead logs with a lower number are obsolete
+	familyLogs map[uint64]uint64 // the oldest write-ahead log that each column family needs
+	// RocksDB starts a new write-ahead log when it flushes a memtable. flushedAt holds the numbers of these logs, for
+	// completed flushes only. All logs before such a log are synced, because RocksDB syncs them before it records the
+	// flush.
 	flushedAt map[uint64]bool
 	// flushedUpTo is the highest sequence number that a flush has written. All commits up to this number were synced.
 	flushedUpTo uint64
-	// ingested has the sequence number of each table whose entries all share one number. Releases up to 0.2 ingest
-	// tables over deleted keys, which uses up a sequence number without a log record.
+	// ingested holds the sequence numbers that RocksDB may have given to ingested table files. Ingestion bypasses the
+	// write-ahead logs, so these numbers are missing there although no commit was lost.
+	//
+	// A table is assumed to be ingested if all its entries have the same sequence number. Releases up to 0.2 cause
+	// such gaps, when they ingest a table that overlaps deleted keys.
 	ingested map[uint64]bool
-	// summarized is the highest sequence number in the tables that are older than this MANIFEST. A MANIFEST begins
-	// with a summary of those tables, which does not say how they were created.
+	// A MANIFEST begins with a summary of the table files that existed when it was created. summarized is the highest
+	// sequence number in those tables. The summary does not say which tables were ingested, so m.ingested may be
+	// incomplete up to this number.
 	summarized uint64
 }
 
@@ -41,7 +47,7 @@ func readManifest(dir string) (*manifest, error) {
 	return m, err
 }
 
-// firstLive is the lowest log number that RocksDB replays.
+// firstLive returns the number of the oldest write-ahead log that RocksDB replays when it opens.
 func (m *manifest) firstLive() uint64 {
 	if len(m.familyLogs) == 0 {
 		return m.minLog
@@ -49,7 +55,8 @@ func (m *manifest) firstLive() uint64 {
 	return max(m.minLog, slices.Min(slices.Collect(maps.Values(m.familyLogs))))
 }
 
-// flushedAfter reports whether a flush has synced the whole of a log.
+// flushedAfter reports whether a completed flush proves that the given write-ahead log is fully synced. Each flush
+// starts a new log and syncs all earlier logs, so any flush that started a newer log is such proof.
 func (m *manifest) flushedAfter(log uint64) bool {
 	for at := range m.flushedAt {
 		if at > log {
@@ -59,7 +66,8 @@ func (m *manifest) flushedAfter(log uint64) bool {
 	return false
 }
 
-// skipIngested advances a sequence number past the numbers that ingested tables have used.
+// skipIngested returns the next sequence number to expect in the write-ahead logs, starting from the given one. It
+// skips the numbers of ingested table files, because ingestions bypass the logs.
 func (m *manifest) skipIngested(next uint64) uint64 {
 	for m.ingested[next] {
 		next++
@@ -67,9 +75,12 @@ func (m *manifest) skipIngested(next uint64) uint64 {
 	return next
 }
 
-// mayBeIngested reports whether a single sequence number that is missing between two logs may belong to an ingested
-// table. The summary at the start of a MANIFEST does not show which tables were ingested. If a summarized table
-// reaches that number, the number cannot be a commit that a power cut has lost.
+// mayBeIngested reports whether a gap in the sequence numbers between two write-ahead logs is harmless. Ingesting a
+// table file can cause such a gap, because it uses one number without writing to the log.
+//
+// The gap must be exactly one number, and must be older than the current MANIFEST file. For such an old gap, the
+// MANIFEST cannot confirm the ingestion. Accepting the gap is still safe, because a power failure cannot have lost a
+// commit that old.
 func (m *manifest) mayBeIngested(before, after *logFile) bool {
 	return before.ending == endOfFile && before.next > 0 && after.first == before.next+1 && before.next <= m.summarized
 }
@@ -92,10 +103,12 @@ const (
 	tagAtomicGroup   = 300
 	tagIgnorableBit  = 1 << 13
 
-	tagEndOfTable = 1 // ends the optional fields of a new table
+	// In a MANIFEST record, the description of a table file has a list of optional fields. tagEndOfTable ends that
+	// list.
+	tagEndOfTable = 1
 )
 
-// apply adds one record of the manifest.
+// apply parses one record of RocksDB's MANIFEST file, and updates m with it.
 func (m *manifest) apply(record []byte) error {
 	var family, log, lastSequence, largest uint64
 	var dropped, addsTable, isChange bool
@@ -115,7 +128,9 @@ func (m *manifest) apply(record []byte) error {
 			inTable := m.addTable(&f)
 			largest = max(largest, inTable)
 		case tagNextFile:
-			isChange = true // the summary that begins a manifest lacks this field
+			// This tag shows that the record describes a change. The records at the start of a MANIFEST, which only
+			// list the existing tables, do not have it.
+			isChange = true
 			f.number()
 		case tagLastSequence:
 			lastSequence = f.number()
@@ -154,7 +169,8 @@ func (m *manifest) apply(record []byte) error {
 	return nil
 }
 
-// addTable parses the fields of a new table, and returns the table's highest sequence number.
+// addTable parses the part of a MANIFEST record that describes a new table file. It returns the highest sequence
+// number in that table.
 func (m *manifest) addTable(f *fields) uint64 {
 	f.number()     // level
 	f.number()     // file number

@@ -12,25 +12,28 @@ import (
 	"strings"
 )
 
-// Prefix is the longest run of commits without a gap in the logs of a database.
+// Prefix describes the usable part of a database's write-ahead logs: all commits from the start up to the first
+// missing one.
 type Prefix struct {
-	// Gap describes the gap that ends the prefix, "" if there is none. A torn
-	// last record is not a gap.
+	// Gap describes the first place where commits are missing from the logs, or is "" if there is none. A partly
+	// written last record does not count as a gap.
 	Gap string
 
-	missing uint64 // the lowest sequence number known to be absent, 0 if unknown
-	flushed bool   // the commits lost in the gap had been synced by a flush
-	cuts    []cut  // the truncations that Trim will make, oldest log first
+	missing uint64 // the lowest sequence number known to be missing from the logs, or 0 if unknown
+	// flushed is true if RocksDB completed a flush after the gap in the logs. A flush syncs all earlier logs, so the
+	// commits in the gap had been synced.
+	flushed bool
+	cuts    []cut // the truncations that Trim will make, oldest log first
 	logs    []*logFile
 }
 
-// cut is a log and the length that it must be truncated to.
+// cut is a planned truncation of a write-ahead log file to the given length.
 type cut struct {
 	path   string
 	length int64
 }
 
-// logFile is the intact beginning of one log.
+// logFile describes one write-ahead log file, up to its first corrupt or incomplete record.
 type logFile struct {
 	path   string
 	number uint64
@@ -41,7 +44,8 @@ type logFile struct {
 	first, next uint64
 }
 
-// Scan reads the logs that RocksDB would replay. It changes nothing.
+// Scan reads the write-ahead logs that RocksDB would replay, and finds the first place where commits are missing. It
+// changes no file.
 func Scan(dir string) (Prefix, error) {
 	m, err := readManifest(dir)
 	if err != nil {
@@ -76,14 +80,14 @@ func listLogs(dir string, from uint64) ([]*logFile, error) {
 	return logs, nil
 }
 
-// addBatch notes a write batch, which begins with its first sequence number (8
-// bytes) and the count of its writes (4).
+// addBatch extends the log's range of sequence numbers by one write batch. An encoded batch begins with 8 bytes for
+// its first sequence number and 4 bytes for its number of writes.
 func (l *logFile) addBatch(batch []byte) error {
 	if len(batch) < 12 {
 		return fmt.Errorf("%w: a write batch of %d bytes", ErrFormat, len(batch))
 	}
 	sequence, count := binary.LittleEndian.Uint64(batch), binary.LittleEndian.Uint32(batch[8:])
-	if count > 0 { // RocksDB logs an empty batch after it recovers from a torn record
+	if count > 0 { // Ignore an empty batch. RocksDB logs one after it recovers from a torn record.
 		l.first, l.next = cmp.Or(l.first, sequence), sequence+uint64(count)
 	}
 	return nil
@@ -97,15 +101,19 @@ func findPrefix(m *manifest, logs []*logFile) Prefix {
 		return p
 	}
 	for i, l := range logs {
-		// RocksDB never switches away from an empty log. So if all earlier logs are empty (p.missing is 0), they have
-		// lost commits, which is a gap too.
+		// Check whether commits are missing before this log. Here p.missing is the sequence number with which the log
+		// should begin.
+		//
+		// If all earlier logs are empty, p.missing is 0 and the check finds a gap. That is correct: RocksDB never
+		// starts a new log while the current one is empty, so those logs have lost commits.
 		if i > 0 && l.first > p.missing && !m.mayBeIngested(logs[i-1], l) {
 			previous := logs[i-1]
 			p.Gap = fmt.Sprintf("commits are missing between %s and %s", filepath.Base(previous.path), filepath.Base(l.path))
 			p.missing = cmp.Or(p.missing, l.first-1)
 			p.flushed = m.flushedAfter(previous.number) || p.missing <= m.flushedUpTo
-			// If a log is corrupt and the tables hold later commits, RocksDB refuses to open. In that case, leave the
-			// files as they are for inspection.
+			// Discard the logs after the gap. The exception is when the previous log is corrupt and table files hold
+			// commits from after the gap. RocksDB then refuses to open the database, so leave the logs untouched for
+			// inspection.
 			if !p.flushed || previous.ending != corrupt {
 				p.discard(logs[i:])
 			}
@@ -125,11 +133,13 @@ func findPrefix(m *manifest, logs []*logFile) Prefix {
 	return p
 }
 
-// endsBeforeTables reports whether the logs end before commits that a flush has written to a table. That is a gap,
-// although no later log reveals it. The table holds the data of only one column family, so the earlier commits to
-// other families are lost.
+// endsBeforeTables reports whether a table file holds commits that are newer than the end of the write-ahead logs. If
+// so, the logs have lost their last commits. The table has only one column family's part of those commits, so their
+// writes to other families may be lost.
 func (p *Prefix) endsBeforeTables(m *manifest) bool {
-	if p.missing == 0 { // no log has a commit
+	// If the logs hold no commit at all, there is no sequence number to compare. Check instead whether a flush has
+	// completed after the oldest log.
+	if p.missing == 0 {
 		return len(p.logs) > 0 && m.flushedAfter(p.logs[0].number)
 	}
 	return p.missing < m.flushedUpTo
@@ -143,17 +153,18 @@ func (p *Prefix) discard(logs []*logFile) {
 	}
 }
 
-// LostSynced reports whether the prefix lacks a commit that had been synced. The argument is the highest sequence
-// number that the caller knows to be synced.
+// LostSynced reports whether a commit that had been synced is missing from the write-ahead logs. The argument is the
+// highest sequence number that the caller knows to be synced.
 func (p Prefix) LostSynced(synced uint64) bool {
 	return p.flushed || p.missing > 0 && p.missing <= synced
 }
 
-// Whole reports whether the logs have no gap and no damaged record.
+// Whole reports whether the write-ahead logs have no missing commit and no corrupt record.
 func (p Prefix) Whole() bool { return len(p.Affected()) == 0 }
 
-// Affected returns the paths of the logs that Trim cuts or that RocksDB abandons
-// at a bad record. With a gap it returns all logs, as evidence.
+// Affected returns the paths of the write-ahead logs that the caller should save for inspection before data is
+// discarded. If there is a gap in the commits, it returns all logs. Otherwise it returns the logs that end in zeros
+// or in a corrupt record.
 func (p Prefix) Affected() (paths []string) {
 	for _, l := range p.logs {
 		if p.Gap != "" || l.ending != endOfFile {
@@ -163,8 +174,9 @@ func (p Prefix) Affected() (paths []string) {
 	return paths
 }
 
-// Trim truncates the logs to the prefix. The caller must have held the database's lock since before Scan. The newest
-// log is truncated first, so that the next Scan finds the same prefix if a crash interrupts Trim.
+// Trim truncates the write-ahead logs at the first gap in their commits. The caller must have held the database's
+// lock since before Scan. The newest log is truncated first, so that the next Scan finds the same gap if a crash
+// interrupts Trim.
 func (p Prefix) Trim() error {
 	for _, c := range slices.Backward(p.cuts) {
 		f, err := os.OpenFile(c.path, os.O_WRONLY, 0)

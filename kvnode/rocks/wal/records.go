@@ -11,9 +11,9 @@ import (
 	"os"
 )
 
-// Logs and manifests share one format. A file consists of blocks, and a record
-// is split into fragments that do not cross a block boundary. The header of a
-// fragment is a checksum (4 bytes), a length (2) and a type (1).
+// RocksDB's write-ahead logs and MANIFEST files share one format. A file consists of blocks, and a record is split
+// into fragments that do not cross a block boundary. The header of a fragment has a 4-byte checksum, a 2-byte length
+// and a 1-byte type.
 const (
 	blockBytes  = 32 << 10
 	headerBytes = 7
@@ -24,8 +24,7 @@ const (
 	lastFragment   = 4
 )
 
-// ErrFormat means that a file has valid checksums and content that this package
-// cannot parse.
+// ErrFormat means that this package cannot parse a file, although the file's checksums are valid.
 var ErrFormat = errors.New("unknown format")
 
 // ending says what follows the last intact record of a file.
@@ -33,11 +32,12 @@ type ending int
 
 const (
 	endOfFile ending = iota
-	zeros            // zero bytes, which RocksDB skips silently
+	zeros            // zeros means that the file is filled with zeros where the next record should begin. RocksDB skips them silently.
 	corrupt          // a damaged record, at which RocksDB ends its recovery
 )
 
-// recordReader assembles records from the blocks of one file.
+// recordReader reads the records of a write-ahead log or MANIFEST file. It reassembles records that span several
+// blocks.
 type recordReader struct {
 	visit   func(record []byte) error
 	record  []byte
@@ -54,7 +54,8 @@ func readRecords(path string, visit func(record []byte) error) (int64, ending, e
 	return r.intact, end, err
 }
 
-// readFile reads whole blocks, from the block that contains the offset r.intact up to the given end offset.
+// readFile reads the file's records from the offset r.intact to the offset "to". It reads whole blocks, so it may go
+// past "to".
 func (r *recordReader) readFile(path string, to int64) (ending, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -80,7 +81,8 @@ func (r *recordReader) readFile(path string, to int64) (ending, error) {
 
 func (r *recordReader) readBlock(block []byte, offset int64) (ending, error) {
 	at := int(max(r.intact-offset, 0))
-	for len(block)-at >= headerBytes { // a shorter remainder is padding
+	// Stop when the rest of the block is too short for a header. RocksDB fills that rest with padding.
+	for len(block)-at >= headerBytes {
 		length, kind := int(binary.LittleEndian.Uint16(block[at+4:])), block[at+6]
 		next := at + headerBytes + length
 		switch {

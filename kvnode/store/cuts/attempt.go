@@ -10,25 +10,25 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Host is a replica, as seen by this package when it takes a snapshot for a backup.
+// Host is what this package needs from a replica in order to take the shard's snapshot for a backup.
 type Host interface {
 	// Leads reports whether the replica still runs and is the leader.
 	Leads() bool
 	// Level is the feature level that the shard has applied.
 	Level() level.Level
-	// HoldHistory makes the shard keep its changes for the next delta of a backup.
+	// HoldHistory makes the shard keep a record of its changes for the next incremental backup.
 	HoldHistory()
-	// Drain makes the shard refuse to prepare transactions until the returned function is called. The callback done
-	// is called at most once, possibly before Drain returns. It receives nil once no prepared transaction remains, or
-	// else the reason why Drain has given up.
+	// Drain makes the shard refuse to prepare transactions until the returned function is called. It calls "done"
+	// with nil once no prepared transaction remains, or with an error if it gives up waiting. That call happens at
+	// most once, possibly before Drain returns.
 	Drain(done func(why *kvpb.ErrorDetail)) (end func())
 	// PauseWrites keeps new entries out of the log until ResumeWrites.
 	PauseWrites()
 	ResumeWrites()
-	// AppliedAll returns the applied index, and whether the log ends there.
+	// AppliedAll returns the applied index, and whether every entry in the Raft log is applied.
 	AppliedAll() (index uint64, all bool)
-	// TakePin takes a snapshot of the shard by calling Take on the applier. The callback done then runs on the worker
-	// and receives the result.
+	// TakePin takes the shard's snapshot for a backup, by running Take on the applier goroutine. The worker then
+	// calls "done" with the result.
 	TakePin(needsHistory bool, done func(*Pin, error))
 }
 
@@ -41,34 +41,36 @@ type Replica struct {
 	host    Host
 
 	attempt *attempt // attempt is nil unless the replica is taking part in a cut, a backup's snapshot of all shards.
-	// notBeforeMs is the time, by Config.Elapsed, before which no further attempt may begin.
+	// notBeforeMs is the earliest time, by Config.Elapsed, for the next attempt to take a backup snapshot.
 	notBeforeMs uint64
 }
 
-// NewReplica returns this package's state for a replica that begins to run. The argument row is the placement
-// driver's record of the shard.
+// NewReplica returns the state that a newly started replica needs to take backup snapshots. "row" is the shard's
+// metadata from the placement driver.
 func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host) *Replica {
 	return &Replica{service: w.service, worker: w, shard: shard, row: row, host: host}
 }
 
-// attempt is a leader's part in one attempt at a cut, from the drain to the confirmation.
+// attempt is a leader's state while it takes its shard's snapshot for a backup. A router sends three requests:
 //
-//	request  function  the replica
-//	drain    begin     refuses to prepare transactions, and answers when none is prepared (B1)
-//	pin      pause     stops proposing; when its log is applied, the applier takes the snapshot (B2)
-//	confirm  confirm   checks that its log has not grown, resumes, and answers after a ReadIndex round (B3)
+//	request  method   what the leader does
+//	drain    begin    refuses to prepare transactions, and answers when none is prepared (B1)
+//	pin      pause    stops proposing; when its log is applied, the applier takes the snapshot (B2)
+//	confirm  confirm  checks that its log has not grown, resumes, and answers after a ReadIndex round (B3)
 //
-// Two checks make a pin right: it holds no prepared transaction, and the leader's log still ends with it when
-// the confirmation arrives. Drain and pause may end at any time, and then the attempt merely fails.
+// Correctness rests on two checks alone: the snapshot holds no prepared transaction, and the leader's log has no
+// later entry when the confirm request arrives. So it is safe to resume transactions and writes at any time. The
+// attempt then merely fails.
 type attempt struct {
 	cut          uint64
 	replica      *Replica
 	stage        stage
 	holdsHistory bool    // holdsHistory says that the shard must keep its later changes for an incremental backup (B8).
-	endDrain     func()  // nil until Host.Drain has returned
+	endDrain     func()  // endDrain lets the shard prepare transactions again. It is nil until Host.Drain has returned.
 	waiting      Request // the router's request that is not answered yet
-	pin          *Pin    // the shard's snapshot; set once the stage is pinned
-	// pausedMs is when the pause began, and untilMs when the attempt times out, both by Config.Elapsed.
+	pin          *Pin    // the shard's snapshot for the backup; nil until it has been taken
+	// pausedMs is when the shard paused its writes for the snapshot, and untilMs is when this attempt times out. Both
+	// are values of Config.Elapsed.
 	pausedMs, untilMs uint64
 }
 
@@ -77,13 +79,13 @@ type stage int
 const (
 	draining stage = iota
 	drained
-	paused  // entries are still being committed or applied
-	pinning // the applier is taking the snapshot
+	paused  // new writes are held back, while earlier entries are still being committed or applied
+	pinning // the applier is taking the pin, the shard's snapshot for the backup
 	pinned
 )
 
-// attemptOf returns the replica's current attempt if that attempt has the given cut ID, and otherwise nil. The
-// receiver may be nil.
+// attemptOf returns the replica's current attempt to take a snapshot for a backup. "cut" is the ID of the backup's
+// snapshot of all shards. The result is nil if no attempt has that ID, or if r is nil.
 func (r *Replica) attemptOf(cut uint64) *attempt {
 	if r == nil || r.attempt == nil || r.attempt.cut != cut {
 		return nil
@@ -107,7 +109,8 @@ func (r *Replica) begin(request Request, ask *kvpb.CutStepRequest, now uint64) {
 	a.endDrain = r.host.Drain(a.completeDrain)
 }
 
-// admit refuses an attempt that would fail at a later step, so that no shard pauses its writes in vain.
+// admit checks whether the shard can take part in a new cut (a backup's snapshot of all shards). The check runs
+// before any shard pauses its writes, so a refusal costs no pause.
 func (r *Replica) admit(ask *kvpb.CutStepRequest, now uint64) *kvpb.ErrorDetail {
 	s, held := r.service, 0
 	for _, p := range r.worker.pins {
@@ -138,8 +141,9 @@ func (a *attempt) completeDrain(why *kvpb.ErrorDetail) {
 		a.stage = drained
 		a.takeWaiting().Respond(r.service.response(&kvpb.CutStepResponse{}))
 	case why.Reason == kvpb.Reason_REASON_BUSY && why.Lock == nil:
-		// Answer CUT_LOST rather than BUSY. After BUSY a router would repeat the step, and meanwhile all other shards
-		// would refuse transactions.
+		// Replace BUSY by CUT_LOST, which makes the router give up this attempt at a backup snapshot. Given BUSY, the
+		// router would keep retrying this shard. All other shards would meanwhile refuse transactions, because they
+		// wait for the snapshot.
 		d := r.service.Lost(r.shard, "%s", why.Message)
 		d.RetryAfterMs = why.RetryAfterMs
 		a.end(d)
@@ -154,7 +158,7 @@ func (a *attempt) takeWaiting() Request {
 	return request
 }
 
-// check returns why the attempt cannot go on, or nil.
+// check returns an error if this attempt to take a backup snapshot has timed out, or if the replica no longer leads.
 func (a *attempt) check(now uint64) *kvpb.ErrorDetail {
 	switch r := a.replica; {
 	case !r.host.Leads():
@@ -165,8 +169,8 @@ func (a *attempt) check(now uint64) *kvpb.ErrorDetail {
 	return nil
 }
 
-// pause keeps new entries out of the log. The deadline of the pause is set one tick early, because deadlines are
-// checked only at ticks.
+// pause stops the shard's writes for at most MaxPause, so that a snapshot can be taken for a backup. Deadlines are
+// checked only once per tick, so pause sets its deadline one tick early.
 func (a *attempt) pause(request Request, now uint64) {
 	c := &a.replica.service.config
 	a.stage, a.waiting = paused, request
@@ -176,14 +180,16 @@ func (a *attempt) pause(request Request, now uint64) {
 	a.pinIfApplied()
 }
 
-// NoteApplied must be called whenever the replica has applied entries.
+// NoteApplied must be called whenever the replica has applied entries. A backup may be waiting, with writes paused,
+// until the whole log is applied. NoteApplied then starts to take the backup's snapshot.
 func (r *Replica) NoteApplied() {
 	if r.attempt != nil {
 		r.attempt.pinIfApplied()
 	}
 }
 
-// pinIfApplied asks for the snapshot once a paused replica has applied its whole log.
+// pinIfApplied asks the applier for the backup snapshot, if writes are paused and the replica has applied its whole
+// log.
 func (a *attempt) pinIfApplied() {
 	if _, all := a.replica.host.AppliedAll(); a.stage == paused && all {
 		a.stage = pinning
@@ -208,9 +214,13 @@ func (a *attempt) completePin(p *Pin, err error) {
 	}
 }
 
-// confirm succeeds if the snapshot is still the shard's current state. The log shows that this replica has added no
-// entry. A ReadIndex round then shows that no other replica was the leader at the time of that check. Writes can
-// resume without waiting for the round.
+// confirm is the last step in taking a backup snapshot. It checks that the shard has not changed since the snapshot
+// was taken:
+//
+//  1. This replica's log must have no later entry.
+//  2. A ReadIndex round must show that this replica still leads. Another leader could have accepted writes.
+//
+// The shard's writes were paused for the snapshot. They resume after the first check.
 func (a *attempt) confirm(request Request, now uint64) {
 	r := a.replica
 	if index, all := r.host.AppliedAll(); !all || index != a.pin.index {
@@ -224,7 +234,8 @@ func (a *attempt) confirm(request Request, now uint64) {
 	request.RespondIfLeader(r.service.response(&kvpb.CutStepResponse{PauseMs: uint32(now - a.pausedMs)}))
 }
 
-// end resumes writes and transactions. If a request is waiting, it is refused with the given error.
+// end finishes this attempt to take a backup snapshot. The shard then accepts writes and transactions again. If a
+// router's request is still unanswered, end refuses it with the given error.
 func (a *attempt) end(why *kvpb.ErrorDetail) {
 	r := a.replica
 	if r.attempt != a {
@@ -250,8 +261,9 @@ func (a *attempt) endPause() {
 	r, s := a.replica, a.replica.service
 	now := s.config.Elapsed()
 	s.metrics.pauses.Observe(float64(now-a.pausedMs) / 1000)
-	// Cap the pause from which the cooldown is computed. A pause exceeds MaxPause only if the process has stalled,
-	// and that must not delay the next cut for minutes.
+	// Start a cooldown, during which no backup may pause this shard's writes again. The cooldown is proportional to
+	// the pause that has just ended. Count at most MaxPause of that pause. Otherwise a stall of the process could
+	// block backups for minutes.
 	r.notBeforeMs = now + cooldownFactor*min(now-a.pausedMs, uint64(s.config.MaxPause.Milliseconds()))
 	r.host.ResumeWrites()
 }

@@ -25,7 +25,8 @@ type Pin struct {
 	// These are the shard's applied index, time and history of changes in the snapshot.
 	index, timeMs uint64
 	history       fsm.History
-	// untilMs is when the pin expires, by Config.Elapsed. Only the worker uses it.
+	// untilMs is when this snapshot expires, on the store's monotonic clock. Each use extends it. Only the worker
+	// accesses the field.
 	untilMs uint64
 }
 
@@ -36,9 +37,11 @@ func Take(e engine.Engine, m *fsm.Machine, needsHistory bool) (*Pin, error) {
 	switch {
 	case m.Stopped() != nil:
 		return nil, m.Stopped()
-	case m.Configuration().End != nil: // the shard has split, and its children may have newer values
+	case m.Configuration().End != nil: // Fail if the shard has split, because its children may have newer values.
 		return nil, errors.New("the shard has split")
-	case m.Txns().Locked(): // another shard may have committed its part of the transaction
+	// Fail if a transaction is open here. Another shard may already have committed it, and the backup would then
+	// contain only some of the transaction's writes.
+	case m.Txns().Locked():
 		return nil, errors.New("a transaction is open")
 	case needsHistory && !history.IsHeld(state.Time):
 		return nil, errors.New("it does not hold its history yet")
@@ -56,19 +59,20 @@ func (p *Pin) Snapshot() engine.Snapshot { return p.snapshot }
 // Space is the space of the engine that the snapshot was taken of.
 func (p *Pin) Space() engine.Space { return p.space }
 
-// TimeMs is the shard's time in the snapshot. Reads use this time to decide which keys have expired, so that all
-// pages of the snapshot agree.
+// TimeMs is the timestamp of the last log entry that the snapshot includes. All reads of the snapshot use this time,
+// so they agree on which keys have expired.
 func (p *Pin) TimeMs() uint64 { return p.timeMs }
 
-// ReadChanged returns a page of the records that were written after the position of an earlier cut (B9). Positions
-// follow the same rules as for watches (F5). The room callback decides whether each record's bytes fit, as in
-// fsm.Pinned.ReadChanged.
+// ReadChanged returns a page of the records that were written since an earlier backup (B9). "after" is the earlier
+// backup's position in the shard's history of changes. ReadChanged fails if the history cannot be continued from that
+// position (F5). The callback reports whether a record of the given size still fits in the page.
 func (p *Pin) ReadChanged(after *kvpb.CutPosition, room func(bytes int) bool) (*kvpb.ScanPageResponse, error) {
 	from, hashes := after.GetPosition(), after.GetRange()
 	switch own := p.row.GetRange(); {
 	case from == nil || hashes == nil || hashes.First > hashes.Last || own != nil && (hashes.First < own.First || hashes.Last > own.Last):
-		// A history inherited in a split also lists keys of other shards. These keys are absent here, and would be
-		// reported as deleted (S21).
+		// The requested range of key hashes must lie within this shard's range. After a split, the change history
+		// inherited from the parent shard also lists keys that now belong to other shards. Those keys are absent
+		// here, so they would wrongly be reported as deleted (S21).
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the position is missing, or its hashes are not those of one shard in the cut")
 	case from.Generation < p.row.GetFormation().NewestLoss():
 		return nil, p.changesGone("was recovered, and may have lost writes that the backup has")

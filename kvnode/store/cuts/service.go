@@ -16,16 +16,16 @@ const (
 	// maxPinsPerShard bounds the backup snapshots of a shard, and so the old data that a store keeps (B5). It allows
 	// two running backups, plus the leftover snapshots of two backups that were killed.
 	maxPinsPerShard = 4
-	// cooldownFactor is the minimum ratio of the time that a shard accepts writes to the preceding write pause. The
-	// longest pause, 250 ms, can thus begin only once in 5 s (B5).
+	// cooldownFactor limits how often backups may pause a shard's writes (B5). After a pause of length T, the next
+	// pause must wait for cooldownFactor*T. For example, a pause of 250 ms can occur only once in 5 s.
 	cooldownFactor = 19
 )
 
-// Config describes the store.
+// Config holds the settings and dependencies that the store gives to this package.
 type Config struct {
 	Store ident.StoreID
-	// MaxWait is how long an attempt to take a snapshot may last before it pauses the shard's writes. MaxPause is how
-	// long that pause may last.
+	// MaxWait and MaxPause are time limits for taking a backup snapshot. MaxWait limits the time from the router's
+	// first request until the shard pauses its writes. MaxPause limits that pause.
 	MaxWait, MaxPause time.Duration
 	// PinLifetime is how long a shard's snapshot for a backup is kept without being read or renewed.
 	PinLifetime time.Duration
@@ -39,7 +39,7 @@ type Config struct {
 	Metrics prometheus.Registerer
 }
 
-// Service holds what the workers of a store share.
+// Service holds the settings and metrics for backup snapshots. All workers of a store share it.
 type Service struct {
 	config  Config
 	metrics metrics
@@ -48,7 +48,8 @@ type Service struct {
 // New returns the service of a store, and registers its metrics.
 func New(c Config) *Service { return &Service{config: c, metrics: newMetrics(c.Metrics)} }
 
-// Lost returns CUT_LOST. A router does not repeat the refused request, because only a new cut can succeed.
+// Lost returns a CUT_LOST error, which says that a backup's snapshot of all shards has failed or is gone. The router
+// does not repeat the refused request, because only starting over with a new snapshot can succeed.
 func (s *Service) Lost(shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {
 	d := refusal.New(kvpb.Reason_REASON_CUT_LOST, shard, format, args...)
 	d.Store = uint64(s.config.Store)

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Request is a router's call for one step of a cut. It is answered by exactly one call of Respond, RespondIfLeader or
-// Refuse.
+// Request is a router's call for one step in taking a backup snapshot. It is answered by exactly one call of Respond,
+// RespondIfLeader or Refuse.
 type Request interface {
 	// Admit runs the checks that the store applies to every request. It returns an error unless a replica of this
 	// store leads the shard.
@@ -26,17 +26,17 @@ type Worker struct {
 	service  *Service
 	release  func(engine.Snapshot)
 	attempts []*attempt
-	pins     []*Pin // pins has only the snapshots that have passed the confirm step of their cut.
+	pins     []*Pin // the finished snapshots, which backups may read; an unfinished one is in its attempt
 }
 
-// NewWorker returns the state for one worker of the store. The callback release must release the snapshot on another
-// goroutine, because releasing may wait for the engine.
+// NewWorker returns the state for one worker of the store. The given function is called to release a backup snapshot.
+// It must do so on another goroutine, because releasing may wait for the engine.
 func (s *Service) NewWorker(release func(engine.Snapshot)) *Worker {
 	return &Worker{service: s, release: release}
 }
 
-// Step handles a router's request for one step of a cut. The argument r is nil if this store has no replica of the
-// shard. The shard's snapshots may still exist in that case.
+// Step handles a router's request to take, renew or release a shard's backup snapshot. The argument r is nil if this
+// store has no replica of the shard. Snapshots that a former replica took may still exist in that case.
 func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvpb.CutStepRequest) {
 	s, now := w.service, w.service.config.Elapsed()
 	switch step := ask.GetStep(); step {
@@ -72,8 +72,8 @@ func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvp
 	}
 }
 
-// mayContinue reports whether the attempt exists, is at the given stage, and is still valid. If not, mayContinue
-// refuses the request.
+// mayContinue reports whether an attempt to take a backup snapshot exists, is at the given stage, and is still valid.
+// If not, mayContinue refuses the request.
 func (w *Worker) mayContinue(shard ident.ShardID, a *attempt, at stage, request Request, now uint64) bool {
 	if a == nil || a.stage != at {
 		request.Refuse(w.service.Lost(shard, "shard %v has stopped waiting for the cut, or has another leader", shard))
@@ -87,8 +87,9 @@ func (w *Worker) mayContinue(shard ident.ShardID, a *attempt, at stage, request 
 	return true
 }
 
-// Use renews and returns the pin that a cut has taken at an applied index. The caller must retain the pin's snapshot
-// before it passes the pin to a reader.
+// Use returns a shard's pin (its snapshot for a backup), and extends the pin's lifetime. "cut" is the ID of the
+// backup's snapshot of all shards. Use fails unless the pin has that ID and the given applied index. The caller must
+// take a reference to Pin.Snapshot before passing the Pin to a reader goroutine.
 func (w *Worker) Use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorDetail) {
 	p := w.renew(shard, cut)
 	if p == nil || p.index != index {
@@ -97,7 +98,8 @@ func (w *Worker) Use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorD
 	return p, nil
 }
 
-// renew restarts the lifetime of the shard's pin for the given cut. It returns the pin, or nil if there is none.
+// renew extends the lifetime of a shard's pin (its snapshot for a backup). "cut" is the ID of the backup's snapshot
+// of all shards. The result is the pin, or nil if there is none.
 func (w *Worker) renew(shard ident.ShardID, cut uint64) *Pin {
 	c := &w.service.config
 	for _, p := range w.pins {
@@ -109,14 +111,15 @@ func (w *Worker) renew(shard ident.ShardID, cut uint64) *Pin {
 	return nil
 }
 
-// keep adds a confirmed snapshot to the worker's list, so that a backup can read it.
+// keep adds a shard's finished snapshot to w.pins, where a backup can find and read it.
 func (w *Worker) keep(p *Pin, now uint64) {
 	p.untilMs = now + uint64(w.service.config.PinLifetime.Milliseconds())
 	w.pins = append(w.pins, p)
 	w.service.metrics.held.Inc()
 }
 
-// Tick ends the attempts and pins whose time is over, and all pins if the disk is almost full (B5).
+// Tick ends the attempts to take a backup snapshot that have timed out, and releases expired snapshots. If the disk
+// is almost full, it releases all backup snapshots (B5).
 func (w *Worker) Tick() {
 	if len(w.attempts)+len(w.pins) == 0 {
 		return
@@ -137,8 +140,8 @@ func (w *Worker) Tick() {
 	}
 }
 
-// dropPins ends the confirmed pins that match, and counts them. Reads in progress complete, because they have
-// retained the snapshot.
+// dropPins releases the finished backup snapshots that match, and returns their number. Reads in progress still
+// complete, because they hold their own reference to the snapshot.
 func (w *Worker) dropPins(match func(*Pin) bool) (dropped int) {
 	w.pins = slices.DeleteFunc(w.pins, func(p *Pin) bool {
 		if !match(p) {
@@ -152,7 +155,7 @@ func (w *Worker) dropPins(match func(*Pin) bool) (dropped int) {
 	return dropped
 }
 
-// Close ends all attempts and pins, because the store stops.
+// Close releases all backup snapshots, and cancels those that are being taken. It is called when the store stops.
 func (w *Worker) Close() {
 	for _, a := range slices.Clone(w.attempts) {
 		a.end(refusal.ShuttingDown(w.service.config.Store, a.replica.shard))

@@ -11,12 +11,13 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Request is a router's call for a page of changes. It ends with one call of Respond, Refuse or Fail. The exception
-// is that the store may refuse the request on its own after a call of Confirm or PassToReader.
+// Request is a router's call for a page of a shard's changes. This package answers it with one call of Respond,
+// Refuse or Fail. The methods Confirm and PassToReader hand the request to the store for a while. The store may then
+// refuse it, in which case this package never sees it again.
 type Request interface {
 	Respond(response *kvpb.Response)
 	Refuse(why *kvpb.ErrorDetail)
-	// Fail reports that the history could not be read.
+	// Fail answers the request with an error, when the shard's change history could not be read.
 	Fail(err error)
 	// WaitUntil returns the time, by Config.Elapsed, at which a wait of the given length ends if it starts now. The
 	// request's deadline may shorten the wait.
@@ -29,27 +30,30 @@ type Request interface {
 	PassToReader()
 }
 
-// Page is a request for the changes after a position, on its way through the store.
+// Page tracks a watch's request for one page of changes, until the request is answered. The page continues from the
+// watch's position in the shard's history of changes.
 type Page struct {
 	replica   *Replica
 	request   Request
 	ask       *kvpb.FeedPageRequest
-	untilMs   uint64 // untilMs is when the request stops waiting for a change, by Config.Elapsed.
+	untilMs   uint64 // untilMs is when the request stops waiting for a change, on the clock Config.Elapsed.
 	confirmed bool   // a ReadIndex round has shown that the replica leads
-	// history is the history of changes that the replica had applied while it was the leader. The reader goroutine
-	// uses it.
+	// history is the state of the shard's change history at a moment when the replica was known to lead. The reader
+	// goroutine reads no further than this state. So it never returns a change that was applied after a loss of
+	// leadership.
 	history *fsm.History
 }
 
-// NewPage creates the Page for a router's request. The caller must then call Serve.
+// NewPage starts to track a router's request for a page of changes. The caller must then call Serve on the result.
 func (r *Replica) NewPage(request Request, ask *kvpb.FeedPageRequest) *Page {
 	r.askedMs = r.service.config.Elapsed()
 	return &Page{replica: r, request: request, ask: ask, untilMs: request.WaitUntil(min(ask.WaitMs, maxPageWaitMs))}
 }
 
-// Serve answers or refuses a request for changes, or makes it wait:
+// Serve answers or refuses a watch's request for changes, or makes it wait. The request has a position in the shard's
+// history of changes, and asks for what follows. These are the cases:
 //
-//	the shard records no changes     FeedSet is proposed, and the request waits for the result
+//	the shard records no changes     recording is turned on, and the request waits for that
 //	the request has no position      a ReadIndex round, then the shard's present position
 //	the position is in the future    a ReadIndex round, then HISTORY_GONE if that is still so
 //	the position is lost or trimmed  HISTORY_GONE
@@ -75,7 +79,9 @@ func (p *Page) Serve() {
 		p.request.Confirm()
 	case after == nil:
 		p.respondAt(history.Version)
-	case after.Generation > r.row.Generation: // ReadIndex has shown that no later generation is serving
+	// Refuse the watch if its position is in a later generation than this replica's. The replica has just confirmed
+	// its leadership with ReadIndex, so no later generation exists.
+	case after.Generation > r.row.Generation:
 		p.request.Refuse(p.gone("has not reached the generation of the watch's position, so the token is not of this history"))
 	case after.Version > history.Version:
 		p.request.Refuse(p.gone("has not reached the watch's position, so it has been rolled back"))
@@ -93,7 +99,7 @@ func (p *Page) Serve() {
 	}
 }
 
-// check refuses a page that this replica must not serve.
+// check returns an error if this replica must not serve the request for changes.
 func (p *Page) check() *kvpb.ErrorDetail {
 	r, after := p.replica, p.ask.After
 	if d := r.host.CheckLeader(); d != nil {
@@ -110,7 +116,8 @@ func (p *Page) check() *kvpb.ErrorDetail {
 	return nil
 }
 
-// Confirmed continues serving the page after the ReadIndex round that Request.Confirm has started.
+// Confirmed continues serving the request, once a ReadIndex round has shown that the replica leads (see
+// Request.Confirm).
 func (p *Page) Confirmed() {
 	p.confirmed = true
 	p.Serve()
@@ -129,8 +136,8 @@ func (p *Page) Read(view engine.View, maxBytes int) {
 func (p *Page) query() fsm.PageQuery {
 	row := p.replica.row
 	q := fsm.QueryOf(p.ask, row.Generation)
-	// After a split, the inherited history also has the keys of the other child. Limit the query to this shard's
-	// hashes (S21).
+	// After a split, the change history inherited from the parent shard also has the keys of the other child. Limit
+	// the query to this shard's hash range (S21).
 	if own := row.GetRange(); own != nil {
 		q.Hashes.First = max(q.Hashes.First, partition.Hash(own.First))
 		q.Hashes.Last = min(q.Hashes.Last, partition.Hash(own.Last))
@@ -149,7 +156,7 @@ func (p *Page) finish(page *kvpb.FeedPageResponse, err error) {
 	}
 }
 
-// respondAt sends a page without changes.
+// respondAt sends a response without changes, which tells the watch to continue after the given version.
 func (p *Page) respondAt(version uint64) {
 	reached := &kvpb.FeedPosition{Generation: p.replica.row.Generation, Version: version}
 	p.respond(&kvpb.FeedPageResponse{Reached: reached, Hint: p.ask.Hint})

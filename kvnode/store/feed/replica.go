@@ -12,17 +12,18 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Host is the replica whose history is served.
+// Host is what this package needs from the replica whose changes it serves to watches.
 type Host interface {
 	// Leads reports whether the replica still runs and is the leader.
 	Leads() bool
-	// CheckLeader is stricter than Leads: it also refuses at a leader that is cut off, is stopping or has split.
+	// CheckLeader returns an error unless the replica is a working leader. It is stricter than Leads. It also fails
+	// if a majority is unreachable, if the store is stopping, or if the shard has split.
 	CheckLeader() *kvpb.ErrorDetail
 	// Now is the leader's time in Unix milliseconds.
 	Now() uint64
 	// Level is the feature level that the shard has applied.
 	Level() level.Level
-	// Propose proposes a command, and calls done in a later turn of the worker.
+	// Propose proposes a command to Raft. The callback receives the outcome in a later turn of the worker.
 	Propose(c command.Command, done func(*fsm.Proposal))
 }
 
@@ -34,36 +35,38 @@ type Replica struct {
 	row     *metapb.Shard
 	host    Host
 
-	// history is the applied history of changes. It is nil until the state machine has applied an entry.
+	// history describes the changes that the shard has recorded so far. At the start and after a snapshot is
+	// installed, it is nil until the state machine has applied an entry.
 	history *fsm.History
 	waiting []*Page
 	listed  bool // listed is set while this replica is in Worker.waiting.
-	// askedMs is when a router last asked for a page, by Config.Elapsed. It is also refreshed while the replica is
-	// not the leader.
+	// askedMs is when a router last asked for changes, on the clock Config.Elapsed. A follower keeps setting it to
+	// the current time. Otherwise a new leader would take the change history for unused, and stop recording at once.
 	askedMs uint64
 	// switching is set while a FeedSet command, which turns the recording of changes on or off, is in flight.
-	// Requests for pages wait for the command's result.
+	// Requests for changes wait for the command's result.
 	switching bool
 }
 
-// NewReplica returns this package's state for a replica that begins to run. The argument row is the placement
-// driver's record of the shard.
+// NewReplica returns the state that a newly started replica needs to serve watches. "row" is the shard's metadata
+// from the placement driver.
 func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host) *Replica {
 	return &Replica{service: w.service, worker: w, shard: shard, row: row, host: host}
 }
 
-// NoteHistory is called when an applied batch has changed the replica's history. It stores the new history and serves
-// the waiting requests.
+// NoteHistory takes the new state of the shard's change history after entries were applied, and serves the requests
+// that wait for changes.
 func (r *Replica) NoteHistory(history *fsm.History) {
 	r.history = history
 	r.servePages()
 }
 
-// ForgetHistory makes pages wait for the next NoteHistory, because a snapshot has replaced the replica's data.
+// ForgetHistory is called when a snapshot has replaced the replica's data, including its change history. Requests for
+// changes then wait for the next call of NoteHistory.
 func (r *Replica) ForgetHistory() { r.history = nil }
 
-// Hold makes the shard keep its history of changes for the next Config.Hold, so that an incremental backup can read
-// the changes (B8). Nothing is proposed if an earlier hold already lasts almost as long.
+// Hold makes the shard keep its history of changes for the next incremental backup (B8). It proposes a command that
+// keeps the history for the duration Config.Hold. It does nothing if the history is already kept almost that long.
 func (r *Replica) Hold() {
 	holdMs := uint64(r.service.config.Hold.Milliseconds())
 	until := r.host.Now() + holdMs
@@ -72,8 +75,8 @@ func (r *Replica) Hold() {
 	}
 }
 
-// stopIfUnused stops the recording of changes if no backup needs the history, and no router has asked for a page
-// during Config.Retain.
+// stopIfUnused makes the shard stop recording its changes if no backup needs them, and no router has asked for them
+// within the last Config.Retain.
 func (r *Replica) stopIfUnused(now uint64) {
 	if !r.host.Leads() || r.askedMs == 0 {
 		r.askedMs = now
@@ -85,8 +88,8 @@ func (r *Replica) stopIfUnused(now uint64) {
 	}
 }
 
-// These operands of the FeedSet command turn recording off and on. A larger operand is the time until which the
-// history must be kept.
+// The FeedSet command takes one number, which controls whether a shard records its changes. 0 turns recording off,
+// and 1 turns it on. A larger number is a timestamp, and makes the shard keep its changes until that time.
 const recordingOff, recordingOn = 0, 1
 
 func (r *Replica) proposeSet(operand int64) {
@@ -102,13 +105,16 @@ func (r *Replica) completeSet(set *fsm.Proposal) {
 		r.servePages()
 		return
 	}
-	// A leader refuses proposals during a transfer, so trying again at once could spin.
+	// The command that turns the recording of changes on or off has failed. Refuse the requests that waited for it.
+	// Serving them could propose the command again at once. That would be a busy loop during a leadership transfer,
+	// when every proposal fails.
 	for _, p := range r.takePages() {
 		p.request.Refuse(cmp.Or(r.host.CheckLeader(), refusal.Busy(r.shard, 10, "shard %v is changing its leader", r.shard)))
 	}
 }
 
-// holdPage makes a request for changes wait until the next call of servePages.
+// holdPage adds a request for changes to the replica's waiting list, from which servePages retries it. If too many
+// requests wait on this store, it refuses the request.
 func (r *Replica) holdPage(p *Page) {
 	s := r.service
 	if s.waitingPages.Add(1) > maxWaitingPages {
@@ -123,7 +129,7 @@ func (r *Replica) holdPage(p *Page) {
 	}
 }
 
-// servePages calls Serve again for each waiting page.
+// servePages tries again to serve each request that waits for changes.
 func (r *Replica) servePages() {
 	for _, p := range r.takePages() {
 		p.Serve()

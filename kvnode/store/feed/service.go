@@ -14,21 +14,22 @@ import (
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 )
 
-// Config describes the store.
+// Config holds the settings and dependencies that the store gives to this package.
 type Config struct {
 	Store ident.StoreID
 	// Workers is the number of workers that share the store's limits.
 	Workers int
 	// Retain is how long changes are kept for watches, and Hold how long they are kept for a backup.
 	Retain, Hold time.Duration
-	// ShardBytes bounds the history of one shard.
+	// ShardBytes bounds the size of one shard's recorded changes.
 	ShardBytes uint64
 	// Elapsed is the store's monotonic clock, in milliseconds.
 	Elapsed func() uint64
 	Metrics prometheus.Registerer
 }
 
-// Service holds what the workers of a store share.
+// Service holds the state for watches that all workers of a store share: the settings, the metrics and the number of
+// waiting requests.
 type Service struct {
 	config       Config
 	waitingPages atomic.Int64
@@ -42,14 +43,16 @@ func New(c Config) *Service {
 	return s
 }
 
-// Worker does the periodic work for the histories of one worker's shards.
+// Worker does this package's periodic work for the shards of one store worker. It times out requests that wait for
+// changes, and sets how many bytes of changes each shard may keep.
 type Worker struct {
 	service  *Service
 	replicas iter.Seq[*Replica]
-	waiting  []*Replica // the replicas that have had waiting pages since the last tick
-	// shardBytes is the current size limit of each history, for the shards that this worker leads.
+	waiting  []*Replica // the replicas at which requests have waited for changes since the last tick
+	// shardBytes is the current limit on the recorded changes of each shard that this worker leads.
 	shardBytes uint64
-	// recording and bytes are this worker's present contributions to the store's gauges of the same names.
+	// These are this worker's current contributions to two gauges that all workers share. "recording" is the number
+	// of its shards that record their changes. "bytes" is the size of the recorded changes.
 	recording, bytes float64
 }
 
@@ -58,8 +61,8 @@ func (s *Service) NewWorker(replicas iter.Seq[*Replica]) *Worker {
 	return &Worker{service: s, replicas: replicas, shardBytes: s.config.ShardBytes}
 }
 
-// Tick answers the requests whose wait is over, and stops recording changes in shards whose history is unused. The
-// argument ticks is the worker's tick count. If the store is stopping, Tick proposes nothing.
+// Tick answers the requests whose wait is over. Unless the store is stopping, it also turns off the recording of
+// changes in shards where no watch or backup needs them. "ticks" is the worker's tick count.
 func (w *Worker) Tick(ticks uint64, stopping bool) {
 	now := w.service.config.Elapsed()
 	w.checkWaitingPages(now)
@@ -93,8 +96,8 @@ func (w *Worker) checkWaitingPages(now uint64) {
 	})
 }
 
-// measure divides the worker's part of maxStoreBytes among the shards that the worker leads and that record changes.
-// It also updates the gauges.
+// measure sets how many bytes of changes each shard may keep. Each worker gets an equal part of maxStoreBytes. It
+// divides that part among the shards that it leads and that record changes. measure also updates the gauges.
 func (w *Worker) measure() {
 	var led, recording, bytes uint64
 	for r := range w.replicas {
@@ -116,7 +119,7 @@ func (w *Worker) measure() {
 	w.recording, w.bytes = float64(recording), float64(bytes)
 }
 
-// Close refuses the waiting pages, because the store stops.
+// Close refuses the requests that wait for changes. It is called when the store stops.
 func (w *Worker) Close() {
 	for _, r := range w.waiting {
 		for _, p := range r.takePages() {
@@ -125,7 +128,7 @@ func (w *Worker) Close() {
 	}
 }
 
-// metrics describe the histories of changes.
+// metrics describe the changes that the store's shards record, and the watches' requests for them.
 type metrics struct {
 	pages, gone      prometheus.Counter
 	recording, bytes prometheus.Gauge

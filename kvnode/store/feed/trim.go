@@ -6,15 +6,16 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// trim is the background task that deletes the oldest records of a history, by age and by size.
+// trim is the background task that deletes a shard's oldest recorded changes when they exceed the age or size limit.
 type trim struct {
 	replica *Replica
-	plan    fsm.Trim // plan says which records to delete. It is the result of the task's last search.
-	// dueMs is the shard's time before which no record is old enough to be trimmed.
+	plan    fsm.Trim // plan says which of the shard's oldest recorded changes to delete next.
+	// dueMs is the earliest time at which a recorded change can be old enough to delete. It uses the same clock as
+	// the timestamps of the shard's log entries.
 	dueMs uint64
 }
 
-// NewTrim returns the task that bounds the replica's history.
+// NewTrim returns the background task that deletes the shard's oldest recorded changes.
 func (r *Replica) NewTrim() upkeep.Task { return &trim{replica: r} }
 
 func (t *trim) Due() bool {
@@ -42,8 +43,9 @@ func (t *trim) Command() *command.Command {
 	return &command.Command{Kind: command.FeedTrim, Number: int64(t.plan.Below)}
 }
 
-// Done asks for an immediate further trim if this trim has not reached the first record to keep. A shard may record
-// more changes in a second than one command deletes.
+// Done is called when a command that deletes old changes has ended. If more changes remain to be deleted, it returns
+// true, and the task runs again at once. At its normal pace of once a second, the task could fall behind a busy
+// shard.
 func (t *trim) Done(p *fsm.Proposal) (again bool) {
 	if p.Failure == nil {
 		t.scheduleNext()
@@ -56,7 +58,7 @@ func (t *trim) scheduleNext() {
 	t.dueMs = t.plan.OldestMs + retainMs + retainMs/trimSlack
 }
 
-// retainMs is the age above which changes are trimmed.
+// retainMs returns how long the shard keeps a recorded change before deleting it.
 func (t *trim) retainMs() uint64 {
 	r, c := t.replica, &t.replica.service.config
 	if r.history != nil && r.history.IsHeld(r.host.Now()) {

@@ -9,7 +9,7 @@ import (
 // because they hide a record as soon as it has expired (R34).
 type expiry struct {
 	shard Shard
-	found *command.Command // the result of the search; nil if nothing has expired
+	found *command.Command // the command that removes the next batch of expired records, or nil
 }
 
 func (e *expiry) Due() bool { return e.shard.NextExpiry() <= e.shard.Now() }
@@ -28,7 +28,9 @@ func (e *expiry) Command() *command.Command {
 	return c
 }
 
-// Done asks for the next step at once after a full batch, because records may expire as fast as they are written.
+// Done is called after a command has removed a batch of expired keys. It returns true to start the next batch at
+// once. It does so if the batch was full, or if expired hash fields remain. One batch per tick would be too slow,
+// because keys may expire as fast as they are written.
 func (e *expiry) Done(p *fsm.Proposal) (again bool) {
 	e.shard.CountExpired(p)
 	return len(p.Command.Writes) == fsm.MaxReap || p.Outcome.LeftFields()

@@ -3,13 +3,13 @@ package upkeep
 import "time"
 
 const (
-	// sweepTicks is the interval, a second, at which a runner visits all its replicas, including quiesced ones.
+	// sweepTicks is how often all replicas, including quiesced ones, are checked for background work: once a second.
 	sweepTicks = 20
-	// maxRaises bounds the shards whose feature level a store raises in each interval of sweepTicks, so that quiesced
-	// groups do not all wake at once (L9).
+	// maxRaises limits how many shards per second a store raises to a higher feature level. Each raise wakes an idle
+	// Raft group, and the groups should not all wake at once (L9).
 	maxRaises = 64
-	// garbageStuckAfter is the age at which the unreclaimed nodes of collections become a health problem. The current
-	// leader must also have seen garbage for that long. Otherwise every start after a long outage would report the
-	// problem.
+	// garbageStuckAfter is the time allowed for freeing the disk space of a deleted collection. After that, the store
+	// reports a health problem. The time counts from the deletion, or from when the current leader began to free
+	// space, whichever is later. So a store does not report the problem right after a long outage.
 	garbageStuckAfter = 10 * time.Minute
 )

@@ -5,7 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// raise brings a shard to the cluster's feature level, once the stores of all its members support that level.
+// raise is the background task that raises a shard's feature level to the cluster's level. It waits until every store
+// with a replica of the shard supports that level.
 type raise struct {
 	runner *Runner
 	shard  Shard

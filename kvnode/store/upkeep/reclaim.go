@@ -12,30 +12,33 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// reclaim is the task that deletes the tree nodes which no collection refers to any more (C8).
+// reclaim is the background task that frees the disk space of deleted collection data (C8).
 //
-// A write that drops a subtree only stores a garbage record. The leader searches for such records and proposes
-// Reclaim for the oldest. It proposes one command at a time, so that other writes wait for at most one Reclaim.
+// A collection is stored as a B+tree. A write that drops a subtree leaves the nodes on disk, and notes the subtree in
+// a garbage record. The leader later finds the oldest garbage records, and proposes a Reclaim command to delete their
+// subtrees. It proposes one command at a time, so that other writes wait for at most one Reclaim.
 type reclaim struct {
 	config *Config
 	shard  Shard
-	found  garbage // the result of the search
+	found  garbage // the deleted data that the next Reclaim command is to free
 
-	// clean is set when a search finds no garbage, and NoteGarbage clears it. An outdated search cannot undo
-	// NoteGarbage: searches run on the applier, so their results reach the worker before the news of any later
-	// garbage.
+	// clean is true if the shard has no deleted collection data left to free. It becomes true when a search finds no
+	// such data, and false after a deletion. An outdated search result cannot hide a newer deletion. Searches and
+	// deletions run on one goroutine, and the worker learns of them in order.
 	clean bool
-	// from is the key of the oldest garbage record that the last search found. New records have higher keys, so the
-	// next search starts here and skips the tombstones before this key.
+	// The shard notes deleted collection data in garbage records, which are sorted oldest first. "from" is the key of
+	// the first such record that the last search found. The next search starts there, to skip the engine's tombstones
+	// of older records.
 	from []byte
-	// oldestMs is the shard's time at which the oldest garbage record was written.
+	// oldestMs is the time of the oldest deletion whose data has not been freed yet, on the shard's replicated clock.
 	oldestMs uint64
-	// behindMs is the time, by Config.Elapsed, since which every search of this leader has found garbage.
-	// It is zero if the last search found none.
+	// behindMs is when this leader first found deleted data to free, on the store's monotonic clock. It is reset to
+	// zero once no such data is left.
 	behindMs uint64
 }
 
-// NoteGarbage records that applied entries or a snapshot may have left garbage records.
+// NoteGarbage makes the replica search again for deleted collection data whose disk space it can free. Call it when a
+// write or a snapshot may have left such data behind.
 func (r *Replica) NoteGarbage() { r.reclaim.clean = false }
 
 func (g *reclaim) Due() bool { return !g.clean && g.shard.Level() >= level.Collections }
@@ -57,14 +60,16 @@ func (g *reclaim) Command() *command.Command {
 	return new(fsm.Reclaim(g.found.records))
 }
 
-// Done asks for the next step at once if the command has not removed all the garbage.
+// Done is called after a Reclaim command, which frees deleted collection data. It returns true if more such data may
+// remain, so that the next command starts at once.
 func (g *reclaim) Done(p *fsm.Proposal) (again bool) {
 	g.config.Reclaimed.Add(float64(p.Outcome.Deleted))
 	named := len(g.found.records)
 	return p.Outcome.Refusal == 0 && (int(p.Outcome.Length) < named || named == command.MaxReclaim)
 }
 
-// garbage lists the oldest garbage records of a shard.
+// garbage describes collection data that is deleted but still takes up disk space. It lists only the shard's oldest
+// deletions.
 type garbage struct {
 	records  []keys.TreeKey
 	oldestMs uint64
@@ -96,7 +101,8 @@ func (g *garbage) read(view engine.View, from []byte) error {
 	return it.Err()
 }
 
-// measureGarbage updates what GarbageAge and GarbageProblem return.
+// measureGarbage computes how long deleted collection data has waited to be freed, and whether any shard is overdue.
+// GarbageAge and GarbageProblem return the results.
 func (u *Runner) measureGarbage() {
 	var oldest, stuck uint64
 	elapsed, limit := u.config.Elapsed(), uint64(garbageStuckAfter.Milliseconds())
@@ -117,13 +123,14 @@ func (u *Runner) measureGarbage() {
 	u.stuckShard.Store(stuck)
 }
 
-// GarbageAge is the age of the oldest garbage in the shards that the worker leads. Any goroutine may call it.
+// GarbageAge returns how long the oldest deleted collection data has waited to be freed, in the shards that the
+// worker leads. Any goroutine may call it.
 func (u *Runner) GarbageAge() time.Duration {
 	return time.Duration(u.garbageAgeMs.Load()) * time.Millisecond
 }
 
-// GarbageProblem returns a health problem if a shard has not freed the nodes of deleted collections for too long, and
-// otherwise nil. Any goroutine may call it.
+// GarbageProblem returns a health problem if deleted collection data has waited too long to be freed, and otherwise
+// nil. Any goroutine may call it.
 func (u *Runner) GarbageProblem() *pdpb.StoreProblem {
 	shard := u.stuckShard.Load()
 	if shard == 0 {

@@ -8,24 +8,27 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Task is one kind of background work at one replica. It proceeds in steps of one command each, and in a step
-// the worker calls the methods in the order below. Steps of one task never overlap, so a Search may leave its
-// result in a field of the task for Command to read.
+// Task is one kind of background work at one replica, such as removing expired keys. It works in steps, and each step
+// proposes one command. In each step, the worker calls the methods in the order below. Steps never overlap, so a task
+// may pass results from one method to the next in its own fields.
 type Task interface {
 	// Due reports whether there may be work. It must be cheap and change nothing.
 	Due() bool
-	// Begin starts a step. It returns nil if the command does not depend on the shard's data.
+	// Begin starts a step of the task. It returns a function that searches the shard's data for work, such as expired
+	// keys. That search runs before Command is called. Begin returns nil if the task needs no search.
 	Begin() Search
-	// Command returns what to propose, or nil to end the step.
+	// Command returns the task's next command to propose, or nil if there is nothing to do.
 	Command() *command.Command
-	// Done receives the proposal, applied or failed, and reports whether the next step should start at once.
+	// Done is called when the task's command has been applied or has failed. It reports whether the task should go on
+	// with its next command at once.
 	Done(p *fsm.Proposal) (again bool)
 }
 
-// Search reads a shard's data to plan a command. It runs on the applier, between two batches.
+// Search looks through a shard's data for work that a background task must do, such as expired keys to remove. It
+// runs on the applier, between two batches of log entries.
 type Search func(m *fsm.Machine) error
 
-// Host runs the searches and proposals of one replica's background tasks.
+// Host gives background tasks access to their replica, so that they can read its data and propose commands.
 type Host interface {
 	// Leads reports whether the replica still runs and is the leader.
 	Leads() bool
@@ -33,10 +36,11 @@ type Host interface {
 	Ended() bool
 	// Conditions returns what is wrong with the replica or its store.
 	Conditions() fitness.Conditions
-	// Search runs the given search on the applier, and then calls the callback done on the worker. If the search
-	// fails, the host stops the replica instead. The argument doing describes the work for the error message.
+	// Search lets a background task read the replica's data. It runs the "search" function on the applier, and then
+	// calls "done" on the worker. If the search fails, the replica is stopped instead. The first argument describes
+	// the search for the error message.
 	Search(doing string, search Search, done func())
-	// Propose proposes a command, and calls done in a later turn of the worker.
+	// Propose proposes a command to Raft. The callback gets the result in a later turn of the worker.
 	Propose(c command.Command, done func(*fsm.Proposal))
 }
 
@@ -44,13 +48,14 @@ type Host interface {
 type Shard interface {
 	// Now is the leader's time in Unix milliseconds.
 	Now() uint64
-	// NextExpiry is a time before which no record expires.
+	// NextExpiry returns the earliest time at which anything in the shard can expire, in Unix milliseconds. The
+	// actual next expiry may be later.
 	NextExpiry() uint64
-	// CountExpired adds the keys that a proposal has removed to the statistics of their namespaces.
+	// CountExpired updates the namespaces' statistics after the given proposal has removed expired keys.
 	CountExpired(p *fsm.Proposal)
 	// Level is the feature level that the shard has applied.
 	Level() level.Level
-	// MembersSupport reports whether the stores of all members can run a level.
+	// MembersSupport reports whether the stores of all the shard's replicas support the given feature level.
 	MembersSupport(l level.Level) bool
 }
 
@@ -65,15 +70,18 @@ const (
 	kinds
 )
 
-// rules says for each kind of background work when it may run, and how its failure is described.
+// rules has one entry for each kind of background work. An entry holds the conditions for running the work, and a
+// text for error messages.
 var rules = [kinds]struct {
-	// doing completes "store 1 cannot ..." when the search fails.
+	// doing is the text for the error message if the task fails to read the shard's data. It completes the sentence
+	// "store 1 cannot ...".
 	doing string
-	// exclusive allows one step at a time for the whole worker, instead of one for each replica. An exclusive task
-	// must have no Search. If its replica stopped during the search, the step would never end, and would block all
-	// other replicas.
+	// exclusive means that only one of the worker's replicas may do this work at a time. Such a task must not search
+	// the shard's data, so its Begin must return nil. If a replica stopped during a search, its task would never
+	// finish, and the other replicas would wait forever.
 	exclusive bool
-	// readsNoData lets the work go on at a replica whose data is damaged or whose disk is behind.
+	// readsNoData marks work that does not read the shard's data. Such work may run even if the data is corrupt or
+	// the engine's writes are stalled.
 	readsNoData bool
 }{
 	expiring:   {doing: "read the index of expiries"},
@@ -83,20 +91,20 @@ var rules = [kinds]struct {
 	raising:    {readsNoData: true},
 }
 
-// Replica holds the tasks of one replica.
+// Replica holds the background tasks of one replica, such as the removal of expired keys.
 type Replica struct {
 	runner *Runner
 	id     ident.ShardID
 	host   Host
 	tasks  [kinds]Task
-	busy   [kinds]bool // a step is in progress
+	busy   [kinds]bool // true while the task prepares a command or waits for its result
 
 	reclaim reclaim
 	count   count
 }
 
-// NewReplica returns the tasks of a replica that begins to run. The argument trim is the task that trims the
-// replica's history of changes.
+// NewReplica creates the background tasks of a replica that begins to run. The caller supplies one of them: the task
+// that trims the replica's history of key changes.
 func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task) *Replica {
 	r := &Replica{
 		runner: u, id: id, host: host,
@@ -108,8 +116,9 @@ func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task)
 	return r
 }
 
-// Tick starts to remove expired records and the nodes of deleted collections. The worker calls it only while the
-// replica is awake. Waiting for a tick lets one command clean up after many writes.
+// Tick starts to remove expired records and the leftover data of deleted collections. This work starts at ticks
+// rather than after each write, so that one command cleans up after many writes. The worker calls Tick only while the
+// replica is not quiesced.
 func (r *Replica) Tick() {
 	r.start(expiring)
 	r.start(reclaiming)
@@ -118,16 +127,21 @@ func (r *Replica) Tick() {
 // NeedsTicks reports whether Tick has work, in which case the replica must not quiesce.
 func (r *Replica) NeedsTicks() bool { return r.pending(expiring) || r.pending(reclaiming) }
 
-// pending reports whether the replica has work of a kind, even if it may not do that work now.
+// pending reports whether the background task k is running or has work to do. It ignores whether the replica is
+// healthy enough to do that work now.
 func (r *Replica) pending(k kind) bool { return r.isResponsible() && (r.busy[k] || r.tasks[k].Due()) }
 
-// isResponsible reports whether the replica leads a shard that has not split. A shard that has split refuses every
-// command.
+// isResponsible reports whether this replica is in charge of its shard's background work. Only the leader is in
+// charge, and only until the shard splits. After a split, the old shard refuses every command.
 func (r *Replica) isResponsible() bool { return r.host.Leads() && !r.host.Ended() }
 
-// isFit reports whether the conditions of the replica allow this kind of work. Damaged data, for example, does not: a
-// command that meets the damage stays in the log and blocks all later entries. That would stop a shard whose only
-// copy is damaged but still serves (R72). A disk that is almost full allows the work, most of which frees space.
+// isFit reports whether the replica is healthy enough for this kind of background work.
+//
+// If the replica's data is corrupt, only work that reads no data may run. A command that read the corrupt part could
+// not be applied, and would block all later log entries. A shard with no other replica would then stop serving even
+// its intact data (R72).
+//
+// An almost full disk does not prevent the work, most of which frees space.
 func (r *Replica) isFit(k kind) bool {
 	conditions := r.host.Conditions()
 	if rules[k].readsNoData {
@@ -136,7 +150,8 @@ func (r *Replica) isFit(k kind) bool {
 	return !conditions.Blocks(fitness.Upkeep)
 }
 
-// start begins a step if one is due and allowed, and reports whether it did.
+// start begins the next command of the given background task, if the task has work and may run now. It reports
+// whether it did.
 func (r *Replica) start(k kind) bool {
 	if r.busy[k] || r.runner.taken[k] || !r.pending(k) || !r.isFit(k) {
 		return false
@@ -150,8 +165,8 @@ func (r *Replica) start(k kind) bool {
 	return true
 }
 
-// propose proposes the command of a task. It first checks again that the replica may do the work, because the
-// replica's state may have changed during the search.
+// propose proposes the next command of a background task. It first checks again that the replica may do the work,
+// because that may have changed while the task was reading the shard's data.
 func (r *Replica) propose(k kind) {
 	c := r.tasks[k].Command()
 	if c == nil || !r.isResponsible() || !r.isFit(k) {
@@ -161,8 +176,9 @@ func (r *Replica) propose(k kind) {
 	r.host.Propose(*c, func(p *fsm.Proposal) { r.complete(k, p) })
 }
 
-// complete ends a step. A failed proposal is retried only at a later tick. An immediate retry would spin, because a
-// leader fails proposals at once while it transfers its leadership.
+// complete handles the result of a background task's command, and may start the next command. After a failure, the
+// task waits for a later tick. Retrying immediately could become a busy loop, because every proposal fails instantly
+// during a leadership transfer.
 func (r *Replica) complete(k kind, p *fsm.Proposal) {
 	r.setBusy(k, false)
 	switch again := r.tasks[k].Done(p); {

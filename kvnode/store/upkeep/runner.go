@@ -14,36 +14,44 @@ import (
 type Config struct {
 	// Replicas yields the worker's replicas in the order of their shards.
 	Replicas iter.Seq[*Replica]
-	// Workers is the number of runners that share the store's limits.
+	// Workers is the number of workers in the store, each with its own Runner. A Runner divides the store-wide limit
+	// maxRaises by this number to get its share.
 	Workers int
 	// Elapsed is the store's monotonic clock, in milliseconds.
 	Elapsed func() uint64
-	// TargetLevel returns the feature level that shards should have, or zero to raise none.
+	// TargetLevel returns the feature level to which shards should be raised. Zero leaves their levels unchanged.
 	TargetLevel func() level.Level
-	// CountStepBytes bounds the data that one Count command reads.
+	// CountStepBytes bounds the data that one Count command reads. These commands count the keys that were written
+	// before a shard kept key counters.
 	CountStepBytes int64
-	// Reclaimed counts the nodes of collections that were deleted.
+	// Reclaimed counts the B+tree nodes that were freed after collection data was deleted.
 	Reclaimed prometheus.Counter
 }
 
 // Runner paces the background work of one worker's replicas.
 type Runner struct {
 	config Config
-	// taken marks each kind of work that only one replica may do at a time, while a replica is doing it.
+	// taken[k] is true while one replica does work of kind k and the others must wait. It is used only for the kinds
+	// that are limited to one replica at a time.
 	taken [kinds]bool
-	// countsDue is false if no replica needs a Count command. Most ticks thus need not visit the replicas.
+	// A shard may have uncounted keys from before it kept key counters. countsDue is true if any of the worker's
+	// replicas may still have to count such keys. While it is false, Tick does not look for such a replica.
 	countsDue   bool
-	targetLevel level.Level // the last result of Config.TargetLevel
+	targetLevel level.Level // the feature level to which shards are raised, cached from Config.TargetLevel
 
-	// These are the results of measureGarbage. Any goroutine may read them.
+	// garbageAgeMs is how long the oldest deleted collection data has waited to be freed. Any goroutine may read this
+	// field and the next.
 	garbageAgeMs atomic.Uint64
-	stuckShard   atomic.Uint64 // stuckShard is a shard whose garbage is older than garbageStuckAfter, or zero.
+	// stuckShard is the ID of a shard that is late in freeing the space of deleted collections. Late means longer
+	// than garbageStuckAfter. It is zero if no shard is late.
+	stuckShard atomic.Uint64
 }
 
-// NewRunner returns the runner of a worker.
+// NewRunner returns a Runner, which schedules the background tasks of one worker's replicas.
 func NewRunner(c Config) *Runner { return &Runner{config: c} }
 
-// Tick starts the work that quiesced replicas need too. The argument is the worker's tick count.
+// Tick starts the background tasks that even idle replicas need. They raise the feature level, count keys, and trim
+// the change history kept for watchers. The argument is the worker's tick count.
 func (u *Runner) Tick(ticks uint64) {
 	if ticks%sweepTicks == 0 {
 		u.targetLevel = u.config.TargetLevel()
@@ -56,8 +64,8 @@ func (u *Runner) Tick(ticks uint64) {
 	}
 }
 
-// sweep starts one kind of work at the replicas that need it. The argument limit bounds the number of replicas that
-// start. The result says whether any replica has such work, started or not.
+// sweep goes through the worker's replicas, and starts the background task k wherever it is due. It starts at most
+// "limit" tasks. It returns true if any replica has work for this task, even if the task could not start.
 func (u *Runner) sweep(k kind, limit int) (pending bool) {
 	for r := range u.config.Replicas {
 		if !r.pending(k) {

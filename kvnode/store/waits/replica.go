@@ -10,12 +10,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Host is the replica at which requests wait.
+// Host is the store's replica, as this package sees it. Requests wait at that replica for a key to change.
 type Host interface {
 	// CheckLeader returns a refusal unless the replica leads, as far as it can tell without asking the others.
 	CheckLeader() *kvpb.ErrorDetail
-	// ReadVersion gets a key, without its value, from the applied state. The callback receives the response in a
-	// later turn of the worker.
+	// ReadVersion reads a key's current version from the replica's applied state. The callback receives the response
+	// in a later turn of the worker.
 	ReadVersion(key []byte, done func(got *kvpb.Response))
 }
 
@@ -23,23 +23,24 @@ type Host interface {
 type Request interface {
 	Respond(response *kvpb.Response)
 	Refuse(why *kvpb.ErrorDetail)
-	// WaitUntil returns the time, by Config.Elapsed, at which a wait of the given length ends if it starts now. The
-	// request's deadline may shorten the wait.
+	// WaitUntil returns the time at which the request times out, on the store's monotonic clock. That is waitMs from
+	// now, or earlier if the request's deadline requires it.
 	WaitUntil(waitMs uint32) uint64
-	// Gone reports whether the router has disconnected.
+	// Gone reports whether the router that sent this request has disconnected.
 	Gone() bool
 }
 
-// Replica holds the Waits for the keys of one replica.
+// Replica holds the requests that wait for keys of one replica to change.
 type Replica struct {
 	worker *Worker
 	shard  ident.ShardID
 	host   Host
 	byKey  map[keySum][]*wait
-	begun  uint64 // counts the Waits, to number them
-	listed bool   // listed is set while this replica is in Worker.replicas.
+	begun  uint64 // begun counts the requests that have begun to wait here. It gives each request its serial number.
+	listed bool   // listed is true while this replica is in Worker.replicas, the list that is checked for timed-out requests.
 
-	// count is the number of Waits in byKey. The applier reads it.
+	// count is the number of waiting requests in byKey. It is atomic because the applier goroutine reads it, to skip
+	// reporting changed keys while no request waits.
 	count atomic.Int32
 }
 
@@ -47,23 +48,23 @@ type wait struct {
 	request Request // nil once the Wait is answered
 	ask     *kvpb.WaitRequest
 	key     keySum
-	number  uint64 // numbers the Waits in the order of their arrival
-	untilMs uint64 // when the Wait times out, by Config.Elapsed
+	number  uint64 // the request's serial number, in order of arrival
+	untilMs uint64 // when the request times out, on the store's monotonic clock
 	bytes   int64
 }
 
-// keySum is a hash of a key. Using it saves the applier from copying the keys of a batch.
+// keySum is a hash of a key. The applier reports changed keys by their hashes, so that it need not copy the keys.
 type keySum uint32
 
 func sumOf(key []byte) keySum { return keySum(crc32.ChecksumIEEE(key)) }
 
-// NewReplica returns the state for a replica that begins to run.
+// NewReplica returns an empty set of waiting requests for a replica that begins to run.
 func (w *Worker) NewReplica(shard ident.ShardID, host Host) *Replica {
 	return &Replica{worker: w, shard: shard, host: host}
 }
 
-// Begin registers a Wait request, or cancels an earlier Wait. The argument bytes is the memory that the request
-// takes.
+// Begin handles a router's request to wait until a key changes. The response is sent later, when the wait ends. If
+// the request has Cancel set, Begin ends an earlier wait instead. "bytes" is the request's size in memory.
 func (r *Replica) Begin(request Request, ask *kvpb.WaitRequest, bytes int64) {
 	if ask.Cancel {
 		r.cancel(ask)
@@ -102,7 +103,8 @@ func (r *Replica) register(w *wait) {
 	}
 }
 
-// compareVersion answers a Wait whose key had changed before the Wait was registered.
+// compareVersion answers a newly registered Wait request if its key has already changed. The given response holds the
+// key's current version.
 func (r *Replica) compareVersion(w *wait, got *kvpb.Response) {
 	switch version := got.GetGet().GetVersion(); {
 	case w.request == nil:
@@ -113,8 +115,8 @@ func (r *Replica) compareVersion(w *wait, got *kvpb.Response) {
 	}
 }
 
-// Any reports whether a Wait is registered. The applier must call Any after committing a batch. If the result is
-// true, the applier must have the worker call Wake.
+// Any reports whether at least one request is waiting for a key to change. The applier must check this after it
+// commits each batch of writes. If the result is true, it must pass the changed keys to the worker, which calls Wake.
 func (r *Replica) Any() bool { return r.count.Load() > 0 }
 
 // Write is the change of one key. It keeps no reference to the key's bytes.
@@ -123,12 +125,14 @@ type Write struct {
 	version uint64
 }
 
-// WriteOf describes a change. The version is zero for a removal.
+// WriteOf describes the change of a key, so that Wake can answer the requests waiting for that key. Pass the key's
+// new version, or zero if the key was deleted.
 func WriteOf(key []byte, version uint64) Write { return Write{sumOf(key), version} }
 
-// Wake answers the Waits for the keys of a batch, whose writes are listed oldest first.
+// Wake answers the requests that wait for any of the written keys. The writes must be listed oldest first.
 func (r *Replica) Wake(writes []Write) {
-	// Go from the newest write to the oldest, so that a Wait learns the newest version of its key.
+	// A key may have been written several times, but each waiting request is answered only once. Start with the
+	// newest write, so that the answer has the newest version.
 	for _, write := range slices.Backward(writes) {
 		for _, w := range slices.Clone(r.byKey[write.key]) {
 			r.answer(w, response(true, write.version))
@@ -142,15 +146,15 @@ func (r *Replica) refuseAll(why *kvpb.ErrorDetail) {
 	}
 }
 
-// expire ends the Waits whose time is over or whose router has disconnected.
+// expire answers the waiting requests that have timed out, or whose router has disconnected.
 func (r *Replica) expire(nowMs uint64) {
 	for _, w := range r.matching(func(w *wait) bool { return w.untilMs <= nowMs || w.request.Gone() }) {
 		r.answer(w, response(false, 0))
 	}
 }
 
-// matching lists the Waits for which the callback returns true. They are sorted by arrival, because map order would
-// make simulated runs nondeterministic.
+// matching lists the waiting requests for which the callback returns true. It sorts them by arrival, because Go's
+// random map order would make simulations unrepeatable.
 func (r *Replica) matching(match func(*wait) bool) (found []*wait) {
 	for _, waits := range r.byKey {
 		for _, w := range waits {

@@ -10,31 +10,31 @@ import (
 )
 
 const (
-	// maxWaitMs bounds how long a Wait is held.
+	// maxWaitMs is the longest time that a request may wait for a key to change.
 	maxWaitMs = 30_000
-	// expiryTicks is the interval at which a worker looks at each Wait: half a second.
+	// expiryTicks is how often a worker checks its waiting requests for timeouts: every half second.
 	expiryTicks = 10
 )
 
-// Config describes the store.
+// Config is what the Service needs to know about its store.
 type Config struct {
 	Store ident.StoreID
-	// MaxBytes bounds the memory of all Waits.
+	// MaxBytes bounds the memory of all requests that wait for a key to change.
 	MaxBytes int64
 	// Elapsed is the store's monotonic clock, in milliseconds.
 	Elapsed func() uint64
 }
 
-// Service counts and bounds the Waits of all workers.
+// Service counts and limits the requests that wait for a key to change, across all workers of a store.
 type Service struct {
 	config       Config
 	count, bytes atomic.Int64
 }
 
-// New returns the service of a store.
+// New returns a Service with no waiting requests. All workers of a store share one Service.
 func New(c Config) *Service { return &Service{config: c} }
 
-// Count is the number of Waits that the store holds.
+// Count returns how many requests on this store are waiting for a key to change.
 func (s *Service) Count() int64 { return s.count.Load() }
 
 func (s *Service) checkRoom(shard ident.ShardID, bytes int64) *kvpb.ErrorDetail {
@@ -45,17 +45,20 @@ func (s *Service) checkRoom(shard ident.ShardID, bytes int64) *kvpb.ErrorDetail 
 	return nil
 }
 
-// Worker ends the Waits that no write answers, for the replicas of one worker of the store.
+// Worker tracks the requests that wait for a key to change, for the replicas of one worker of the store. It ends such
+// a request on a timeout, on a loss of leadership, or when the store stops.
 type Worker struct {
-	service  *Service
-	replicas []*Replica // the replicas that have had Waits since the last tick
+	service *Service
+	// replicas lists the replicas that have waiting requests. A replica stays listed until a tick finds it without
+	// any.
+	replicas []*Replica
 }
 
 // NewWorker returns the state for one worker of the store.
 func (s *Service) NewWorker() *Worker { return &Worker{service: s} }
 
-// Tick answers the Waits that have timed out, and refuses the Waits at replicas that no longer lead. The argument is
-// the worker's tick count.
+// Tick checks the requests that wait for a key to change. It answers those that have timed out. If a replica no
+// longer leads, Tick refuses all requests waiting there. The argument is the worker's tick count.
 func (w *Worker) Tick(ticks uint64) {
 	for _, r := range w.replicas {
 		if d := r.host.CheckLeader(); d != nil {

@@ -6,16 +6,17 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/stuckio"
 )
 
-// backgroundWatch lets the watchdog see the work that has no Step: flushes, compactions, snapshots and the copies of
-// splits. Such work may take any time, so it counts against the disk only while the kernel shows one of its system
-// calls as stuck. The watchdog's loop owns the backgroundWatch.
+// backgroundWatch detects hangs in disk work that does not report its progress to the watchdog: flushes, compactions,
+// snapshots and copying for splits. Such work may take arbitrarily long on a healthy disk, so its duration proves
+// nothing. Instead, backgroundWatch asks the kernel whether a single system call is stuck. The watchdog's goroutine
+// owns this type.
 type backgroundWatch struct {
 	detector *stuckio.Detector
 	checks   int
 }
 
-// sample finds the system call that has been stuck longest. It returns by how many checks the call has exceeded
-// backgroundAllowanceChecks, and a description of the call.
+// sample finds the system call that has been stuck longest. It returns the call's age, counted in watchdog checks,
+// and a description. Background work is allowed extra time, so backgroundAllowanceChecks is subtracted from the age.
 func (b *backgroundWatch) sample() (age int64, doing string) {
 	wait := b.detector.Check()
 	if b.checks%backgroundScanChecks == 0 {

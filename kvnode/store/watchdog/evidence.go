@@ -6,21 +6,24 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
-// diskEvidence derives two disk states from the durations of running steps: the verdict, on which this store acts,
-// and the warning, which it sends to other stores. All times are numbers of watchdog checks.
+// diskEvidence rates the disk as good, slow or hung, based on how long disk operations take. It measures time by
+// counting the watchdog's periodic checks.
 //
-// Invariant: the warning is never better than the verdict.
+// It keeps two ratings. The verdict guides this store's own decisions. The warning is sent to other stores, and is
+// always at least as bad as the verdict.
 type diskEvidence struct {
 	verdict, warning fadingState
-	// streak counts the checks for which slow writes have followed each other. The field gapLeft counts down after
-	// each slow write, and the streak ends at zero.
+	// streak is how long the current series of slow writes has lasted, in watchdog checks. The series ends unless
+	// another slow write is seen within gapLeft checks.
 	streak, gapLeft int
 }
 
-// fadingState holds for how much longer a disk counts as slow and as hung.
+// fadingState is a rating of the disk that returns to good over time. The disk counts as hung for the next hungLeft
+// watchdog checks, and as slow for the next slowLeft checks.
 type fadingState struct{ slowLeft, hungLeft int }
 
-// add takes the result of one watchdog check: for each Kind, the age of the oldest step that is still running.
+// add updates the disk's ratings with the result of one watchdog check. ages[k] is the age of the oldest unfinished
+// operation of Kind k, counted in checks.
 func (e *diskEvidence) add(ages [kinds]int64) {
 	e.verdict.fade()
 	e.warning.fade()
@@ -43,8 +46,9 @@ func (e *diskEvidence) add(ages [kinds]int64) {
 	if longest >= hungWarningChecks {
 		e.warning = fadingState{slowLeft: slowWarningLasts, hungLeft: max(e.warning.hungLeft, hungWarningLasts)}
 	}
-	// A read may hang because of the request rather than the disk. So warn the other stores for longer: if the
-	// retried request hangs at the next leader too, that leader must not be deposed as well.
+	// If a read hangs, tell the other stores for longer than usual that this disk is hung. The read itself may be the
+	// cause. The leadership then moves away, and the retried read hangs the new leader too. Without the longer
+	// warning, that leader would hand the leadership straight back.
 	if ages[Read] >= hungChecks {
 		e.warning.hungLeft = slowVerdictLasts
 	}

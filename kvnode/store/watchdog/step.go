@@ -2,18 +2,20 @@ package watchdog
 
 import "sync/atomic"
 
-// Step shows the watchdog whether a loop makes progress. Marking a step reads no clock, so it is cheap.
+// Step shows the watchdog whether a loop makes progress. The loop calls Begin and End around each step, a piece of
+// work that may use the disk. These calls read no clock, so they are cheap.
 type Step struct {
-	// number is odd during a step, and differs for each step.
+	// number changes with each new piece of work. An odd value means that the loop is working. An even value means
+	// that it is idle.
 	number atomic.Uint64
-	// ageChecks is the number of watchdog checks for which the current step has lasted.
+	// ageChecks is how long the loop has been busy with its current piece of work, counted in watchdog checks.
 	ageChecks atomic.Int64
 }
 
-// Begin starts a step. It also ends the previous step, if that is still running.
+// Begin tells the watchdog that the loop starts a new piece of work. This implies that the previous piece has ended.
 func (s *Step) Begin() { s.number.Store((s.number.Load() + 2) | 1) }
 
-// Advance shows progress within a long step. The receiver may be nil.
+// Advance tells the watchdog that a long piece of work is still making progress. It does nothing if s is nil.
 func (s *Step) Advance() {
 	if s != nil {
 		s.number.Add(2)
@@ -23,20 +25,25 @@ func (s *Step) Advance() {
 // End marks the loop as idle.
 func (s *Step) End() { s.number.Store(s.number.Load() &^ 1) }
 
-// Hangs reports whether the present step has taken so long that the disk counts as hung. Any goroutine may call it.
+// Hangs reports whether the loop's current piece of work has taken so long that the disk counts as hung. Any
+// goroutine may call it.
 func (s *Step) Hangs() bool { return s.ageChecks.Load() >= hungChecks }
 
-// Kind says what a slow step proves about the disk. Steps of all kinds can hang.
+// Kind is the type of work that a watched loop does. It decides whether short delays in that work count as signs of a
+// slow disk. A very long delay counts as a hung disk for every Kind.
 type Kind int
 
 const (
-	// Mixed steps use both the CPU and the disk, so a slow step does not prove that the disk is slow.
+	// Mixed marks work that uses both the CPU and the disk. If such work is slow, the disk may not be the cause.
 	Mixed Kind = iota
-	// Read steps also use the CPU, like Mixed steps. They usually run only on leaders.
+	// Read marks the work of serving reads, which usually only leaders do. Reads also use the CPU, so the disk may
+	// not be the cause of a slow read.
 	Read
-	// BackgroundWrite steps delay no client. If they are slow, the store only warns the other stores.
+	// BackgroundWrite marks disk writes that no client waits for. If they are slow, the store warns the other stores,
+	// but keeps its leaderships.
 	BackgroundWrite
-	// ForegroundWrite steps delay clients. If they are slow, the store itself may treat its disk as slow.
+	// ForegroundWrite marks disk writes that clients wait for. If they keep being slow, the store rates its disk as
+	// slow.
 	ForegroundWrite
 	kinds
 )

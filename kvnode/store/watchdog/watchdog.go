@@ -21,25 +21,28 @@ const (
 	Hung = peerpb.DiskState_DISK_STATE_HUNG
 )
 
-// Config describes the store.
+// Config is what a Watchdog needs from its store.
 type Config struct {
-	// Dirs hold the files whose stuck system calls count against the disk.
+	// Dirs are the directories to watch. A stuck system call on a file in them is a sign that the disk hangs.
 	Dirs []string
-	// RetryRequests makes the routers send their open requests again. It runs on the watchdog's goroutine.
+	// RetryRequests is called when the disk hangs. It makes the routers resend their unanswered requests, which would
+	// otherwise wait here until their deadlines. It runs on the watchdog's goroutine.
 	RetryRequests func()
 	Metrics       prometheus.Registerer
 }
 
-// Watchdog judges one store's disk. Register all steps, and then call Run or Check on one goroutine.
-// Any goroutine may call the other methods.
+// Watchdog detects that a store's disk is slow or hangs. Register all loops with the Watch methods, and then call Run
+// or Check on one goroutine. Any goroutine may call the other methods.
 type Watchdog struct {
 	retryRequests func()
 	workers       []*Step
 
 	status atomic.Pointer[diskStatus]
-	// outclassed is set while most of the other stores have better disks.
+	// outclassed is true while most other stores report a healthier disk than this store has. The health report then
+	// blames slow writes on this disk alone.
 	outclassed atomic.Bool
-	// retryDue asks the next check to call Config.RetryRequests.
+	// Requests may be stuck behind a hung disk, so routers must resend them to another leader. retryDue tells the
+	// watchdog to trigger that at its next check.
 	retryDue      atomic.Bool
 	longestChecks atomic.Int64
 	hangs         prometheus.Counter
@@ -50,10 +53,10 @@ type Watchdog struct {
 	evidence   diskEvidence
 }
 
-// diskStatus is the result of a check; immutable.
+// diskStatus is the state of the disk as one watchdog check has found it. It is immutable.
 type diskStatus struct {
 	verdict, warning peerpb.DiskState
-	// doing names the step that last hung.
+	// doing describes the work that last hung, for example "a read".
 	doing string
 }
 
@@ -61,10 +64,10 @@ type watchedLoop struct {
 	step  *Step
 	kind  func() Kind
 	doing string
-	seen  uint64 // the step's number at the last check
+	seen  uint64 // step.number at the last check; a change shows progress
 }
 
-// New returns a watchdog without steps, and registers its metrics.
+// New returns a watchdog that watches no loop yet, and registers its metrics.
 func New(c Config) *Watchdog {
 	d := &Watchdog{retryRequests: c.RetryRequests, background: backgroundWatch{detector: stuckio.New(c.Dirs...)}}
 	d.status.Store(&diskStatus{})
@@ -72,20 +75,20 @@ func New(c Config) *Watchdog {
 	return d
 }
 
-// Watch registers the step of a loop. The argument doing names the loop's work in a health problem, for example "a
-// read".
+// Watch makes the watchdog monitor a loop, which reports its progress through the given Step. The last argument names
+// the loop's work in health messages, for example "a read".
 func (d *Watchdog) Watch(step *Step, kind Kind, doing string) {
 	d.WatchVarying(step, func() Kind { return kind }, doing)
 }
 
-// WatchVarying is like Watch, for a step whose kind can change. Each check calls the given function, which must not
-// block.
+// WatchVarying is like Watch, for a loop whose Kind of work can change. Each check gets the current Kind from the
+// given function, which must not block.
 func (d *Watchdog) WatchVarying(step *Step, kind func() Kind, doing string) {
 	d.loops = append(d.loops, watchedLoop{step: step, kind: kind, doing: doing})
 }
 
-// WatchWorker is Watch for a loop that runs Raft. When such a step begins to hang, the watchdog calls
-// Config.RetryRequests, because the loop can neither answer its requests nor call RequestRetry.
+// WatchWorker is like Watch, for a loop that runs Raft. If that loop hangs, it can neither answer its requests nor
+// ask the routers to resend them. So the watchdog then calls Config.RetryRequests on its behalf.
 func (d *Watchdog) WatchWorker(step *Step, doing string) {
 	d.Watch(step, Mixed, doing)
 	d.workers = append(d.workers, step)
@@ -115,7 +118,7 @@ func (d *Watchdog) Run(ctx context.Context) {
 	}
 }
 
-// Check samples all steps once, and updates the results of Verdict and Warning.
+// Check looks once at the progress of all watched loops, and updates the results of Verdict and Warning.
 func (d *Watchdog) Check() {
 	before := d.status.Load()
 	next := *before
@@ -147,7 +150,8 @@ func (d *Watchdog) Check() {
 	d.retryCaughtRequests()
 }
 
-// sample returns the age of the loop's step, in checks.
+// sample is called at each watchdog check. It returns the age of the loop's current piece of work, counted in checks.
+// An idle loop has age zero.
 func (l *watchedLoop) sample() int64 {
 	number := l.step.number.Load()
 	if number&1 == 1 && number == l.seen {
@@ -158,7 +162,9 @@ func (l *watchedLoop) sample() int64 {
 	return 0
 }
 
-// retryCaughtRequests has the routers repeat their open requests, once the store has begun to refuse new ones.
+// retryCaughtRequests makes the routers resend requests that are stuck behind a hung disk. It does so if a worker has
+// just hung, or if RequestRetry was called. The store refuses new requests while its disk hangs, so the resent
+// requests cannot get stuck here again.
 func (d *Watchdog) retryCaughtRequests() {
 	due := d.retryDue.Swap(false)
 	for _, step := range d.workers {
@@ -169,20 +175,22 @@ func (d *Watchdog) retryCaughtRequests() {
 	}
 }
 
-// RequestRetry makes the next check call Config.RetryRequests.
+// RequestRetry makes the routers resend their unanswered requests, which may be stuck behind this store's disk. It
+// only sets a flag. The watchdog calls Config.RetryRequests at its next check.
 func (d *Watchdog) RequestRetry() { d.retryDue.Store(true) }
 
-// SetOutclassed records whether most stores have better disks than this store. That determines which kind of problem
-// the method Problem reports for a slow disk.
+// SetOutclassed records whether most stores have better disks than this store. If so, Watchdog.Problem blames slow
+// writes on this store's disk. Otherwise it advises checking the disks of all stores.
 func (d *Watchdog) SetOutclassed(outclassed bool) { d.outclassed.Store(outclassed) }
 
 // Warning is the state of the disk that the store announces to the others.
 func (d *Watchdog) Warning() peerpb.DiskState { return d.status.Load().warning }
 
-// Verdict is the state of the disk on which the store itself acts.
+// Verdict returns whether the disk is good, slow or hung. The store bases its own decisions on this result, whereas
+// other stores are told the result of Warning.
 func (d *Watchdog) Verdict() peerpb.DiskState { return d.status.Load().verdict }
 
-// WorkerIsBlocked reports whether a step that was registered with WatchWorker has lasted for a second.
+// WorkerIsBlocked reports whether a loop that runs Raft has made no progress for a second.
 func (d *Watchdog) WorkerIsBlocked() bool {
 	for _, step := range d.workers {
 		if step.ageChecks.Load() >= hungWarningChecks {
@@ -207,7 +215,9 @@ func (d *Watchdog) Problem() *pdpb.StoreProblem {
 			Kind: pdpb.ProblemDiskSlow, Todo: todo,
 			What: fmt.Sprintf("its disk has been far slower than those of the other stores in the last %v, so it avoids leading", slowVerdictLasts*interval),
 		}
-	case status.verdict == Slow: // transactions can time out, so the cluster must not look healthy
+	// Report a problem even if the other stores' disks are no better, because slow disks can make transactions time
+	// out.
+	case status.verdict == Slow:
 		return &pdpb.StoreProblem{
 			Kind: pdpb.ProblemWritesSlow, Todo: "check the disks of all stores (iostat), write less, or add a store",
 			What: fmt.Sprintf("its disk has been slow in the last %v, and too few stores have a better one to take over", slowVerdictLasts*interval),

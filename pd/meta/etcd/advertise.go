@@ -38,10 +38,12 @@ func wildcardURL(m *etcdserverpb.Member) string {
 	return m.PeerURLs[i]
 }
 
-// fixPeerURL brings the URL that etcd has stored for this member in line with the configuration.
+// fixPeerURL updates this member's URL in etcd's list of members to match the configuration, for example from http to
+// https.
 //
-// This lets members turn TLS on one at a time. A member that has restarted with TLS can still dial the members
-// without TLS. The connections that it opens carry Raft's messages in both directions, so it can commit its new URL.
+// This lets members turn TLS on one at a time. Until the update, the others cannot dial a member that has restarted
+// with TLS. But that member can dial them, and its connections carry Raft messages both ways, so it can commit the
+// update.
 func (s *Server) fixPeerURL(c Config) (err error) {
 	for range peerURLAttempts {
 		ctx, cancel := context.WithTimeout(s.client.Ctx(), peerURLTimeout)
@@ -67,7 +69,8 @@ func (s *Server) updatePeerURL(ctx context.Context, c Config) error {
 	}
 	for _, m := range list.Members {
 		urls := c.peerURLs(m)
-		// This member may have moved, and the others must not call its former address.
+		// This member may have moved to a new address. Replace the stored address with the current one, but only if
+		// there are no other members, or if --initial-cluster lists the current address too.
 		if len(list.Members) == 1 || c.listsOwnAddr() {
 			urls = []string{s.etcd.Config().AdvertisePeerUrls[0].String()}
 		}
@@ -82,15 +85,15 @@ func (s *Server) updatePeerURL(ctx context.Context, c Config) error {
 	return nil
 }
 
-// listsOwnAddr reports whether --initial-cluster names several members, and gives this member the address that it
-// advertises.
+// listsOwnAddr reports whether this member's entry in --initial-cluster matches the address that the member
+// advertises. It is false if the list has no other member.
 func (c Config) listsOwnAddr() bool {
 	listed, _ := c.members() // after an error the list is empty, and Start reports the error
 	return len(listed) > 1 && c.listedAddr(listed) == c.advertised(c.PeerAddr)
 }
 
-// peerURLs returns a member's peer URLs with the configured scheme. It also replaces a wildcard host that an older
-// release has advertised. Such a host is harmless only while etcd has a single member.
+// peerURLs returns a member's peer URLs with the configured scheme, http or https. It also replaces a wildcard host
+// such as 0.0.0.0, which an older release may have advertised. Other members cannot dial such a host.
 func (c Config) peerURLs(m *etcdserverpb.Member) []string {
 	if self := c.advertised(c.PeerAddr); wildcardURL(m) != "" && self != c.PeerAddr {
 		return []string{c.url(self)}
@@ -103,8 +106,9 @@ func (c Config) peerURLs(m *etcdserverpb.Member) []string {
 	return slices.Compact(urls)
 }
 
-// explainSchemes logs the remedy if this member's TLS setting has changed. It is called when the member has found no
-// quorum.
+// explainSchemes logs a hint when a starting etcd member finds no quorum. It looks up the member's own URL in etcd's
+// list of members. If the scheme (http or https) differs from the configuration, TLS was turned on or off since the
+// last start. The hint names this cause and the remedy.
 func (s *Server) explainSchemes(c Config) {
 	self := s.etcd.Server.Cluster().Member(s.etcd.Server.MemberID())
 	if self == nil || hasScheme(self.PeerURLs, c.url("")) {

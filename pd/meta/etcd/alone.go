@@ -10,19 +10,21 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// aloneName is the marker file that records that --alone was applied. That flag permanently drops all other members
-// and their writes. The marker keeps a restart with the same command line from dropping members that have joined
-// since.
+// The flag --alone permanently drops all other etcd members, and any writes that only they have. aloneName is a
+// marker file that is written once the flag has taken effect. Later starts then ignore the flag. Otherwise a restart
+// with the same command line would drop the members that have joined since.
 const aloneName = "alone"
 
-// dropsOthers reports whether this start must remove all other members. That is the case if --alone is set, and has
-// not been applied since the last start without the flag.
+// dropsOthers reports whether etcd must remove all other members as it starts, because --alone is set. The flag works
+// only once: a marker file makes later starts ignore it. A start without the flag deletes the marker.
 func (c Config) dropsOthers() (bool, error) {
 	mark := filepath.Join(c.Dir, aloneName)
 	if !c.Alone {
 		err := os.Remove(mark)
 		if err == nil || errors.Is(err, fs.ErrNotExist) {
-			err = durable.SyncDir(c.Dir) // If a power failure brought the marker back, the next --alone would be ignored.
+			// Sync the removal. If a power failure brought the file back, the next --alone would be ignored as
+			// already applied.
+			err = durable.SyncDir(c.Dir)
 		}
 		if err != nil {
 			return false, fmt.Errorf("remove the --alone marker: %w", err)
@@ -40,8 +42,8 @@ func (c Config) dropsOthers() (bool, error) {
 	return false, err
 }
 
-// noteAlone writes the marker file that records that --alone was applied. Call it only once the member serves,
-// because the removal of the other members is committed by then.
+// noteAlone writes a marker file to record that --alone has removed the other etcd members. Call it only once this
+// member serves, because only then is the removal sure to be committed.
 func (s *Server) noteAlone(dir string) error {
 	mark, err := os.OpenFile(filepath.Join(dir, aloneName), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// Errors of the data directory. etcd itself would block on a directory in use and panic on a
-// full disk.
+// These errors come from checking the data directory before etcd starts. Without the checks, etcd would hang if the
+// directory is in use, and panic if the disk is full.
 var (
 	ErrInUse    = errors.New("the directory of the placement driver is in use")
 	ErrDiskFull = errors.New("the disk is full")
@@ -45,8 +45,8 @@ func lockDir(dir string) (*os.File, error) {
 }
 
 // syncFileNames syncs the directory entries of the log and the database that etcd creates at its first start. etcd
-// itself syncs only the files' contents. If a power failure lost the log, etcd would begin a new log under the old
-// database.
+// itself syncs only the files' contents. A power failure could otherwise lose the log file, and etcd would restart
+// with an empty log that does not match its database.
 func syncFileNames(dir string) error {
 	if err := errors.Join(durable.SyncDir(datadir.ToWALDir(dir)), durable.SyncDir(datadir.ToSnapDir(dir))); err != nil {
 		return fmt.Errorf("persist the files of the embedded etcd: %w", err)
@@ -54,7 +54,7 @@ func syncFileNames(dir string) error {
 	return nil
 }
 
-// checkRoom checks for space for the log file that etcd preallocates at each start.
+// checkRoom fails if the disk has too little free space for the log file that etcd preallocates at each start.
 func checkRoom(dir string) error {
 	space, err := diskspace.Of(dir)
 	if err != nil {

@@ -20,29 +20,31 @@ import (
 	"go.uber.org/zap"
 )
 
-// willingHeader is an HTTP header in the answers to peers. Its value is "true" if the process is ready to bootstrap a
-// cluster.
+// willingHeader is the HTTP header with which a starting driver tells the other drivers whether it is ready to
+// bootstrap a new etcd cluster. Its value is "true" or "false".
 const willingHeader = "X-Miruvor-Bootstrap"
 
-// entry says how a member with an empty directory starts.
+// entry says how an etcd member with an empty data directory enters a cluster: by bootstrapping a new one, or by
+// joining a running one.
 type entry struct {
 	members []member
-	// existing is set if the member joins a running cluster that was bootstrapped with a different list of members.
+	// existing is set if the member joins a running cluster, instead of starting as one of the initial members. It
+	// corresponds to etcd's --initial-cluster-state=existing.
 	existing bool
 }
 
-// entrant decides whether a member with an empty directory bootstraps a cluster or joins one (R78).
+// entrant decides whether an etcd member with an empty directory bootstraps a new cluster or joins one (R78).
 //
-// The flags cannot tell a first start from a lost disk, and a wrong bootstrap cannot be undone. It writes a log under
-// a member ID that derives from the address. The process then either votes as a member whose earlier votes it has
-// forgotten, or never finds the others. The entrant therefore writes nothing until its peers have given one of three
-// answers:
+// The flags do not tell a first start from a start after the loss of a disk. Bootstrapping in the second case is a
+// mistake that cannot be undone. A bootstrap derives the member's ID from its address, so the process would either
+// reuse an ID whose votes it has forgotten, or never find the other members. The entrant therefore writes nothing
+// until its peers have given one of three answers:
 //
-//   - Their cluster has a member at this address that has never started. This process becomes that member.
-//   - They serve a cluster. This process joins with a new ID, in place of a dead member of its name.
-//   - A majority is empty too, and has found no cluster. This process bootstraps a new cluster.
+//   - Their cluster lists a member at this address that has never started. This process becomes that member.
+//   - They already run a cluster. This process joins with a new ID, and replaces any dead member of the same name.
+//   - A majority of the members have empty directories, and have found no cluster. This process bootstraps a new one.
 //
-// So that its peers can get the last answer too, the entrant answers at its peer address while it waits.
+// Peers with empty directories face the same decision, so the entrant answers their questions while it waits.
 type entrant struct {
 	config Config
 	listed []member
@@ -77,8 +79,8 @@ func (c Config) enter(ctx context.Context, listed []member) (entry, error) {
 	return found, err
 }
 
-// await retries the callback, whose success depends on the peers. It stops when the callback succeeds, or fails with
-// an error that only an administrator can fix.
+// await retries the callback while this member waits for the other etcd members. It returns when the callback
+// succeeds, when ctx ends, or on an error that only an administrator can fix.
 func (c Config) await(ctx context.Context, try func() error) error {
 	nextLog := time.Now().Add(quorumExpectedAfter)
 	for pause := firstEntryPause; ; pause = min(pause+firstEntryPause, maxEntryPause) {
@@ -101,7 +103,8 @@ func (c Config) await(ctx context.Context, try func() error) error {
 	}
 }
 
-// answerPeers serves the peer address until the returned function is called, which frees the address for etcd.
+// answerPeers listens on this member's peer address, and tells the other members whether this one is ready to
+// bootstrap a cluster. Call the returned function to free the address for etcd.
 func (e *entrant) answerPeers() (stop func(), err error) {
 	secure, err := e.config.TLS.ServerConfig()
 	if err != nil {
@@ -125,7 +128,8 @@ func (e *entrant) answerPeers() (stop func(), err error) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		_ = server.Serve(listener) // If serving fails, the peers report that this address does not answer.
+		// The error is ignored. If serving fails, the other members log that this address does not answer.
+		_ = server.Serve(listener)
 	}()
 	return func() {
 		_ = server.Close()
@@ -133,7 +137,8 @@ func (e *entrant) answerPeers() (stop func(), err error) {
 	}, nil
 }
 
-// try asks the peers once, and returns how the member should start. An error says what the member still waits for.
+// try asks the other etcd members for their state once, and decides whether this member bootstraps a cluster or joins
+// one. If it cannot decide yet, the error says why.
 func (e *entrant) try(ctx context.Context) (entry, error) {
 	c := e.config
 	answers := c.askPeers(ctx, e.listed)
@@ -157,9 +162,9 @@ func (e *entrant) try(ctx context.Context) (entry, error) {
 	return entry{members, true}, err
 }
 
-// checkMajority fails unless enough peers are ready to bootstrap. If a majority is ready but some peer is silent, it
-// first gives that peer time to answer. The silent peer may already serve a smaller cluster, which the others are
-// meant to join.
+// checkMajority fails unless enough peers are ready to bootstrap a new etcd cluster. If a majority is ready but some
+// peer is silent, it first gives that peer time to answer. The silent peer may already run a cluster, and the others
+// should then join it instead.
 func (e *entrant) checkMajority(answers []peerAnswer, now time.Time) error {
 	var missing []string
 	for _, a := range answers {
@@ -180,13 +185,15 @@ func (e *entrant) checkMajority(answers []peerAnswer, now time.Time) error {
 	return fmt.Errorf("no quorum of placement drivers answers: start those at %s, or correct --initial-cluster", strings.Join(missing, " and "))
 }
 
-// isVacant reports whether the member m is meant for this process and has never started. That happens if this process
-// is an initial member that starts late, or if it added m and then crashed.
+// isVacant reports whether m is an unused entry in etcd's list of members that this process may take. Such an entry
+// exists if the cluster was bootstrapped without this process, or if this process added itself and crashed before
+// starting etcd.
 func (e *entrant) isVacant(m *membership.Member) bool {
 	return len(m.ClientURLs) == 0 && e.config.hasPlaceOf(m, e.listed)
 }
 
-// hasPlaceOf reports whether m has this member's address, and has either this member's name or no name yet.
+// hasPlaceOf reports whether the etcd member m matches this driver's configuration. It must have the same address,
+// and either the same name or no name yet.
 func (c Config) hasPlaceOf(m *membership.Member, listed []member) bool {
 	return cmp.Or(m.Name, c.Name) == c.Name && slices.Contains(m.PeerURLs, c.url(c.listedAddr(listed)))
 }
@@ -214,22 +221,25 @@ func (e *entrant) takeVacancy(a peerAnswer) entry {
 
 var errNotListed = errors.New("--initial-cluster lists this placement driver at another address")
 
-// checkListed fails if this member's address in --initial-cluster does not lead to this process. The list is
-// then outdated, or copied from another cluster, and acting on it could remove the wrong member.
+// checkListed checks that this member's address in --initial-cluster really leads to this process. If not, the flag
+// is outdated or was copied from another cluster, and the member must not join. Joining replaces any member of the
+// same name, so it could remove the wrong member.
 func (c Config) checkListed(ctx context.Context, listed []member) error {
 	at, own := c.listedAddr(listed), c.advertised(c.PeerAddr)
 	if at == own {
 		return nil
 	}
-	// The listed address may be a host name, or translated by NAT. Accept it if a process that waits to enter a
-	// cluster answers there.
+	// The two addresses differ, but both may lead to this process, through DNS or NAT. To test that, send a request
+	// to the address in --initial-cluster. Accept an answer with willingHeader, which only a starting member such as
+	// this one sends.
 	if header, _, _ := c.get(ctx, c.url(at)); header.Get(willingHeader) != "" {
 		return nil
 	}
 	return fmt.Errorf("%w, %s: change its entry to %s=%s", errNotListed, at, c.Name, own)
 }
 
-// listedAddr returns the member's own address in a list from Config.members.
+// listedAddr returns this member's peer address according to --initial-cluster. The argument is the parsed value of
+// that flag.
 func (c Config) listedAddr(listed []member) string {
 	return listed[slices.IndexFunc(listed, func(m member) bool { return m.name == c.Name })].addr
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// Config says how the member runs.
+// Config configures the etcd member that is embedded in a placement driver.
 type Config struct {
 	// Name is the member's name, as used in the field InitialCluster.
 	Name string
@@ -34,7 +34,8 @@ type Config struct {
 	// ClientAddr and PeerAddr are the host:port addresses to listen on. This placement driver does not use the client
 	// port itself. Other drivers connect to that port when they join.
 	ClientAddr, PeerAddr string
-	// AdvertiseHost replaces a wildcard host in the advertised addresses.
+	// AdvertiseHost is the host that other members are told to dial if this member listens on a wildcard such as
+	// 0.0.0.0.
 	AdvertiseHost string
 	// InitialCluster lists all members as name=host:port, separated by commas. It is used only if the member has an
 	// empty directory or a new address. An empty list means that there are no other members.
@@ -42,18 +43,19 @@ type Config struct {
 	// Join lists the client addresses of running members. A new member joins them, and replaces a dead member that
 	// has the same name.
 	Join []string
-	// Alone removes all other members, which must be permanently lost. It takes effect only once: further starts
-	// ignore it until the member has been started without it.
+	// Alone makes this member the only one, by removing all others. Use it only if the others are lost for good. It
+	// takes effect at one start only. To use it again, first start the member once with Alone unset.
 	Alone bool
 	TLS   tlsconfig.Files
 	Log   *slog.Logger
-	// HoldsLease, if set, reports whether a process of the given name keeps a lease alive in a cluster. A live lease
-	// shows that a member is running, even if this machine cannot reach it.
+	// HoldsLease, if set, reports whether the named driver is still renewing its lease in etcd. That shows that the
+	// driver is running, even if this machine cannot reach it.
 	HoldsLease func(context.Context, *clientv3.Client, string) (bool, error)
 	// Waiting, if set, is called with the reason why Start has not returned yet.
 	Waiting func(cause error)
 
-	// grace lets tests shorten restartGrace.
+	// grace is how long to wait for a silent member that may be restarting. It defaults to restartGrace, and tests
+	// shorten it.
 	grace time.Duration
 }
 
@@ -86,7 +88,7 @@ func (c Config) members() ([]member, error) {
 
 type member struct{ name, addr string }
 
-// Server is a running member.
+// Server is a running etcd member, embedded in this process.
 type Server struct {
 	etcd   *embed.Etcd
 	client *clientv3.Client
@@ -124,7 +126,7 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		place.Close()
 		return nil, err
 	}
-	authorities, _ := c.TLS.Authorities() // etcd reports unreadable files
+	authorities, _ := c.TLS.Authorities() // The error is ignored, because etcd reports unreadable files when it starts.
 	e, err := c.start(ctx, log)
 	if err != nil {
 		place.Close()
@@ -139,7 +141,9 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	return s, nil
 }
 
-// finishStart does what has to wait until the member serves.
+// finishStart waits until the etcd member has a quorum, and then does the last steps of its start:
+//   - If --alone has just removed the other members, it writes a marker file so that later starts ignore the flag.
+//   - It updates this member's peer URL in etcd's list of members.
 func (s *Server) finishStart(c Config) {
 	late := time.AfterFunc(quorumExpectedAfter, func() { s.explainSchemes(c) })
 	defer late.Stop()
@@ -169,8 +173,8 @@ func (c Config) start(ctx context.Context, log logCore) (*embed.Etcd, error) {
 		return nil, err
 	}
 	if c.isNew() {
-		// Validate the configuration before joining. An added member counts for the quorum at once, so its start must
-		// not fail afterwards.
+		// Validate the configuration before joining the cluster. A new member counts towards the quorum as soon as it
+		// is added. If it then failed to start, the cluster could lose its quorum.
 		if err := conf.Validate(); err != nil {
 			return nil, fmt.Errorf("start etcd in %s: %w", c.Dir, err)
 		}
@@ -214,18 +218,22 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	conf.ListenPeerUrls = c.urls(c.PeerAddr)
 	conf.AdvertisePeerUrls = c.urls(c.advertised(c.PeerAddr))
 
-	// The data is small, and history older than an hour is not needed.
+	// Let etcd discard old revisions after an hour. The driver needs none that are older, and an hour's worth takes
+	// little space.
 	conf.AutoCompactionMode = embed.CompactorModePeriodic
 	conf.AutoCompactionRetention = "1h"
 
-	// The election timeout is five heartbeats, half of etcd's default. A short timeout works because members are
-	// close together. etcd's leader often dies together with the leading driver, and this timeout then adds to the
-	// driver's failover time.
+	// Halve etcd's default election timeout, to speed up failover. One process is often both etcd's leader and the
+	// leading driver. When it dies, etcd must elect a leader before the drivers can. The short timeout is safe
+	// because the network latency between members is low.
 	conf.TickMs, conf.ElectionMs = 100, 500
 
-	// etcd's strict check allows a change of members only if its peer connections count as active. A connection stays
-	// "inactive" if a dial to the peer's former IP address fails after the streams are up. etcd would then remove a
-	// member, and refuse its replacement for ever. Config.checkGrowth asks the members directly instead.
+	// Turn off etcd's own check that a membership change keeps the quorum. The driver does that check itself before
+	// it adds or removes a member.
+	//
+	// etcd's check is unreliable after a peer's IP address has changed. A slow dial to the old address can fail after
+	// the new connection is up, and etcd then counts the working peer as down. etcd would still let a member be
+	// removed, but would never accept its replacement.
 	conf.StrictReconfigCheck = false
 
 	conf.LogLevel = "warn"
@@ -233,7 +241,8 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 
 	if c.TLS.Enabled() {
 		conf.ClientTLSInfo, conf.PeerTLSInfo = c.tls(), c.tls()
-		// etcd's JSON gateway connects to its own port in a way that fails the role check.
+		// Turn off etcd's JSON gateway if node certificates are required. The gateway connects to etcd's own port,
+		// and that connection would fail the certificate check.
 		conf.EnableGRPCGateway = !c.TLS.RequireRole
 	}
 	return conf, nil
@@ -249,7 +258,8 @@ func (c Config) url(addr string) string {
 func (c Config) urls(addr string) []url.URL {
 	u, err := url.Parse(c.url(addr))
 	if err != nil {
-		// Pass the invalid address on. etcd's own validation reports it and names the field.
+		// If the address cannot be parsed, hand it to etcd anyway. etcd rejects it with an error that names the
+		// setting.
 		return []url.URL{{Host: addr}}
 	}
 	return []url.URL{*u}
@@ -258,8 +268,8 @@ func (c Config) urls(addr string) []url.URL {
 // Ready is closed once the member serves: it has found a quorum.
 func (s *Server) Ready() <-chan struct{} { return s.etcd.Server.ReadyNotify() }
 
-// HasLeader reports whether etcd has a leader. Without a quorum the leader steps down within
-// an election timeout.
+// HasLeader reports whether etcd has a leader. If etcd loses its quorum, the result turns false within an election
+// timeout.
 func (s *Server) HasLeader() bool { return s.etcd.Server.Leader() != 0 }
 
 // Members returns the names of all members. The name of a member that has never started is empty.
@@ -271,8 +281,8 @@ func (s *Server) Members() []string {
 	return names
 }
 
-// Failure waits until the member stops or fails, and returns the cause. It returns nil if ctx ends first. etcd gives
-// no error when the other members have removed this member, and the result is then errStopped.
+// Failure waits until the member stops or fails, and returns the cause. The cause is errStopped if etcd gives no
+// error, as when the other members have removed this one. Failure returns nil if ctx ends first.
 func (s *Server) Failure(ctx context.Context) error {
 	select {
 	case err, ok := <-s.etcd.Err():

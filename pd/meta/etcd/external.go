@@ -8,9 +8,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Monitor logs a warning if an external etcd is at risk of becoming read-only. It checks at once, and then
-// periodically until ctx ends. It does not compact that etcd, because a compaction would also remove the history of
-// other applications.
+// Monitor logs a warning if an external etcd may fill up, which would make it read-only. It checks at once, and then
+// periodically until ctx ends. It does not free space by compacting, because other applications may share that etcd
+// and need its old revisions.
 func Monitor(ctx context.Context, client *clientv3.Client, log *slog.Logger) {
 	for ctx.Err() == nil {
 		for _, endpoint := range client.Endpoints() {
@@ -26,7 +26,8 @@ func Monitor(ctx context.Context, client *clientv3.Client, log *slog.Logger) {
 }
 
 // Inspect describes why a member of an external etcd may become read-only, and the remedy. It returns "" if there is
-// no such risk. It also returns "" if the member does not answer, because /readyz reports that.
+// no such risk. It also returns "" if the member does not answer, because the driver's /readyz already reports an
+// unreachable etcd.
 func Inspect(ctx context.Context, client *clientv3.Client, endpoint string, maxRevisions int64) string {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -38,10 +39,10 @@ func Inspect(ctx context.Context, client *clientv3.Client, endpoint string, maxR
 	if quota == 0 {
 		quota = defaultQuotaBytes
 	}
-	if quota > 0 && status.DbSize > quota/5*4 { // a negative quota means none
+	if quota > 0 && status.DbSize > quota/5*4 { // a negative quota means no limit
 		return "the external etcd has used over 80% of its quota, at which it becomes read-only: run etcdctl compact, defrag and alarm disarm"
 	}
-	// Any key can be read at revision 1 until the first compaction.
+	// If a read at revision 1 succeeds, this etcd has never been compacted.
 	if _, err := client.Get(ctx, "/", clientv3.WithRev(1)); err == nil && status.Header.Revision > maxRevisions {
 		return "the external etcd has never been compacted and becomes read-only when it is full: start it with --auto-compaction-retention=1h"
 	}

@@ -18,14 +18,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// ErrTaken means that the member to be replaced is running.
+// ErrTaken means that this driver cannot join etcd, because a running member already has its name.
 var ErrTaken = errors.New("the name is in use")
 
-// join adds this member to the cluster at the given endpoints, and returns all members. It replaces a member of the
-// same name. The data directory must be empty.
+// join adds this process to the etcd cluster at the given endpoints, and returns all members. If a stopped member has
+// the same name, join removes that member first. The data directory must be empty.
 //
-// If this process has crashed between adding the member and starting it, etcd already lists the member, with its
-// address and no name.
+// The process may have crashed earlier, after joining but before starting etcd. The cluster then already lists its
+// address, without a name, and join reuses that entry.
 func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (members []member, err error) {
 	client, err := Dial(endpoints, c.TLS, c.Log)
 	if err != nil {
@@ -52,8 +52,9 @@ func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (
 		}
 	}
 	added := slices.ContainsFunc(all, func(m *etcdserverpb.Member) bool { return isAdded(m, self) })
-	// A replacement needs no check of the quorum: a majority without the former member has just answered the request
-	// for the list.
+	// If a dead member has this process's name, remove it to make way. That is safe: MemberList needs a quorum, and
+	// has just succeeded without that member. If the name is new, the cluster will grow, so check that it will still
+	// have a quorum.
 	if i := slices.IndexFunc(all, func(m *etcdserverpb.Member) bool { return m.Name == c.Name }); i >= 0 {
 		all, err = c.remove(ctx, client, list.Header.ClusterId, all[i])
 	} else if !added {
@@ -83,13 +84,16 @@ func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (
 	return members, nil
 }
 
-// isAdded reports whether a member was added with the given URL and has not started yet. Such a member has no name.
-// That tells it apart from the member being replaced, which may have the same URL.
+// isAdded reports whether m was added to the cluster with the given URL, and has not started yet. etcd lists a member
+// without a name until it starts. Comparing the URL is not enough, because the member being replaced may have the
+// same URL.
 func isAdded(m *etcdserverpb.Member, url string) bool {
 	return m.Name == "" && slices.Contains(m.PeerURLs, url)
 }
 
-// remove removes the former member that has this process's name, unless that member is running.
+// A joining driver replaces the etcd member that has the same name, for example after the loss of a disk. remove
+// takes that old member out of the cluster, and returns the remaining members. It fails if the old member is still
+// running.
 func (c Config) remove(ctx context.Context, client *clientv3.Client, cluster uint64, old *etcdserverpb.Member) ([]*etcdserverpb.Member, error) {
 	if err := c.checkDead(ctx, client, cluster, old); err != nil {
 		return nil, err
@@ -102,8 +106,9 @@ func (c Config) remove(ctx context.Context, client *clientv3.Client, cluster uin
 	return resp.Members, nil
 }
 
-// checkDead returns ErrTaken if the member to be replaced answers, or keeps its lease alive. A silent member at
-// another address than this process may only be restarting, so checkDead first gives it time to return.
+// checkDead checks that the member which this process wants to replace is not running. It returns ErrTaken if the old
+// member answers, or keeps renewing its etcd lease. A silent member may only be restarting, so checkDead waits a
+// while for it, unless this process has taken its address.
 func (c Config) checkDead(ctx context.Context, client *clientv3.Client, cluster uint64, old *etcdserverpb.Member) (err error) {
 	addr := firstAddr(old.PeerURLs)
 	taken := fmt.Errorf("%w: %s is running at %s: stop it first, or choose another --name", ErrTaken, c.Name, addr)
@@ -131,9 +136,10 @@ func (c Config) checkDead(ctx context.Context, client *clientv3.Client, cluster 
 	}
 }
 
-// checkGrowth fails if adding a member would make the quorum depend on that member before it has started. Two cases
-// are not checked. An even number of members needs no larger majority afterwards, and a single member has no other
-// way to grow.
+// A new etcd member can raise the size of the quorum before it has started. checkGrowth fails if the running members
+// are too few for that larger quorum. It skips the check in two cases:
+//   - The number of members is even, so one more does not enlarge the quorum.
+//   - There is only one member. The check would always fail, and the cluster could never grow.
 func (c Config) checkGrowth(ctx context.Context, members []*etcdserverpb.Member) error {
 	if len(members)%2 == 0 || len(members) == 1 {
 		return nil
@@ -190,12 +196,13 @@ func (c Config) add(ctx context.Context, client *clientv3.Client, self string) (
 	}
 }
 
-// awaitListing waits until the member m has applied the addition of this process. A starting etcd asks an arbitrary
-// member for the list of members, and exits if it does not find itself there. A member that is down gives no list,
-// and need not be waited for.
+// awaitListing waits until the etcd member m knows that this process has joined. When our etcd starts, it fetches the
+// list of members from any one member. It exits if it is missing from that list, so every list must be up to date.
+//
+// There is no need to wait if m is unreachable, because our etcd will then ask another member.
 func (c Config) awaitListing(ctx context.Context, m *etcdserverpb.Member, self string) {
 	if len(m.ClientURLs) == 0 {
-		return // that member has never started
+		return // a member without client URLs has never started
 	}
 	client, err := Dial(m.ClientURLs, c.TLS, c.Log)
 	if err != nil {
@@ -207,8 +214,8 @@ func (c Config) awaitListing(ctx context.Context, m *etcdserverpb.Member, self s
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
 	for {
-		// Use a serializable read. A linearizable one needs a quorum, which may already depend on the member that has
-		// not started yet.
+		// Read m's local list of members, which needs no quorum. The cluster may have no quorum until this process
+		// has started its own member.
 		list, err := client.MemberList(ctx, clientv3.WithSerializable())
 		if err != nil || slices.ContainsFunc(list.Members, func(m *etcdserverpb.Member) bool { return isAdded(m, self) }) {
 			return

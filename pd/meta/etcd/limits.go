@@ -2,55 +2,57 @@ package etcd
 
 import "time"
 
-// For advertise.go.
+// Limits for updating the address that etcd stores for this member (advertise.go).
 const (
-	// peerURLTimeout bounds one attempt to change the peer URL. etcd drops the change during an
-	// election or another change of members.
+	// A member updates its peer URL in etcd when its address or TLS setting has changed. peerURLTimeout limits one
+	// attempt at that update. Several attempts may be needed, because etcd silently drops the request during an
+	// election or another membership change.
 	peerURLTimeout  = 5 * time.Second
 	peerURLAttempts = 12
 )
 
-// For entry.go.
+// Timing for a member that starts with an empty directory and waits for the others (entry.go).
 const (
-	// The pause between two questions to the peers grows from firstEntryPause to maxEntryPause.
+	// A starting member polls the other members until it can bootstrap or join a cluster. The pause between two polls
+	// grows from firstEntryPause to maxEntryPause.
 	firstEntryPause  = 20 * time.Millisecond
 	maxEntryPause    = 500 * time.Millisecond
 	entryLogInterval = time.Minute
-	// restartGrace is how long a silent member is assumed to be restarting. A new process waits this long before it
-	// bootstraps a cluster without that member, or replaces that member from another address. A dead driver's lease
-	// lasts about as long.
+	// restartGrace is how long a starting driver waits for a silent etcd member, which may only be restarting. After
+	// that, the driver may bootstrap a cluster without the member, or replace it. The value is about the time that a
+	// dead driver's etcd lease takes to expire.
 	restartGrace = 5 * time.Second
 )
 
-// For etcd.go.
+// Timing of the embedded etcd's start (etcd.go).
 const (
-	// quorumExpectedAfter is the time within which a starting member should have found the other running members. It
-	// allows for one retry: etcd repeats a member's first request after 6 s.
+	// quorumExpectedAfter is how long a starting member may wait for the others before it logs a problem. The time
+	// allows for one lost request, which etcd repeats after 6 s.
 	quorumExpectedAfter = 10 * time.Second
 )
 
-// For external.go.
+// Limits for warning that an external etcd may fill up (external.go).
 const (
 	inspectEvery = 10 * time.Minute
-	// longHistory is the number of revisions at which an etcd should have been
-	// compacted at least once.
+	// An external etcd fills up if its history is never compacted. The driver warns about such an etcd once it has
+	// more than longHistory revisions.
 	longHistory = 10_000
-	// defaultQuotaBytes is the quota assumed for an etcd that reports none. Releases before 3.6 do not report their
-	// quota.
+	// defaultQuotaBytes is the assumed limit on the size of etcd's database. It is used if etcd does not report its
+	// limit, as with releases before 3.6.
 	defaultQuotaBytes = 2 << 30
 )
 
-// For join.go.
+// Timeouts for joining a running etcd cluster (join.go).
 const (
-	// joinTimeout bounds the whole attempt to join a cluster. The constant aliveTimeout bounds the check whether one
-	// member answers.
+	// joinTimeout bounds the whole attempt to join a cluster, and aliveTimeout bounds the wait for one member's
+	// answer.
 	joinTimeout  = 25 * time.Second
 	aliveTimeout = 5 * time.Second
 )
 
-// For peers.go.
+// Limits on HTTP requests to other etcd members (peers.go).
 const (
-	// askTimeout bounds a connection, its handshake and one request.
+	// askTimeout bounds one HTTP request to another member, including the dial and the TLS handshake.
 	askTimeout     = 3 * time.Second
 	maxAnswerBytes = 1 << 20
 )

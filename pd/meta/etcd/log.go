@@ -10,7 +10,8 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// logCore passes etcd's log on to ours. Only warnings and errors pass, because etcd is verbose at the info level.
+// logCore forwards etcd's log messages to the driver's logger. It forwards only warnings and errors, because etcd is
+// verbose at the info level.
 type logCore struct {
 	log *slog.Logger
 	// quiet suppresses all messages. It is set when the member is being closed, because etcd then reports each closed
@@ -20,8 +21,8 @@ type logCore struct {
 
 func newLogCore(log *slog.Logger) logCore { return logCore{log, new(atomic.Bool)} }
 
-// ignoredWarnings are prefixes of warnings that do not apply: we use neither etcd's users nor
-// a separate gRPC port.
+// ignoredWarnings lists, by prefix, the warnings of etcd that are not logged. They are irrelevant, because the driver
+// uses neither etcd's user accounts nor a separate gRPC port.
 var ignoredWarnings = []string{
 	"simple token is not cryptographically signed",
 	"Running http and grpc server on single port",

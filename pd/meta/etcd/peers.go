@@ -14,19 +14,21 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 )
 
-// peerAnswer is what the process at a peer address has said. etcd answers there even without a quorum.
+// peerAnswer is another driver's answer to the question of which etcd cluster it belongs to. The question goes to
+// etcd's peer address, where etcd answers even without a quorum.
 type peerAnswer struct {
 	addr string
-	// The fields cluster and members are set only if the process is a member of an etcd cluster.
+	// These fields hold the ID and the members of the etcd cluster to which the answering process belongs, if any.
 	cluster string
 	members []*membership.Member
-	// willing says that the process has an empty directory, and has found no cluster.
+	// willing is set if the answering process is ready to bootstrap a new cluster: its directory is empty, and it has
+	// found no cluster to join.
 	willing bool
 	// err is the reason why the answer has no list of members.
 	err error
 }
 
-// askPeers asks all other listed members, concurrently, which etcd cluster they belong to.
+// askPeers asks all other members in the given list, concurrently, which etcd cluster they belong to.
 func (c Config) askPeers(ctx context.Context, listed []member) []peerAnswer {
 	others := slices.DeleteFunc(slices.Clone(listed), func(m member) bool { return m.name == c.Name })
 	answers := make([]peerAnswer, len(others))
@@ -53,11 +55,11 @@ func (c Config) askPeer(ctx context.Context, peerURL string) peerAnswer {
 	return answer
 }
 
-// awaitVersion waits while the member at a peer address says that its cluster has not chosen a version of etcd yet.
-// That can take some seconds after a bootstrap. A member that joined meanwhile would exit as "incompatible".
+// A new etcd cluster takes some seconds to agree on its etcd version. A member that joins during this time exits as
+// "incompatible". awaitVersion therefore polls the member at peerAddr until the version is agreed.
 //
-// If the cluster has only one member, awaitVersion also waits until that member answers. The quorum will need both
-// members, so a failed join would stop the cluster. In a larger cluster, etcd asks the other members itself.
+// If that member does not answer, awaitVersion normally lets the join go ahead. It keeps waiting if that member is
+// the only one, because a failed join would leave it without a quorum.
 func (c Config) awaitVersion(ctx context.Context, peerAddr string, members int) error {
 	return c.await(ctx, func() error {
 		_, body, err := c.get(ctx, c.url(peerAddr)+"/version")
@@ -71,7 +73,8 @@ func (c Config) awaitVersion(ctx context.Context, peerAddr string, members int) 
 	})
 }
 
-// get makes one request on a new connection, with the credentials of etcd's own connections.
+// get sends an HTTP GET request to another etcd member. It opens a new connection, with the same TLS certificates
+// that etcd uses.
 func (c Config) get(ctx context.Context, target string) (_ http.Header, body []byte, err error) {
 	transport := &http.Transport{DisableKeepAlives: true}
 	if c.TLS.Enabled() {
@@ -79,7 +82,8 @@ func (c Config) get(ctx context.Context, target string) (_ http.Header, body []b
 			return nil, nil, err
 		}
 	}
-	defer transport.CloseIdleConnections() // this also ends a dial that has outlasted the request
+	// Closing the idle connections also cancels a dial that is still running after the request has timed out.
+	defer transport.CloseIdleConnections()
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
@@ -98,8 +102,8 @@ func (c Config) get(ctx context.Context, target string) (_ http.Header, body []b
 	return resp.Header, body, err
 }
 
-// findServing returns the client addresses of the cluster that the peers serve. It fails if they
-// serve none, or several.
+// findServing returns the client URLs of the working etcd cluster to which the peers belong. It fails if no peer's
+// cluster has a quorum, or if the peers belong to several working clusters.
 func (c Config) findServing(ctx context.Context, answers []peerAnswer) ([]string, error) {
 	serving := make([][]string, len(answers))
 	var probes sync.WaitGroup
@@ -135,10 +139,11 @@ func (c Config) clientURLs(a peerAnswer) (urls []string) {
 	return urls
 }
 
-// Port is an address that a member has published.
+// Port is an address at which an etcd member says that it can be reached.
 type Port struct {
 	Addr string
-	// Peer is set for the address of etcd's Raft, and unset for its client address, which a joining driver needs.
+	// Peer is true for the address at which etcd's members exchange Raft messages. It is false for etcd's client
+	// address, which a new driver calls in order to join.
 	Peer bool
 }
 

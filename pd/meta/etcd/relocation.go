@@ -19,41 +19,45 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// etcd stores the addresses of its members, and ignores the configured ones after its first start. A copy of a
-// member's directory would therefore call the original's peers, and take the place of that member (R69). So a start
-// first compares the stored and the configured addresses. If they differ:
+// etcd stores the addresses of its members, and ignores the configured ones after its first start. A process on a
+// copy of a member's directory would therefore call the original's peers, and take the original's place (R69). So
+// each start first compares the stored addresses with the configured ones. If they differ, there are four cases:
 //
-//   - The only member of an etcd keeps its data.
-//   - Members that all have new addresses begin a new etcd. Its first leader imports the former keys.
-//   - One of several members gives up its data and joins again, if --initial-cluster has its new address and the
-//     member at the old address is dead.
-//   - Any other member with a new address does not start.
+//   - If etcd has only this member, the member keeps its data.
+//   - If all members have new addresses, they bootstrap a new etcd. Its first leader imports the old etcd's keys.
+//   - If only this member has a new address, it gives up its data and joins again. --initial-cluster must list the
+//     new address, and the member at the old address must be dead.
+//   - In any other case, the member does not start.
 
 const (
-	// relocationName is the file that holds a Relocation. It exists until the driver has recorded the relocation in
-	// etcd.
+	// relocationName is the file that notes a change of this member's address, as a Relocation. It exists until the
+	// driver has recorded the change in etcd.
 	relocationName = "relocation.json"
-	// formerName is the directory that keeps the files of the former etcd, in case the change of addresses was a
-	// mistake.
+	// formerName is the directory to which a member's old files are moved when it starts over as a new member, for
+	// example at a new address. The files are kept in case that was a mistake.
 	formerName = "member.former"
-	// copyName is the file that marks a directory as a copy, once its original has been seen running. A supervisor
-	// keeps restarting a refused copy, which would otherwise take the original's place when the original next
-	// reboots.
+	// copyName is a marker file. It says that this data directory is a copy of another member's directory. A starting
+	// process writes the file if it finds the original member still running. This start and all later ones then fail.
+	// Without the file, a copy that keeps restarting would take the original's place during the original's next
+	// reboot.
 	copyName = "copy"
 )
 
-// Relocation says that the member's directory was last used at another address.
+// Relocation records that this etcd member has started at a different address than before, because its data directory
+// was moved or copied.
 type Relocation struct {
-	// NewEtcd is set if the member has started without its data. The field Keys then holds the keys of the former
-	// etcd.
+	// NewEtcd is set if the change of address required a new, empty etcd. Keys then holds the contents of the old
+	// etcd, which the leading driver imports into the new one.
 	NewEtcd bool               `json:"new_etcd,omitempty"`
 	Keys    []*mvccpb.KeyValue `json:"keys,omitempty"`
 }
 
-// Relocation returns the relocation that the driver has yet to record, or nil.
+// Relocation describes this member's move to a new address. It returns nil if the member has not moved, or if the
+// driver has already recorded the move in etcd.
 func (s *Server) Relocation() *Relocation { return s.relocation.Load() }
 
-// FinishRelocation removes the file of the pending relocation. Call it once the relocation is recorded in etcd.
+// FinishRelocation removes the file that notes a change of this member's address. Call it once the change is recorded
+// in etcd.
 func (s *Server) FinishRelocation() error {
 	if err := os.Remove(filepath.Join(s.place.Name(), relocationName)); err != nil {
 		return err
@@ -62,8 +66,9 @@ func (s *Server) FinishRelocation() error {
 	return s.place.Sync()
 }
 
-// relocate prepares the locked directory for the configured addresses, and returns the pending relocation, if
-// any. Each step can be repeated after a crash.
+// relocate prepares the data directory if this member has moved to a new address since its last run. The result
+// describes a move that the driver must still record in etcd, or is nil. The caller must hold the directory's lock. A
+// call that was interrupted by a crash can safely be repeated.
 func (c Config) relocate(ctx context.Context) (*Relocation, error) {
 	pending, err := c.readRelocation()
 	if err != nil || c.isNew() {
@@ -71,7 +76,7 @@ func (c Config) relocate(ctx context.Context) (*Relocation, error) {
 	}
 	self, members, err := readMembers(c.Dir)
 	if err != nil {
-		// If the files are damaged, etcd reports that when it starts.
+		// Only warn here. If the files are damaged, etcd reports that when it starts.
 		c.Log.Warn("cannot tell whether this placement driver has a new address", "cause", err)
 	}
 	if self == nil || hasAddr(self.PeerURLs, c.advertised(c.PeerAddr)) || hasAddr(self.ClientURLs, c.advertised(c.ClientAddr)) {
@@ -117,8 +122,9 @@ func hasAddr(urls []string, addr string) bool {
 	})
 }
 
-// checkAllNew checks the flags of a member that begins a new etcd at a new address. The flags must list no address of
-// a former member, because the new etcd would call that address. A list with only this member also requires --alone.
+// If all etcd members move to new addresses, they bootstrap a new etcd and import the old data. checkAllNew fails
+// unless every address in --initial-cluster is new. With an old address in the list, the new etcd would contact a
+// member of the old one. If the list has only this member, the flag --alone is required too.
 func (c Config) checkAllNew(self *membership.Member, former []*membership.Member) error {
 	configured, err := c.members()
 	if err != nil {
@@ -136,9 +142,9 @@ func (c Config) checkAllNew(self *membership.Member, former []*membership.Member
 		c.Dir, self.PeerURLs, len(former), c.advertised(c.PeerAddr))
 }
 
-// moveOne handles a member that has a new address while the other members keep theirs. It sets the member's files
-// aside, so that the member joins again at the new address. This requires that the other members serve without this
-// member, which proves that they have all committed data.
+// moveOne handles a member that has a new address while the others have kept theirs. It sets the member's files
+// aside, so that the member starts empty and joins the cluster again. First it waits until the other members have a
+// quorum on their own. That ensures that no committed write is lost with the files.
 func (c Config) moveOne(ctx context.Context, self *membership.Member) error {
 	mark := filepath.Join(c.Dir, copyName)
 	isCopy := fmt.Errorf("%w: %s is a copy of the placement driver that was running at %s: to replace that one, stop it and empty this directory; "+
@@ -160,8 +166,8 @@ func (c Config) moveOne(ctx context.Context, self *membership.Member) error {
 	return c.setAside()
 }
 
-// checkReplaceable fails unless the peers in --initial-cluster serve a cluster, and no member with the given name
-// runs in that cluster.
+// checkReplaceable checks that this process may replace the named member. The peers in --initial-cluster must have a
+// working cluster, and the named member must not be running in it.
 func (c Config) checkReplaceable(ctx context.Context, name string) error {
 	listed, err := c.members()
 	if err != nil {

@@ -22,12 +22,13 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
 )
 
-// This file reads the files of an etcd member that does not run. After a crash, etcd's database may lack the changes
-// of the last 100 ms of its log. If a store has received such a change, the store's copy of the records reveals the
-// loss (R51).
+// This file reads the data directory of an etcd member that is not running.
+//
+// After a crash, the keys read here may lack the last 100 ms of changes. Such a loss is detected later if any store
+// has seen the changes. Each store keeps a copy of etcd's records, and that copy would be newer than etcd (R51).
 
-// readMembers returns the members that are recorded in an etcd directory. The result self is the directory's own
-// member, or nil if that member has never served.
+// readMembers reads the list of members from an etcd data directory. "self" is the member to which the directory
+// belongs. Both results are nil if that member has never completed a start.
 func readMembers(dir string) (self *membership.Member, all []*membership.Member, err error) {
 	id, err := readMemberID(dir)
 	if err != nil {
@@ -38,7 +39,8 @@ func readMembers(dir string) (self *membership.Member, all []*membership.Member,
 		all = append(all, m)
 		return json.Unmarshal(value, m)
 	})
-	// A member that has never served has published no URL for clients.
+	// Find the member that owns this data directory. Ignore it if it has no client URL, because then it has never
+	// completed a start.
 	i := slices.IndexFunc(all, func(m *membership.Member) bool { return uint64(m.ID) == id && len(m.ClientURLs) > 0 })
 	if i < 0 || err != nil {
 		return nil, nil, err
@@ -46,7 +48,8 @@ func readMembers(dir string) (self *membership.Member, all []*membership.Member,
 	return all[i], all, nil
 }
 
-// readMemberID returns the member's ID from the metadata at the start of a file of etcd's log.
+// readMemberID returns the ID of the etcd member that owns the data directory. etcd writes this ID at the start of
+// each of its log files.
 func readMemberID(dir string) (uint64, error) {
 	logDir := datadir.ToWALDir(dir)
 	names, _ := fs.Glob(os.DirFS(logDir), "*.wal") // the pattern is valid
@@ -73,7 +76,7 @@ func readMemberID(dir string) (uint64, error) {
 	return metadata.NodeID, err
 }
 
-// readKeys returns the last revision of each key.
+// readKeys returns every key in the database of a stopped etcd, with its latest value.
 func readKeys(dir string) ([]*mvccpb.KeyValue, error) {
 	latest := map[string]*mvccpb.KeyValue{}
 	err := eachInBucket(dir, schema.Key.Name(), func(revision, value []byte) error {

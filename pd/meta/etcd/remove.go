@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// probeTimeout bounds the check of which members serve, so that the check fits into one administrative call. A member
-// that answers later counts as stopped, which errs on the safe side when the quorum is checked.
+// Before a driver is removed, Probe tests which etcd members are running. probeTimeout is how long it waits for their
+// answers. The time is short, because an administrator is waiting. A slower member counts as stopped, which at worst
+// makes the driver refuse a safe removal.
 const probeTimeout = time.Second
 
 // Member is a member of the embedded etcd.
@@ -52,8 +53,8 @@ func firstAddr(urls []string) string {
 // Remove removes another member. The caller must check that the remaining members have a quorum, because etcd does
 // not check that.
 func (s *Server) Remove(ctx context.Context, m Member) error {
-	// Take etcd's leadership from the member first. A leader that removes itself stops, perhaps before the others
-	// know that the removal is committed.
+	// If the member is etcd's leader, transfer the leadership first. A leader stops once it has removed itself,
+	// perhaps before the others know that the removal is committed.
 	if server := s.etcd.Server; server.Lead() == m.ID {
 		if err := server.MoveLeader(ctx, m.ID, uint64(server.MemberID())); err != nil {
 			return fmt.Errorf("take the leadership of etcd from %s: %w", m.Name, err)

@@ -8,18 +8,21 @@ import (
 )
 
 const (
-	// restartKey is a lock that lets only one member restart at a time, so that the others keep the quorum. Its value
-	// is that member's name. The key has a lease, and lies outside the prefix of the cluster's records.
+	// restartKey is an etcd key that serves as a lock. It lets only one member restart at a time, so that the others
+	// keep the quorum. Its value is the name of the restarting member, and it expires with a lease. It is not under
+	// the key prefix of the driver's records.
 	restartKey          = "/miruvor-restart"
 	restartLeaseSeconds = 15
-	// maxLockFailures is how often in a row taking the restart lock may fail before the member restarts without the
-	// lock. The member's outdated CA certificates may be the very reason why it has no quorum.
+	// etcd members restart in order to load new CA certificates. They take turns, using a lock in etcd. Taking the
+	// lock needs a quorum, which may be unreachable with the old certificates. So after maxLockFailures errors in a
+	// row, a member restarts without the lock.
 	maxLockFailures = 5
 	lockTimeout     = time.Second
 )
 
-// AwaitRestart returns true when the CA certificates have changed since Start and no other member is restarting. It
-// returns false if ctx ends first, or if no CA is configured.
+// AwaitRestart blocks until this member should restart to load changed CA certificates, and then returns true.
+// Members take turns, so it also waits while another member is restarting. It returns false if ctx ends first, or if
+// no CA is configured.
 func (s *Server) AwaitRestart(ctx context.Context) bool {
 	if s.files.CA == "" {
 		return false
@@ -60,7 +63,8 @@ func (s *Server) lockRestart(ctx context.Context) (bool, error) {
 	return err == nil && resp.Succeeded, err
 }
 
-// unlockRestart releases the restart lock if this member still holds it from before restarting.
+// Members take a lock in etcd before they restart, so that only one is down at a time. unlockRestart releases that
+// lock after the restart. It does nothing if this member does not hold the lock.
 func (s *Server) unlockRestart(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()

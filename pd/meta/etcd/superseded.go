@@ -7,13 +7,16 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 )
 
-// A machine that boots without its data disk joins etcd with an empty directory. The new member replaces the old
-// member, whose files are on the missing disk. When the disk is back, the other members refuse the old member, and
-// the machine has to join once more (R78).
+// This file handles a driver whose data disk was missing for a while (R78). Without the disk, the driver finds an
+// empty directory, and joins etcd as a new member in place of its old one. When the disk is back, the driver starts
+// as the old member, which the others now refuse. It must then join once more.
 
-// Superseded reports whether this stopped member has been replaced: the others serve with a later member of the same
-// name and address. It is false if an administrator has removed this member, or if its name has moved to another
-// address. In those two cases the member must not rejoin.
+// Superseded reports whether a newer etcd member has taken the name and address of this stopped member. That happens
+// if the driver once started without its data disk, and so joined as a new member. If the result is true, the driver
+// may join again.
+//
+// The result is false if an administrator has removed the member, or if its name is in use at another address. The
+// driver must then not rejoin.
 func (s *Server) Superseded(ctx context.Context, c Config) bool {
 	listed, err := c.members()
 	if err != nil {

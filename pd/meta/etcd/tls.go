@@ -15,7 +15,8 @@ import (
 func (c Config) tls() transport.TLSInfo {
 	info := transport.TLSInfo{CertFile: c.TLS.Cert, KeyFile: c.TLS.Key, TrustedCAFile: c.TLS.CA, ClientCertAuth: c.TLS.CA != ""}
 	if c.TLS.RequireRole {
-		// Checking the certificate's role replaces etcd's check of the source address, which fails behind NAT.
+		// Accept only node certificates. This replaces etcd's check that a peer's certificate matches its source
+		// address, because that check fails behind NAT.
 		info.AllowedCNs, info.SkipClientSANVerify = []string{tlsconfig.NodeName}, true
 	}
 	return info

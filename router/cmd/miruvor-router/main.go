@@ -1,5 +1,5 @@
-// Command miruvor-router runs the stateless proxy between clients and stores.
-// It needs a placement driver to learn where the shards are, and keeps nothing.
+// Command miruvor-router runs the stateless proxy between clients and stores. It learns from a placement driver where
+// the shards are, and stores no data itself.
 package main
 
 import (

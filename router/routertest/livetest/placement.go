@@ -29,7 +29,8 @@ func (FixedPolicy) EditAccess(context.Context, func(*pdpb.AccessPolicy) error) (
 	return 0, status.Error(codes.Unimplemented, "the policy is fixed")
 }
 
-// ListingPlacement lists the routers that attach to it.
+// ListingPlacement is a fake placement driver that keeps a list of the routers that attach to it. It sends that list
+// with each route table.
 type ListingPlacement struct {
 	routertest.Placement
 	Policy *pdpb.AccessPolicy
@@ -46,7 +47,7 @@ func (p *ListingPlacement) List(r *pdpb.RouterReport) {
 	p.Publish()
 }
 
-// AttachRouter lists the router.
+// AttachRouter adds the calling router to the published list of routers.
 func (p *ListingPlacement) AttachRouter(ctx context.Context, self *pdpb.RouterReport) error {
 	p.List(self)
 	return p.Placement.AttachRouter(ctx, self)

@@ -43,7 +43,7 @@ func (h *Fixture) Metric(t *testing.T, name string) float64 {
 	return f
 }
 
-// WantServed checks that every frontend still serves other clients.
+// WantServed checks that the router still serves requests over gRPC, HTTP and Redis.
 func (h *Fixture) WantServed(t *testing.T) {
 	t.Helper()
 	h.Put(t, "k", "v")
@@ -57,7 +57,8 @@ func (h *Fixture) WantServed(t *testing.T) {
 	}
 }
 
-// ChargedBytes returns the bytes that the router has charged for the requests that it receives or runs.
+// ChargedBytes returns how many bytes of memory the router has reserved for the requests that it is receiving or
+// running.
 func (h *Fixture) ChargedBytes(t *testing.T) int64 {
 	return int64(h.Metric(t, "miruvor_router_grpc_receiving_bytes") + h.Metric(t, "miruvor_router_inflight_bytes"))
 }

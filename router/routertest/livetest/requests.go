@@ -58,7 +58,8 @@ func PutOf(key, value string) *kvpb.Write {
 	return &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte(key), Value: []byte(value)}}}
 }
 
-// HashPiece returns a piece of a Redis hash with the numbered fields in the range [offset, end).
+// HashPiece returns a piece (a chunk of fields) of a Redis hash, for Client.Load. For each i in [offset, end), the
+// piece has the field "field<i>" with the value i.
 func HashPiece(offset, end int, last bool) client.Piece {
 	p := client.Piece{Type: client.TypeHash, Offset: uint64(offset), Last: last}
 	for i := offset; i < end; i++ {
@@ -113,7 +114,8 @@ func (h *Fixture) Scan(t testing.TB, r *kvpb.ScanRequest) ([]*kvpb.Record, error
 	}
 }
 
-// PutMany writes n keys and returns them in the form that Watch.Want takes.
+// PutMany writes n keys with the given prefix and value. It returns a "key=value" string for each, which a test can
+// pass to Watch.Want.
 func (h *Fixture) PutMany(t *testing.T, prefix string, n int, value string) (changes []string) {
 	for i := 0; i < n; {
 		batch := &kvpb.BatchWriteRequest{}

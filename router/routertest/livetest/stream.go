@@ -10,10 +10,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// KVStream is a call of KV.Stream.
+// KVStream is the client's end of the streaming gRPC method KV.Stream.
 type KVStream = grpc.BidiStreamingClient[kvpb.Requests, kvpb.Responses]
 
-// Stream opens a call of KV.Stream.
+// Stream opens a gRPC stream of requests and responses (KV.Stream) to the router.
 func (h *Fixture) Stream(t testing.TB) KVStream {
 	t.Helper()
 	s, err := h.KV.Stream(Within(t, 30*time.Second))

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/router/routertest"
 )
 
-// TwoRouters holds two routers that serve one cluster. The users are "admin", the monitor "mon", "ann" and "bob". The
-// last two may use the keys that begin with their names.
+// TwoRouters holds two routers that serve one cluster with four users. "admin" is an administrator, and "mon" may
+// monitor the cluster. "ann" and "bob" may use the keys that begin with their own names.
 type TwoRouters struct {
 	T         *testing.T
 	A, B      *Fixture
@@ -27,7 +27,8 @@ type TwoRouters struct {
 	AuditLog  string
 }
 
-// OpenTwo starts two routers with the same config. Without TLS it waits until each knows the other.
+// OpenTwo starts two routers with the same config. Unless TLS is enabled, it also waits until the routers have
+// discovered each other.
 func OpenTwo(t *testing.T, c router.Config, moreUsers ...*pdpb.User) *TwoRouters {
 	cluster := routertest.New(t, 3, 4)
 	two := &TwoRouters{T: t, A: &Fixture{Cluster: cluster}, B: &Fixture{Cluster: cluster}, Tokens: map[string]string{}}
@@ -83,7 +84,7 @@ func (two *TwoRouters) Redis(h *Fixture, user string) *redistest.Conn {
 // LoadClient returns a client of the Load service of router A.
 func (two *TwoRouters) LoadClient() loadpb.LoadClient { return loadpb.NewLoadClient(two.A.Conn) }
 
-// Load returns the load that router A shows to a user.
+// Load returns the traffic statistics that router A reports to the given user.
 func (two *TwoRouters) Load(user string) *loadpb.GetLoadResponse {
 	two.T.Helper()
 	r, err := two.LoadClient().GetLoad(two.As(user), &loadpb.GetLoadRequest{Limit: 100})

@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Watch is a gRPC watch that fails its test if a key's versions do not grow.
+// Watch is a gRPC watch for tests. It checks that each key's changes arrive with increasing versions, and fails the
+// test otherwise.
 type Watch struct {
 	T      *testing.T
 	Stream interface {
@@ -40,7 +41,7 @@ func (h *Fixture) BeginWatch(ctx context.Context, t *testing.T, r *kvpb.WatchReq
 	return w
 }
 
-// Watch returns a watch that has sent its first token.
+// Watch starts a watch, and waits for its first resume token.
 func (h *Fixture) Watch(t *testing.T, r *kvpb.WatchRequest) *Watch {
 	t.Helper()
 	w := h.BeginWatch(t.Context(), t, r)
@@ -74,13 +75,14 @@ func (w *Watch) Until(done func() bool) {
 	}
 }
 
-// AwaitToken waits for a token that follows all changes so far.
+// AwaitToken receives messages until it has a resume token that covers all changes received so far.
 func (w *Watch) AwaitToken() {
 	w.T.Helper()
 	w.Until(func() bool { return w.Token != nil })
 }
 
-// Want checks the next changes, as "key=value" or "-key", in any order of keys.
+// Want checks that the watch receives the given changes next, in any order. A put is written as "key=value", and a
+// deletion as "-key".
 func (w *Watch) Want(changes ...string) {
 	w.T.Helper()
 	w.Until(func() bool { return len(w.Changes) >= len(changes) })
@@ -98,7 +100,8 @@ func (w *Watch) Want(changes ...string) {
 	}
 }
 
-// WantEnd receives until the watch ends, and checks the reason and a part of the message.
+// WantEnd reads from the watch until it ends with an error. The error must have the given reason, and its text must
+// contain "message".
 func (w *Watch) WantEnd(reason kvpb.Reason, message string) {
 	w.T.Helper()
 	for {

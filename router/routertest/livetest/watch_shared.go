@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// onSharedStream names a test of package watch. In its subtests BeginWatch uses KV.Watches instead of KV.Watch.
+// onSharedStream is the name of a test in package watch. Within that test, BeginWatch uses the gRPC method
+// KV.Watches, which carries many watches on one stream, instead of KV.Watch.
 const onSharedStream = "TestWatchesBehaveAlikeOnASharedStream/"
 
 // SharedStream is a call of KV.Watches.
@@ -18,7 +19,8 @@ type SharedStream struct {
 	pending []*kvpb.WatchMessage
 }
 
-// OpenShared opens a call of KV.Watches and sends the controls.
+// OpenShared opens a KV.Watches stream, which can carry many watches. It sends the given control messages, each of
+// which starts, acknowledges or ends one watch.
 func (h *Fixture) OpenShared(ctx context.Context, t *testing.T, controls ...*kvpb.WatchControl) *SharedStream {
 	t.Helper()
 	wire, err := h.KV.Watches(ctx)
@@ -31,7 +33,8 @@ func (h *Fixture) OpenShared(ctx context.Context, t *testing.T, controls ...*kvp
 	return &SharedStream{Wire: wire}
 }
 
-// Next returns the next message without acknowledging it. The end of a watch is an error.
+// Next returns the next message without acknowledging it. If the message ends a watch, Next also returns the reason
+// as an error.
 func (s *SharedStream) Next() (*kvpb.WatchMessage, error) {
 	for len(s.pending) == 0 {
 		response, err := s.Wire.Recv()
@@ -55,6 +58,7 @@ func (s *SharedStream) Recv() (*kvpb.WatchResponse, error) {
 		return nil, err
 	}
 	read := &kvpb.WatchControl{Id: m.Id, ReadBytes: uint32(m.Response.SizeVT())}
-	_ = s.Wire.Send(&kvpb.WatchesRequest{Controls: []*kvpb.WatchControl{read}}) // the next Recv reports a failure
+	// The error can be ignored, because the next Recv fails too if the stream is broken.
+	_ = s.Wire.Send(&kvpb.WatchesRequest{Controls: []*kvpb.WatchControl{read}})
 	return m.Response, nil
 }

@@ -19,23 +19,26 @@ import (
 type Cut struct {
 	Cluster ident.ClusterID
 	ID      uint64
-	// Pins are sorted by their hashes, and together cover the whole hash space.
+	// Pins holds one pin (a snapshot that a store keeps open) for each shard, sorted by hash range. Together the
+	// ranges cover the whole hash space.
 	Pins []Pin
 }
 
-// Pin is the snapshot of one shard. It stays on its store when the shard moves or splits.
+// Pin describes a snapshot of one shard, which a store holds open for reading. The snapshot stays on that store even
+// if the shard moves or splits.
 type Pin struct {
 	Shard  ident.ShardID
 	Hashes partition.Range
 	Store  ident.StoreID
 	// Index is the index of the last log entry in the snapshot.
 	Index uint64
-	// Position is the position of the snapshot in the shard's change history. It is set if the shards keep their
+	// Position is the snapshot's position in the shard's history of changes. It is set only if the shards keep that
 	// history for a continuous backup (B8). Cut.Token does not encode this field.
 	Position *kvpb.FeedPosition
 }
 
-// Pieces divides a scan into one piece for each shard's snapshot that contains some of the given hashes.
+// Pieces plans a scan of the cut, a consistent snapshot of all shards. It returns one Piece for each shard that
+// overlaps the given hash range.
 func (c *Cut) Pieces(hashes partition.Range) (pieces []parts.Piece) {
 	for _, p := range c.Pins {
 		if p.Hashes.First <= hashes.Last && hashes.First <= p.Hashes.Last {
@@ -45,25 +48,28 @@ func (c *Cut) Pieces(hashes partition.Range) (pieces []parts.Piece) {
 	return pieces
 }
 
-// Page returns the request for a scan page from a pinned snapshot. The request also postpones the snapshot's expiry.
+// Page returns the request for a scan page from the shard snapshot p. The request also postpones the snapshot's
+// expiry.
 func (c *Cut) Page(p Pin, page *kvpb.ScanPageRequest) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinPage{PinPage: &kvpb.PinPageRequest{Cut: c.ID, Index: p.Index, Page: page}}}
 }
 
-// PinOf returns the pinned snapshot of the shard that owns a key.
+// PinOf returns the pin (the cut's snapshot of one shard) whose hash range covers the key.
 func (c *Cut) PinOf(key []byte) Pin { return c.PinAt(partition.Of(key)) }
 
-// PinAt returns the pinned snapshot of the shard that owns a hash.
+// PinAt returns the pin (the cut's snapshot of one shard) whose range contains the hash.
 func (c *Cut) PinAt(hash partition.Hash) Pin {
 	return c.Pins[sort.Search(len(c.Pins), func(i int) bool { return c.Pins[i].Hashes.Last >= hash })]
 }
 
-// Get returns the request that reads a key from a pinned snapshot. The request also postpones the snapshot's expiry.
+// Get returns the request that reads a key from the shard snapshot p. The request also postpones the snapshot's
+// expiry.
 func (c *Cut) Get(p Pin, get *kvpb.GetRequest) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinGet{PinGet: &kvpb.PinGetRequest{Cut: c.ID, Index: p.Index, Get: get}}}
 }
 
-// Positions returns the position of each shard's change history, or nil if the cut does not hold that history.
+// Positions returns the position of the cut in each shard's history of changes. It returns nil unless the shards were
+// asked to keep that history for a continuous backup.
 func (c *Cut) Positions() (all []*kvpb.CutPosition) {
 	for _, p := range c.Pins {
 		if p.Position != nil {
@@ -73,23 +79,25 @@ func (c *Cut) Positions() (all []*kvpb.CutPosition) {
 	return all
 }
 
-// Changes returns the request for a page of those records in a pinned snapshot that were changed after a position
-// (B9). The request also postpones the snapshot's expiry.
+// Changes returns a request that reads a page of changed records from the shard snapshot p. A record counts as
+// changed if it was written after the given position in the shard's history (B9). The request also postpones the
+// snapshot's expiry.
 func (c *Cut) Changes(p Pin, after *kvpb.CutPosition) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinPage{PinPage: &kvpb.PinPageRequest{Cut: c.ID, Index: p.Index, ChangedAfter: after}}}
 }
 
-// ChangesOf converts a store's response to a request from Cut.Changes into the response for the client.
+// ChangesOf converts a page of changed records from the store's format to the client's. The page is the response to a
+// request that Cut.Changes has built.
 func ChangesOf(page *kvpb.ScanPageResponse) *kvpb.CutChangesResponse {
 	return &kvpb.CutChangesResponse{Records: page.GetRecords(), Edits: page.GetEdits(), Reached: page.GetReached()}
 }
 
-// Renewals returns the requests that postpone the expiry of all pinned snapshots of the cut (B5).
+// Renewals returns one request for each shard, which postpones the expiry of that shard's snapshot (B5).
 func (c *Cut) Renewals(deadline time.Time) []*Step {
 	return c.steps(kvpb.CutStep_CUT_STEP_RENEW, deadline)
 }
 
-// Releases returns the requests that release all pinned snapshots of the cut.
+// Releases returns one request for each shard, which tells the store to drop that shard's snapshot.
 func (c *Cut) Releases(deadline time.Time) []*Step {
 	return c.steps(kvpb.CutStep_CUT_STEP_RELEASE, deadline)
 }
@@ -109,16 +117,17 @@ func (c *Cut) step(step kvpb.CutStep, p Pin, deadline time.Time) *Step {
 	}
 }
 
-// A token is a format (u8), a checksum of the rest (u32) and a kvpb.CutToken.
+// A token is an encoded Cut. A client sends it with each request that reads from the cut. It consists of a format
+// byte, a 32-bit checksum of the rest, and a kvpb.CutToken.
 const (
 	tokenFormat = 1
 	tokenHead   = 5
-	// maxTokenBytes bounds the size of a client's token, and thus the cost of decoding it. The size is enough for
-	// 25,000 shards.
+	// maxTokenBytes bounds the size of an encoded Cut that a client sends, and thus the cost of decoding it. The size
+	// is enough for 25,000 shards.
 	maxTokenBytes = 1 << 20
 )
 
-// Token encodes the cut for a client.
+// Token encodes the cut for a client. The client sends the token with each request that reads from the cut.
 func (c *Cut) Token() []byte {
 	t := &kvpb.CutToken{Cluster: uint64(c.Cluster), Cut: c.ID}
 	for _, p := range c.Pins {
@@ -130,7 +139,7 @@ func (c *Cut) Token() []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{tokenFormat}, crc32.ChecksumIEEE(body)), body...)
 }
 
-// Parse decodes a client's token.
+// Parse decodes and checks a token that Cut.Token has made and a client has sent back.
 func Parse(token []byte) (*Cut, *kvpb.ErrorDetail) {
 	if len(token) <= tokenHead || len(token) > maxTokenBytes {
 		return nil, damagedToken()

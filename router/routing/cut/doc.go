@@ -1,9 +1,9 @@
-// Package cut makes and names cuts: states of all shards at one moment, from which backups are
-// read. docs/internals/backup.md has the rules.
+// Package cut makes cuts, and encodes them as tokens for clients. A cut is a consistent snapshot of all shards, from
+// which a backup is read. docs/internals/backup.md has the rules.
 //
-// A pin is the snapshot that one store keeps of one shard for a cut. This package has only the router's side.
-// The gRPC calls are in router/internal/api/rpc, and backups are written by tools/miructl/backup.
+// A pin is the snapshot that one store keeps of one shard for a cut. This package has only the router's side. The
+// gRPC calls are in router/internal/api/rpc, and backups are written by tools/miructl/backup.
 //
-// A Maker takes responses and returns requests. It has no goroutine, clock or connection, so the
-// simulator runs the same code as a router. It must not import router/internal/request/dispatch.
+// A Maker takes responses and returns requests. It has no goroutine, clock or connection, so the simulator runs the
+// same code as a router. It must not import router/internal/request/dispatch.
 package cut

@@ -11,18 +11,21 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// Config holds the timing of a Maker. Only Random is required.
+// Config configures how a Maker takes a consistent snapshot of all shards. Only the field Random is required.
 type Config struct {
-	// DrainTimeout bounds the first step of an attempt. Its default of 1.5 s is a little longer than a store
-	// waits for open transactions. StepTimeout bounds each other step. Its default of 500 ms is longer than a
-	// store pauses writes.
+	// DrainTimeout bounds the first step of making a cut, in which the stores wait for open transactions to end. The
+	// default is 1.5 s, a little above the stores' own time limit for that wait.
+	//
+	// StepTimeout bounds each later step. The default is 500 ms, which is longer than a store may pause writes for a
+	// cut.
 	DrainTimeout, StepTimeout time.Duration
 	// FirstBackoff is the wait after the first failed attempt. The wait doubles with each failure, up to MaxBackoff.
 	// The defaults are 100 ms and 5 s.
 	FirstBackoff, MaxBackoff time.Duration
-	// HoldHistory makes the shards keep their changes from the cut on, as a continuous backup needs (B8).
+	// HoldHistory makes each shard keep a history of the changes made after the cut. A continuous backup needs that
+	// history (B8).
 	HoldHistory bool
-	// Random draws IDs and jitter.
+	// Random is the source of cut IDs and of the jitter in backoffs.
 	Random func() uint64
 }
 
@@ -59,18 +62,22 @@ type Maker struct {
 	wakeAt   time.Time // when the next attempt begins
 }
 
-// attempt is one run of the steps Drain, Pin and Confirm.
+// attempt is one try at taking a consistent snapshot of all shards. It has three steps: Drain waits for open
+// transactions, Pin takes each shard's snapshot, and Confirm checks that the snapshots are valid.
 type attempt struct {
 	cut      Cut
-	released []bool // for each element of cut.Pins, whether Release has been sent
+	released []bool // for each shard in cut.Pins, whether its store was told to drop the snapshot
 	step     kvpb.CutStep
-	open     int // the number of unanswered requests in the current step
-	failure  *kvpb.ErrorDetail
-	moment   time.Time
-	pause    time.Duration
+	// Each step (Drain, Pin or Confirm) sends requests to the shards. "open" counts the requests that have no
+	// response yet.
+	open    int
+	failure *kvpb.ErrorDetail
+	moment  time.Time
+	pause   time.Duration
 }
 
-// Work is what the caller of Next must do.
+// Work is the result of Maker.Next. It tells the caller which requests to send, when to call again, and whether the
+// Maker has finished.
 type Work struct {
 	// Steps holds the requests to send. They must be sent even if the field Result is set.
 	Steps []*Step
@@ -87,28 +94,30 @@ type Step struct {
 	Store    ident.StoreID
 	Deadline time.Time
 
-	attempt *attempt // nil if the response does not matter
-	at      int      // the index of the step's shard in the attempt's pins
+	// "attempt" is the try at making a cut to which this request belongs. It is nil if the response will be ignored.
+	attempt *attempt
+	at      int // the index of the step's shard in attempt.cut.Pins
 }
 
-// Result is the outcome of a Maker: a cut or an error.
+// Result is the outcome of a Maker: a consistent snapshot of all shards, or an error.
 type Result struct {
 	Cut *Cut
 	Err *kvpb.ErrorDetail
-	// Time is a moment at which every shard had exactly the state of its snapshot.
+	// Time is the moment of the cut: at this time, every shard held exactly the data that the cut shows.
 	Time time.Time
 	// Pause is the longest time for which any shard held writes back.
 	Pause    time.Duration
 	Attempts int
 }
 
-// NewMaker returns a Maker that begins no further attempt after the deadline.
+// NewMaker returns a Maker, which tries to take a consistent snapshot of all shards. It does not retry after the
+// deadline.
 func NewMaker(c Config, deadline time.Time) *Maker {
 	return &Maker{config: c.withDefaults(), deadline: deadline}
 }
 
-// Next returns what is due. Call it at the start, after each Answered or Moved, and at Work.WakeAt,
-// until it returns a Result.
+// Next returns what the caller must do now, such as the requests to send. Call it at the start, after each call of
+// Answered or Moved, and at the time Work.WakeAt, until Work.Result is set.
 func (m *Maker) Next(now time.Time, table *routes.Table) Work {
 	switch a := m.attempt; {
 	case a == nil && now.Before(m.wakeAt):
@@ -122,7 +131,8 @@ func (m *Maker) Next(now time.Time, table *routes.Table) Work {
 	}
 }
 
-// begin starts an attempt by sending the Drain step to every shard in the table.
+// begin starts an attempt to make a cut. It returns a Drain request for every shard. That request makes the shard
+// wait for its open transactions to end.
 func (m *Maker) begin(now time.Time, table *routes.Table) (work Work) {
 	all := table.Routes()
 	a := &attempt{
@@ -143,14 +153,16 @@ func (m *Maker) begin(now time.Time, table *routes.Table) (work Work) {
 	return work
 }
 
-// ask returns the request of the current step for the shard at the given index in a.cut.Pins.
+// ask builds the request that tells one shard to perform a.step: Drain, Pin or Confirm. "at" is the shard's index in
+// a.cut.Pins.
 func (a *attempt) ask(at int, deadline time.Time) *Step {
 	step := a.cut.step(a.step, a.cut.Pins[at], deadline)
 	step.attempt, step.at = a, at
 	return step
 }
 
-// advance takes the next step once every shard has answered the current one.
+// advance sends the next step of making a cut (Drain, Pin, Confirm) once every shard has answered the current step.
+// After the last step it returns the result.
 func (m *Maker) advance(now time.Time) (work Work) {
 	a := m.attempt
 	if a.open > 0 {
@@ -172,8 +184,9 @@ func (m *Maker) advance(now time.Time) (work Work) {
 	return work
 }
 
-// abort sends Release to each shard of a failed attempt as soon as the shard's store is known, because the attempt
-// may be holding back writes there. After the last response it schedules the next attempt.
+// abort cleans up after a failed attempt to make a cut. It tells each shard's store to drop its snapshot and resume
+// writes. If a shard's store is not known yet, a later call handles that shard. Once all requests of the attempt are
+// answered, abort schedules a retry or gives up.
 func (m *Maker) abort(now time.Time) (work Work) {
 	a := m.attempt
 	for i, pin := range a.cut.Pins {
@@ -195,8 +208,8 @@ func (m *Maker) abort(now time.Time) (work Work) {
 	return work
 }
 
-// backoff returns the wait before the next attempt. It is randomized, so that the cuts of two routers do not collide
-// again.
+// backoff returns the wait before the next attempt. The wait is random, so that two routers that tried to take
+// snapshots at the same time do not collide again.
 func (m *Maker) backoff(why *kvpb.ErrorDetail) time.Duration {
 	wait := backoff.Delay(m.config.FirstBackoff, m.config.MaxBackoff, m.attempts-1, m.config.Random())
 	return max(wait, time.Duration(why.RetryAfterMs)*time.Millisecond)
@@ -207,7 +220,8 @@ func isFinal(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED || d.Reason == kvpb.Reason_REASON_SHUTTING_DOWN
 }
 
-// explain turns the last failure into the client's error.
+// explain returns the error for the client when the Maker gives up on a cut. The argument is the error of the last
+// attempt.
 func (m *Maker) explain(last *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	var d *kvpb.ErrorDetail
 	switch last.Reason {
@@ -227,7 +241,7 @@ func (m *Maker) explain(last *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	return d
 }
 
-// Answered takes the response to a step, or the error with which sending it ended.
+// Answered records the response to the request s. If the request could not be delivered, r must hold the error.
 func (m *Maker) Answered(s *Step, r *kvpb.Response) {
 	a := s.attempt
 	if a == nil {
@@ -253,7 +267,7 @@ func (m *Maker) Answered(s *Step, r *kvpb.Response) {
 	}
 }
 
-// Moved reports that the shard of a step has been replaced, as by a split.
+// Moved tells the Maker that the request s has failed because its shard was replaced, for example by a split.
 func (m *Maker) Moved(s *Step) {
 	m.Answered(s, kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "shard %v has split", s.Pin.Shard)))
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Batch is the progress of a batch that is not atomic. Its owner sends the parts that Next returns, reports the end
-// of each with Answered or Moved, and calls Next again, until there is a Response.
+// Batch tracks a batch of writes that is not atomic. It divides the batch into parts, one for each shard. The caller
+// sends the parts that Next returns, and passes each outcome to Answered or Moved. It repeats this until the response
+// is complete.
 //
-// All parts carry the same sequence number of one session. A shard applies one command with that number, and answers
-// any further such command with the outcome of the first. Hence the invariant (S20):
+// All parts carry the same session and sequence number. A shard applies the first command with that number and stores
+// its results. It treats any further such command as a retry, and only returns the stored results. So a shard must
+// get all its writes in one part, in their original order (S20).
 //
-//	A part holds all writes of the batch that lie in its shard's range, in their order.
-//
-// After a split, each child thus gets the writes whose results it has inherited. When a split is undone, the
-// children's parts are joined into one part for the parent. The joined part waits until the parts of both children
-// have ended, and includes the writes that a child has already answered.
+// After a split, each child gets its own part. If the parent had applied the writes, the child has inherited the
+// results for exactly that part. If a split is undone, the Batch waits until the requests to both children have
+// ended. It then sends the parent one part with the writes of both, even those that a child has answered.
 type Batch struct {
 	request *kvpb.BatchWriteRequest
 	writes  []batchWrite
@@ -33,7 +33,7 @@ type Batch struct {
 type batchWrite struct {
 	hash  partition.Hash
 	state writeState
-	// hasResult is set once a shard's log has given the answer.
+	// hasResult is set once a shard has executed the write and returned its result.
 	hasResult bool
 	doubt     *Doubt
 }
@@ -50,14 +50,17 @@ const (
 type BatchPart struct {
 	Pin     Pin
 	Request *kvpb.BatchWriteRequest
-	// Doubt is nil unless an earlier attempt at one of the writes may have taken effect.
+	// Doubt describes an earlier attempt at one of these writes that may have taken effect. It is nil if there was no
+	// such attempt.
 	Doubt *Doubt
 
-	indexes []int // the index in the batch of each write of this part
+	// indexes[i] is the position that the write Request.Writes[i] has in the client's original batch, before it was
+	// divided.
+	indexes []int
 }
 
-// NewBatch begins a batch, which must be valid. The batch's response omits the previous values that would make it
-// larger than maxResponseBytes.
+// NewBatch returns a Batch for a valid request. A write may ask for its key's previous value. Such values are omitted
+// if they would make the response larger than maxResponseBytes.
 func NewBatch(r *kvpb.BatchWriteRequest, maxResponseBytes int) *Batch {
 	n := len(r.Writes)
 	b := &Batch{
@@ -70,7 +73,7 @@ func NewBatch(r *kvpb.BatchWriteRequest, maxResponseBytes int) *Batch {
 	return b
 }
 
-// Next returns the parts to send now, and counts them as in flight.
+// Next returns the requests to send now, at most one for each shard, and marks their writes as in flight.
 func (b *Batch) Next(table *routes.Table) []*BatchPart {
 	if b.unsent == 0 {
 		return nil
@@ -103,7 +106,7 @@ func (b *Batch) has(p *BatchPart, state writeState) bool {
 	return slices.ContainsFunc(p.indexes, func(i int) bool { return b.writes[i].state == state })
 }
 
-// start builds the request of a part, and marks its writes as in flight.
+// start builds the request for one shard's part of the batch, and marks the writes of that part as in flight.
 func (b *Batch) start(p *BatchPart) {
 	p.Request = &kvpb.BatchWriteRequest{Writes: make([]*kvpb.Write, len(p.indexes))}
 	for n, i := range p.indexes {
@@ -118,8 +121,8 @@ func (b *Batch) start(p *BatchPart) {
 	b.inFlight += len(p.indexes)
 }
 
-// Moved records that the shard of a part has been replaced, as by a split. The argument doubt is nil if no attempt
-// can have taken effect.
+// Moved records that p's shard has been replaced, for example by a split, so p's writes must be sent again. Pass nil
+// for "doubt" only if those writes have certainly not taken effect.
 func (b *Batch) Moved(p *BatchPart, doubt *Doubt) {
 	b.inFlight -= len(p.indexes)
 	b.unsent += len(p.indexes)
@@ -129,7 +132,8 @@ func (b *Batch) Moved(p *BatchPart, doubt *Doubt) {
 	}
 }
 
-// Answered records the final response to a part: an error, or one answer for each write.
+// Answered records a shard's final response to its part of the batch. The response is an error, or has one answer for
+// each write.
 func (b *Batch) Answered(p *BatchPart, r *kvpb.Response) {
 	b.inFlight -= len(p.indexes)
 	failure := r.GetError()
@@ -144,8 +148,8 @@ func (b *Batch) Answered(p *BatchPart, r *kvpb.Response) {
 	}
 }
 
-// fail sets the answer of write i to an error. It keeps an earlier answer that is a result from a shard's log, or
-// that says that the write may have taken effect.
+// fail sets the answer of write i to an error. It does nothing if a shard has already returned the write's result, or
+// if an earlier error says that the write may have taken effect.
 func (b *Batch) fail(i int, d *kvpb.ErrorDetail) {
 	former := b.answers[i].GetError()
 	if b.writes[i].hasResult || former != nil && former.Kind != kvpb.Kind_KIND_REFUSED {
@@ -154,7 +158,8 @@ func (b *Batch) fail(i int, d *kvpb.ErrorDetail) {
 	b.answers[i] = &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Error{Error: d}}
 }
 
-// fit omits a previous value that would make the response too large.
+// fit counts one write's result against the size limit of the batch's response. A result may include the value that
+// the key had before the write. That value is dropped if the result is too large for the remaining space.
 func (b *Batch) fit(a *kvpb.WriteAnswer) *kvpb.WriteAnswer {
 	size := a.SizeVT()
 	if previous := write.ResultOf(a).Previous; previous != nil && size > b.room {

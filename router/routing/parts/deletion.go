@@ -8,51 +8,53 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Deletion is the progress of a range deletion. It visits the shards in the order of their hashes, one step at a
-// time.
+// Deletion tracks a range deletion. It visits the shards in the order of their hashes, one step at a time. A step is
+// one request, which deletes a limited number of keys in one shard.
 //
-// It records progress by hashes and not by shards, so any route table can say where the next step goes. If a shard
-// splits during a step, the caller must repeat the step in the same session, and Next names the first child. If the
-// parent had applied the step, that child returns the stored outcome, so the deleted keys are counted once. The other
-// child gets a new step from the same key.
+// Progress is recorded by hashes and not by shards, so it stays valid when the routes change. If a shard splits
+// during a step, Next returns the first child. The caller must repeat the step there with the same session and
+// sequence number. If the parent had applied the step, the child recognizes the retry and returns the stored outcome,
+// so the deleted keys are counted once. The other child gets a new step, which starts at the same key.
 type Deletion struct {
 	start []byte
-	// remaining holds the hashes that are not done.
+	// remaining is the range of hashes whose keys are not all deleted yet.
 	remaining partition.Range
 	done      bool
-	// checkpoints holds the progress in the current shard, and in the shards from which that shard was split off. The
-	// checkpoint with the narrowest hash range is last.
+	// "checkpoints" is a stack that says where the deletion continues. It normally has one element. If a shard splits
+	// midway, a checkpoint for the first child is pushed on top. The parent's checkpoint stays below, and later tells
+	// the second child where to start.
 	checkpoints []Checkpoint
 	deleted     uint64
 }
 
-// Checkpoint records how far a deletion has come. All hashes below the range in the field Hashes are done. Within
-// that range, the keys before the field Key are done.
+// Checkpoint records the progress of a range deletion. A key has been processed if its hash is below Hashes.First, or
+// if its hash lies within Hashes and the key sorts before Key.
 type Checkpoint struct {
 	Hashes partition.Range
 	Key    []byte
 }
 
-// NewDeletion begins a deletion of the keys whose hashes are in the given range. The argument start is the first key
-// to delete.
+// NewDeletion begins a deletion of the keys whose hashes are in the given range. In each shard, it begins at the key
+// "start".
 func NewDeletion(hashes partition.Range, start []byte) *Deletion {
 	return &Deletion{start: start, remaining: hashes}
 }
 
-// Resume skips what an earlier call has done. It must precede Next.
+// Resume makes the deletion continue from the checkpoint at which an earlier client request stopped. It must be
+// called before Next.
 func (d *Deletion) Resume(c Checkpoint) {
 	d.remaining.First = max(d.remaining.First, c.Hashes.First)
 	d.done = d.remaining.First > d.remaining.Last
 	d.checkpoints = []Checkpoint{c}
 }
 
-// Done reports whether no step is left.
+// Done reports whether the deletion has finished in all shards.
 func (d *Deletion) Done() bool { return d.done }
 
-// Deleted counts the keys that the steps have removed.
+// Deleted returns the number of keys deleted so far.
 func (d *Deletion) Deleted() uint64 { return d.deleted }
 
-// Next returns the shard of the next step, and the key at which the step begins.
+// Next returns the shard to which the next deletion request must go, and the key at which that request starts.
 func (d *Deletion) Next(table *routes.Table) (route *routes.Route, from []byte) {
 	route = table.FindHash(d.remaining.First)
 	for _, c := range slices.Backward(d.checkpoints) {
@@ -63,8 +65,8 @@ func (d *Deletion) Next(table *routes.Table) (route *routes.Route, from []byte) 
 	return route, d.start
 }
 
-// Answered records the response to a step. It returns where the shard's next step begins, or nil
-// if the shard is done.
+// Answered records a shard's response to one deletion request. It returns where to continue in that shard, or nil if
+// the shard is done.
 func (d *Deletion) Answered(route *routes.Route, page *kvpb.DeletePageResponse) *Checkpoint {
 	d.deleted += uint64(page.Deleted)
 	d.checkpoints = slices.DeleteFunc(d.checkpoints, func(c Checkpoint) bool { return c.Hashes == route.Range || !covers(c.Hashes, route.Range) })

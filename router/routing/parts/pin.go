@@ -6,16 +6,17 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// Pin names a shard and the version of its range.
+// Pin ties a request to one shard at one version of the shard's hash range. It lets the sender notice that the shard
+// has been replaced, for example by a split.
 type Pin struct {
 	Shard   ident.ShardID
 	Version uint64
 }
 
-// PinOf returns a Pin for the route's shard at its current range version.
+// PinOf returns a Pin, which ties a request to the route's shard and to that shard's current range version.
 func PinOf(r *routes.Route) Pin { return Pin{Shard: r.Shard, Version: r.Epoch.Version} }
 
-// Route returns the route of the pinned shard, or nil if the table no longer has that shard at that range version.
+// Route returns the route of p.Shard, or nil if the table no longer has that shard at the range version p.Version.
 func (p Pin) Route(table *routes.Table) *routes.Route {
 	route := table.Shard(p.Shard)
 	if route == nil || route.Epoch.Version != p.Version {
@@ -24,19 +25,24 @@ func (p Pin) Route(table *routes.Table) *routes.Route {
 	return route
 }
 
-// Doubt records an attempt at a write that may have taken effect before its shard was replaced, as by a split. If the
-// write took effect, the new shards have inherited its outcome. Only their responses can tell (R36).
+// Doubt describes a write that may or may not have been applied before its shard was replaced, for example by a
+// split. The router finds out by retrying the write at the new shards. New shards inherit the stored results of the
+// old shard's writes. So if the write was applied, the retry returns the original result (R36).
 type Doubt struct {
-	// Err is why the outcome is unknown. If a later attempt is refused, the client gets this error instead.
+	// Err is why the write's outcome is unknown. If a retry is refused, the client gets Err instead of the refusal,
+	// because the earlier attempt may have taken effect.
 	Err *kvpb.ErrorDetail
-	// Session is the session that the attempt carried. Later attempts must repeat it unchanged.
+	// Session is the session of the attempt whose outcome is unknown. Retries must carry it unchanged, so that the
+	// shard recognizes them.
 	Session *kvpb.Session
 }
 
-// earlier returns the doubt whose write was first sent earlier. Either argument may be nil.
+// earlier takes two write attempts with unknown outcomes, and returns the one with the earlier timestamp
+// (Session.FirstSentMs). Either argument may be nil.
 //
-// A retry is safe only with the earlier time. A shard that has dropped a stored result refuses all writes that were
-// first sent up to that result's time, which keeps the shard from applying such a write twice.
+// A retry must carry the earlier timestamp, or the write could be applied twice. A shard recognizes a retry by the
+// write's stored result, but eventually drops that result. From then on it refuses all writes that are not newer than
+// the dropped one. A retry with a later timestamp would escape that check.
 func earlier(a, b *Doubt) *Doubt {
 	if a == nil || b != nil && b.Session.GetFirstSentMs() < a.Session.GetFirstSentMs() {
 		return b

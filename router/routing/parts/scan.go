@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// HashesOf returns the hashes that keys with a prefix can have.
+// HashesOf returns the range of hashes that keys with the given prefix can have. That is a single hash if the prefix
+// contains a whole hash tag, and otherwise all hashes.
 func HashesOf(prefix []byte) partition.Range {
 	if tag := partition.Tag(prefix); len(tag) < len(prefix) {
 		h := partition.Of(prefix) // all keys with this prefix share its hash tag
@@ -21,19 +22,19 @@ func HashesOf(prefix []byte) partition.Range {
 
 // Piece is the part of a scan that reads a range of hashes from one shard.
 //
-// The pieces of a scan never overlap, and each has its own position among the keys. When a piece's shard splits, the
-// piece is divided, and the new pieces continue from its position. Pieces are never joined. If a split is undone,
-// each child's piece reads from the parent and keeps only the records of its own hashes.
+// The pieces of a scan never overlap, and each advances through its keys independently. When a shard splits, its
+// piece is divided, and the new pieces continue after the same key. Pieces are never merged. If a split is undone,
+// both pieces read from the parent shard, and each keeps only the records in its own hash range.
 type Piece struct {
 	Pin    Pin
 	Hashes partition.Range
-	// partial is set if the shard also owns hashes outside this piece.
+	// partial is set if the field Hashes covers only some of the shard's range.
 	partial bool
-	// route is nil unless Divide made the piece.
+	// route is the shard's route. Only Divide sets it; otherwise it is nil.
 	route *routes.Route
 }
 
-// Divide returns one piece for each shard that owns some of the hashes.
+// Divide divides a scan of the given hashes into one Piece for each shard that owns some of them.
 func Divide(table *routes.Table, hashes partition.Range) []Piece {
 	shards := table.Overlapping(hashes)
 	pieces := make([]Piece, len(shards))
@@ -44,7 +45,8 @@ func Divide(table *routes.Table, hashes partition.Range) []Piece {
 	return pieces
 }
 
-// Own removes the records of other pieces from a page of the shard, in place.
+// Own drops the records whose keys hash outside p.Hashes, modifying the slice in place. A shard can return such
+// records if the piece covers only a part of the shard's hash range.
 func (p Piece) Own(records []*kvpb.Record) []*kvpb.Record {
 	if !p.partial {
 		return records
@@ -52,11 +54,12 @@ func (p Piece) Own(records []*kvpb.Record) []*kvpb.Record {
 	return slices.DeleteFunc(records, func(r *kvpb.Record) bool { return !p.Hashes.Contains(partition.Of(r.Key)) })
 }
 
-// maxGroup bounds the shards of one request.
+// maxGroup is the most shards that one scan request may ask a store to read.
 const maxGroup = 256
 
-// ByLeader groups the pieces that one store can merge into a page. Those are the pieces that cover a whole shard
-// which the store leads. Each group is in ascending order. Every other piece is a group of its own.
+// ByLeader groups the pieces of a scan by the store that leads their shards, so that one request can read a whole
+// group. Each group is sorted by shard ID. A piece gets a group of its own if it covers only some of its shard's
+// range, or if its leader is unknown.
 func ByLeader(pieces []Piece) (groups [][]Piece) {
 	filling := map[ident.StoreID]int{} // for each leader, the index of the group that is being filled
 	for i, p := range pieces {
@@ -78,8 +81,8 @@ func ByLeader(pieces []Piece) (groups [][]Piece) {
 	return groups
 }
 
-// Others lists the shards of a group other than the target shard, for a request that asks the target's store to merge
-// them all.
+// Others lists all shards of the group except "target". A scan request to "target" carries this list, in order to
+// read several shards of one store at once. The store merges the records of all these shards into one page.
 func Others(group []Piece, target ident.ShardID) *kvpb.Targets {
 	n := len(group) - 1
 	others := &kvpb.Targets{Shards: make([]uint64, 0, n), Generations: make([]uint32, 0, n), Versions: make([]uint64, 0, n)}
@@ -93,8 +96,9 @@ func Others(group []Piece, target ident.ShardID) *kvpb.Targets {
 	return others
 }
 
-// Covered divides a group into the pieces that a page covers, and the pieces that the page leaves out. The argument
-// target is the shard to which the request went. The result reuses the memory of the group.
+// Covered reports which shards a scan response includes. One request can ask a store for a whole group of shards, but
+// the store may leave some out. "target" is the shard to which the request was addressed. The first result reuses the
+// memory of "group".
 func Covered(group []Piece, target ident.ShardID, page *kvpb.ScanPageResponse) (covered, leftOut []Piece) {
 	if page.Merged && len(page.LeftOut) == 0 {
 		return group, nil

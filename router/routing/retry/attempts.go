@@ -28,13 +28,14 @@ const (
 	Ordinary Kind = iota
 	// AtStore requests go to one fixed store, even if another store leads the shard or the shard has split.
 	AtStore
-	// FeedPage is a request for a page of changes. A store holds it until there is a change.
+	// FeedPage is a long poll for a shard's latest changes. The store delays its response until there is a change.
 	FeedPage
-	// KeyWait is a Wait, which a store holds until its key changes.
+	// KeyWait is a Wait request, which asks the store to respond once a given key has changed.
 	KeyWait
 )
 
-// Held reports whether a store may hold the request for as long as nothing happens.
+// Held reports whether requests of this kind are long polls, whose response a store may delay until some data
+// changes.
 func (k Kind) Held() bool { return k == FeedPage || k == KeyWait }
 
 // Attempts is the state of one request over all its attempts. The request's sender owns this state.
@@ -45,24 +46,26 @@ func (k Kind) Held() bool { return k == FeedPage || k == KeyWait }
 type Attempts struct {
 	// The sender sets these fields before the first attempt.
 	Kind Kind
-	// HoldsLocks is set for a step of a transaction that holds locks. Such a step must wait neither for another lock
-	// nor for a leader (X3).
+	// HoldsLocks is set if the request belongs to a transaction that holds locks. The request then fails instead of
+	// waiting for another lock or for a leader. Waiting would block other requests, and could deadlock (X3).
 	HoldsLocks bool
-	// FailFast is set if other work waits for the request. The request then fails instead of waiting for a shard
-	// without a leader, unless an attempt may have taken effect (X26).
+	// FailFast makes the request fail if its shard has no leader, instead of waiting for an election. It is set if
+	// other work waits for the request. It is ignored once an attempt may have taken effect (X26).
 	FailFast bool
-	// OwnSession is set if the write is in the router's session, so that the router may correct its timestamp.
+	// OwnSession is set if the write uses the router's session instead of a client's. A write carries the time at
+	// which it was first sent, and a store may refuse that time as wrong. The router may correct the time and retry
+	// only if OwnSession is set.
 	OwnSession bool
 
-	// Doubt is the error of an attempt that may have taken effect, or nil. The sender may set it from an earlier
-	// request with the same writes.
+	// Doubt is the error of an attempt that may have taken effect, or nil if there was none. If this request repeats
+	// the writes of an earlier request, the sender may copy that request's Doubt here.
 	Doubt *kvpb.ErrorDetail
 	// LastErr is why the last attempt has failed. It is nil until an attempt fails.
 	LastErr *kvpb.ErrorDetail
 	// Route and Store say where the last attempt was sent.
 	Route *routes.Route
 	Store ident.StoreID
-	// Count counts the attempts that had a store to go to.
+	// Count is the number of attempts so far, except those for which no store was known.
 	Count int
 
 	request      *kvpb.Request
@@ -71,14 +74,16 @@ type Attempts struct {
 	backoffs int
 	// failed counts the failed attempts since the known leader changed. The count selects the next replica to try.
 	failed int
-	// hinted, unless zero, is the store that the next attempt must go to. The field followedHint is set if the last
-	// attempt went to such a store.
+	// "hinted" is the store for the next attempt, or zero to choose one as usual. It is set when a refusal names the
+	// leader, or when a stale read must return to the same replica. followedHint is true if the last attempt went to
+	// a hinted store.
 	hinted       ident.StoreID
 	followedHint bool
-	// fastRetries counts the latest retries in a row that had no backoff.
+	// fastRetries counts the consecutive retries that were made without a backoff.
 	fastRetries uint8
 	faults      uint8
-	// shortBackoffs counts the backoffs that have awaited the first leader of a shard.
+	// While a new shard elects its first leader, as after a split, the request retries with short backoffs.
+	// shortBackoffs counts them, to enforce maxShortBackoffs.
 	shortBackoffs uint8
 }
 
@@ -92,9 +97,9 @@ func (a *Attempts) Begin(r *kvpb.Request) {
 // Writes reports whether the request may write, and so needs a session.
 func (a *Attempts) Writes() bool { return a.write }
 
-// Choose sets a.Store for the next attempt. It returns false if the shard has no store. The leader is tried first.
-// After failures, the attempts rotate through the replicas and follow their leader hints, until the known leader
-// changes.
+// Choose sets a.Store for the next attempt. It returns false if the shard has no store. The first attempt goes to the
+// leader, or for a stale read to a random replica. After failures, the attempts rotate through the replicas and
+// follow their leader hints, until the known leader changes.
 func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 	if !route.SameLeader(a.Route) {
 		a.failed, a.hinted = 0, 0
@@ -106,8 +111,8 @@ func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 		a.Store = a.hinted
 		a.hinted = 0
 	}
-	// A scan page that merges several shards must go to the leader, whose store is the only one known to have all
-	// those shards.
+	// Send the first attempt of a stale read to a random replica. The exception is a merged scan, which reads several
+	// shards that one store leads. It must go to that store, because other stores may lack some of the shards.
 	merged := a.request.GetScanPage().GetOthers() != nil
 	if a.Count == 0 && a.stale && !merged && len(route.Stores) > 0 {
 		a.Store = route.Stores[c.Random()%uint64(len(route.Stores))]
@@ -119,16 +124,16 @@ func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 	return true
 }
 
-// Repeat must be called before a read that has succeeded is sent again. A stale read then goes to the same
-// replica, because another one may be too far behind.
+// Repeat must be called before a successful read is sent again, for example to fetch a large value. For a stale read,
+// Repeat directs the next attempt to the replica that has just answered. Another replica might be too far behind.
 func (a *Attempts) Repeat() {
 	if a.stale {
 		a.hinted = a.Store
 	}
 }
 
-// Succeeded records in the routes that the responding store is the leader, unless a deposed leader could have
-// given the same response.
+// Succeeded updates the route cache after a successful attempt: it marks the responding store as the shard's leader.
+// It does nothing if the response does not prove leadership, as with a stale read.
 func (a *Attempts) Succeeded(c *Config, r *kvpb.Response) {
 	if a.needsLeader() && !request.Unconfirmed(a.request) && !slices.Contains(r.GetScanPage().GetLeftOut(), uint64(a.Route.Shard)) {
 		c.Routes.Confirm(a.Route, a.Store)
@@ -137,8 +142,8 @@ func (a *Attempts) Succeeded(c *Config, r *kvpb.Response) {
 
 func (a *Attempts) needsLeader() bool { return a.Kind == Ordinary && !a.stale }
 
-// Failure returns the error for the client when the request ends with d. A refusal must not hide an
-// earlier attempt that may have taken effect.
+// Failure returns the error to give the client when the request has failed with d. If d is a refusal but an earlier
+// attempt may have taken effect, it returns that attempt's "outcome unknown" error instead.
 func (a *Attempts) Failure(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	if a.Doubt != nil && d.Kind == kvpb.Kind_KIND_REFUSED {
 		d = a.Doubt

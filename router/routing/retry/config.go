@@ -11,23 +11,26 @@ import (
 const (
 	// maxFastRetries bounds the retries in a row without a backoff.
 	maxFastRetries = 4
-	// maxFaults bounds the attempts of a read that fails with FAULT. It is low because corruption is permanent, and
-	// the other keys of a batch wait for the failing key.
+	// A read gives up after maxFaults attempts have failed with FAULT, for example because of corrupt data. The limit
+	// is low because retries do not cure corruption. Also, a batch of reads has to wait while one of its keys is
+	// retried.
 	maxFaults = 3
 
-	// During a search for the leader, the first electionBackoffs backoffs last at most electionBackoff each, so
-	// that the end of an election is noticed soon. Together they last 0.8 s. A longer outage is polled more
-	// slowly.
+	// electionBackoff caps the backoff of a request that is looking for a leader, so that the request soon notices
+	// the end of an election. The cap applies only to the first electionBackoffs retries, which take 0.8 s in all.
+	// After that the request retries less often.
 	electionBackoff  = 50 * time.Millisecond
 	electionBackoffs = 20
-	// The children of a split elect their leaders within tens of milliseconds, so an exponential backoff could double
-	// the time for which requests wait (S19). The first maxShortBackoffs backoffs at such a shard therefore last
-	// about shortBackoff each, and 0.3 s in all. At that rate, a waiting request costs a store less than if it were
-	// served.
+	// shortBackoff caps the backoff while a new shard elects its first leader, for example after a split (S19). The
+	// election takes only tens of milliseconds. Without the cap, a request could sleep for twice as long as the
+	// election lasts.
+	//
+	// The cap applies to the first maxShortBackoffs retries, which take 0.3 s in all. These frequent retries do not
+	// overload a store, because refusing them costs less than serving the requests would.
 	shortBackoff     = 6 * time.Millisecond
 	maxShortBackoffs = 50
-	// keyWaitBackoff is the shortest backoff of a Wait. It is long because a failed store may have held thousands of
-	// Waits, which all retry.
+	// keyWaitBackoff is the minimum backoff of a request that waits for a key to change. The value is high because
+	// thousands of such requests may all retry when a store fails.
 	keyWaitBackoff = 100 * time.Millisecond
 )
 
@@ -35,18 +38,20 @@ const (
 type Config struct {
 	// Routes, Reachable and Random are required.
 	Routes *routes.Cache
-	// Reachable reports whether the router may have a connection to a store.
+	// Reachable returns false if the router's connection to the store is known to be broken.
 	Reachable func(ident.StoreID) bool
 	Random    func() uint64
 
 	// The backoff starts at FirstBackoff, and doubles each time up to MaxBackoff. The defaults are 2 ms and 200 ms.
 	FirstBackoff, MaxBackoff time.Duration
-	// LeaderlessAfter is how long a request looks for a leader before it marks the shard's route as leaderless (X26).
-	// Default 150 ms: the election after a crash usually takes less.
+	// LeaderlessAfter is how long a request searches for a shard's leader before the router considers the shard
+	// leaderless. From then on, requests that must not wait for an election fail (X26). The default is 150 ms, which
+	// is longer than most elections after a crash.
 	LeaderlessAfter time.Duration
 }
 
-// WithDefaults returns the Config that the methods of Attempts take.
+// WithDefaults returns a copy of c in which each unset duration has its default. Call it before passing a Config to
+// the methods of Attempts.
 func (c Config) WithDefaults() *Config {
 	c.FirstBackoff = cmp.Or(c.FirstBackoff, 2*time.Millisecond)
 	c.MaxBackoff = cmp.Or(c.MaxBackoff, 200*time.Millisecond)

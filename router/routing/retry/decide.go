@@ -13,16 +13,16 @@ import (
 // Action is what the sender does after a failed attempt.
 type Action uint8
 
-// The actions.
+// These are the actions that can follow a failed attempt.
 const (
-	// Fail ends the request with the error that Attempts.Failure returns for LastErr.
+	// Fail ends the request without a retry. The sender must report the error that a.Failure(a.LastErr) returns.
 	Fail Action = iota
 	// GiveUp ends the request as if its deadline had passed. It is chosen when the shard has no leader.
 	GiveUp
-	// Now makes the next attempt at once, because something has changed.
+	// Now makes the next attempt without a backoff, for example because a new leader is known.
 	Now
-	// Restamp makes the next attempt at once, after the write's timestamp is set to the store's time,
-	// LastErr.NowMs.
+	// Restamp tells the sender to set the write's timestamp to the store's time (LastErr.NowMs), and to retry at
+	// once.
 	Restamp
 	// Later makes the next attempt after Decision.Wait.
 	Later
@@ -37,54 +37,65 @@ type Decision struct {
 	Lock *kvpb.TxnLock
 }
 
-// AfterError decides what to do after an error response. It may modify d. The argument age is the time since the
-// request began.
+// AfterError decides whether and when to retry after the error response d, which it may modify. "age" is the time
+// since the request began.
 func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration) Decision {
 	a.LastErr = d
 	if d.Store == 0 {
 		d.Store = uint64(a.Store)
 	}
 	successors := d.Successors
-	d.Successors = nil // only routers need the successors and their replica IDs
+	// After a split, d.Successors lists the shard's children. Only routers need that list, so remove it before the
+	// error can reach a client.
+	d.Successors = nil
 	switch {
 	case d.Reason == kvpb.Reason_REASON_EPOCH_STALE && len(successors) > 0:
 		return a.afterSplit(c, successors, age)
 	case d.Reason == kvpb.Reason_REASON_BUSY:
 		return a.afterBusy(c, age)
 	case d.Reason == kvpb.Reason_REASON_TOO_STALE && (a.Count == 1 || a.followedHint):
-		return a.now(Now) // the next attempt goes to the leader
+		// The replica is too far behind for this stale read. Retry at once: the retry of a stale read goes to the
+		// leader.
+		return a.now(Now)
 	case Mistimed(d) && a.OwnSession && a.Doubt == nil && a.fastRetries < maxFastRetries:
 		return a.now(Restamp)
 	}
 	return a.afterOtherError(c, age)
 }
 
-// Mistimed reports whether a write was refused for its timestamp, and may be sent again with the store's time. If no
-// earlier attempt can have taken effect, SESSION_EXPIRED only means that the router's clock lags.
+// Mistimed reports whether a store has refused a write because of the write's timestamp. Besides CLOCK_SKEW, this
+// includes SESSION_EXPIRED: if the router's clock lags, even a new write looks expired. The write may be sent again
+// with the store's time, unless an earlier attempt may have taken effect.
 func Mistimed(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_CLOCK_SKEW || d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && d.NowMs > 0
 }
 
-// afterSplit handles the refusal of a shard that has split. It puts the children into the routes, and retries at
-// once (S19).
+// afterSplit handles a store's response that the shard has split. It replaces the shard by its children in the route
+// table, and normally retries at once (S19).
 func (a *Attempts) afterSplit(c *Config, successors []*kvpb.Successor, age time.Duration) Decision {
 	if err := c.Routes.Split(a.Route.Shard, successors); err != nil {
 		a.LastErr.Message += "; " + err.Error()
 	}
 	if parts.PinOf(a.Route).Route(c.Routes.Table()) != nil {
-		return a.later(c, otherStore, 0, age) // the split was undone, and this store does not know that yet
+		// The route table has not accepted the split, so try another store after a backoff. For example, the split
+		// may have been undone without this store knowing yet.
+		return a.later(c, otherStore, 0, age)
 	}
-	// Resetting the count cannot cause an endless loop, because each such refusal raises the route's range version.
+	// Reset the count of immediate retries, so that following a split does not use them up. The request cannot loop
+	// forever, because each reset needs another split.
 	a.fastRetries = 0
 	return a.now(Now)
 }
 
-// afterBusy decides what to do after a BUSY. The request fails if its transaction holds locks, or if the store is
-// shedding load. Any other request is retried. If the error names a lock that has blocked the request, the lock is
-// removed from the error, because clients must not see locks (X21).
+// afterBusy decides whether to retry after the error BUSY. The error may name a transaction's lock that has blocked
+// the request. For a retry, afterBusy moves that lock from the error to Decision.Lock, because clients must not see
+// locks (X21).
 func (a *Attempts) afterBusy(c *Config, age time.Duration) Decision {
 	d := a.LastErr
-	// A step of a cut (a consistent snapshot) is retried even if it was shed, until the shard accepts cuts again.
+	// Do not retry if the request's transaction holds locks, or if the store is shedding load. Two kinds of requests
+	// are retried despite load shedding:
+	//   - a write that an earlier attempt may have applied, because its outcome is still needed
+	//   - a CutStep request, which helps to take a snapshot of all shards
 	if a.HoldsLocks || d.IsShed() && a.Doubt == nil && a.request.GetCutStep() == nil {
 		return Decision{Action: Fail}
 	}
@@ -98,7 +109,9 @@ func (a *Attempts) afterBusy(c *Config, age time.Duration) Decision {
 func (a *Attempts) afterOtherError(c *Config, age time.Duration) Decision {
 	d := a.LastErr
 	if d.IsOutcome() {
-		a.Doubt = nil // the error came from the shard's log, so it is the write's real result
+		// This error is the write's real result, from the shard's log. So the outcome of earlier attempts is no
+		// longer in doubt.
+		a.Doubt = nil
 	}
 	if d.Kind == kvpb.Kind_KIND_FAULT {
 		a.faults++
@@ -118,7 +131,7 @@ func (a *Attempts) afterOtherError(c *Config, age time.Duration) Decision {
 	return a.later(c, where, time.Duration(d.RetryAfterMs)*time.Millisecond, age)
 }
 
-// target is where a request may succeed after an error.
+// target says where to retry a request after an error: at the same store, at another store, or nowhere.
 type target uint8
 
 const (
@@ -127,9 +140,10 @@ const (
 	otherStore
 )
 
-// whereAfter returns where a request may succeed after an error. Reads and refused requests had no effect, and are
-// safe to retry. A write with an unknown outcome is safe to retry too, because its session deduplicates it. Such a
-// write is not retried after a fault, or once its deadline or session has expired.
+// whereAfter returns where to retry a request after an error: at the same store, at another store, or nowhere. Reads
+// and refused requests are safe to retry, because they had no effect. A write with an unknown outcome is safe to
+// retry because the shard recognizes duplicates. Such a write is retried only if the leadership or the connection was
+// lost.
 func (a *Attempts) whereAfter(d *kvpb.ErrorDetail) target {
 	if d.Kind != kvpb.Kind_KIND_REFUSED {
 		if a.write && !isResolvable(d) {
@@ -140,7 +154,7 @@ func (a *Attempts) whereAfter(d *kvpb.ErrorDetail) target {
 	switch d.Reason {
 	case kvpb.Reason_REASON_BUSY, kvpb.Reason_REASON_EPOCH_STALE:
 		return sameStore
-	case kvpb.Reason_REASON_TOO_STALE, // never returned by a leader
+	case kvpb.Reason_REASON_TOO_STALE, // only followers return this, so another store can serve the read
 		kvpb.Reason_REASON_NOT_LEADER, kvpb.Reason_REASON_NO_SHARD,
 		kvpb.Reason_REASON_SHUTTING_DOWN, kvpb.Reason_REASON_NO_QUORUM, kvpb.Reason_REASON_NOT_READY:
 		return otherStore
@@ -158,8 +172,8 @@ func isResolvable(d *kvpb.ErrorDetail) bool {
 // yet.
 func (a *Attempts) WaitsAtStore() bool { return a.whereAfter(a.LastErr) == sameStore }
 
-// hasBetterRoute reports whether the route table has learned of a better destination during the last attempt. That is
-// either another shard, or a leader for a shard that had no known leader.
+// hasBetterRoute reports whether the route table has learned of a better destination since the last attempt was sent.
+// Either the shard has been replaced, or its leader was unknown and has turned out to be another store.
 func (a *Attempts) hasBetterRoute(c *Config) bool {
 	if a.Kind == AtStore {
 		return false
@@ -168,9 +182,12 @@ func (a *Attempts) hasBetterRoute(c *Config) bool {
 	return now == nil || a.Route.Leader == 0 && now.Leader != 0 && now.Leader != a.Store
 }
 
-// noteHint remembers a leader hint that did not change the routes. During a leader transfer the hint names the
-// transferee, which the request may have tried too early. Only every second attempt follows such a hint, so two
-// stores that name each other cannot trap the request.
+// A store that refuses a request may name the leader, as a hint. noteHint directs the next attempt to that leader,
+// even if the router knew of it already. During a leader transfer, the request may have tried the new leader just
+// before it took over.
+//
+// The hint is ignored if the last attempt already followed a hint. Otherwise the request could bounce between two
+// stores that name each other.
 func (a *Attempts) noteHint(c *Config, leader ident.StoreID) {
 	if !a.followedHint && leader != a.Store && slices.Contains(a.Route.Stores, leader) && c.Reachable(leader) {
 		a.hinted = leader
@@ -186,8 +203,8 @@ func (a *Attempts) AfterLoss(c *Config, why *kvpb.ErrorDetail, age time.Duration
 	return a.later(c, otherStore, 0, age)
 }
 
-// AfterUnsent decides what to do after an attempt that never left the router. The error must be of the kind
-// "refused".
+// AfterUnsent decides whether and when to retry a request that the router could not send. The argument "why" is the
+// cause. Its Kind must be KIND_REFUSED, since an unsent attempt has no effect.
 func (a *Attempts) AfterUnsent(c *Config, why *kvpb.ErrorDetail, age time.Duration) Decision {
 	a.LastErr = why
 	return a.later(c, a.whereAfter(why), 0, age)
@@ -206,7 +223,9 @@ func (a *Attempts) later(c *Config, where target, atLeast, age time.Duration) De
 		atLeast = max(atLeast, keyWaitBackoff)
 	}
 	a.fastRetries = 0
-	if where == otherStore || a.failed > 0 { // Stay with the same store only if it is the known leader.
+	// Move on to the next replica by incrementing a.failed. The first move needs an error that calls for another
+	// store. After that, every backoff moves on, whatever the error.
+	if where == otherStore || a.failed > 0 {
 		a.failed++
 	}
 	wait := max(atLeast, a.nextBackoff(c, where))
@@ -214,8 +233,9 @@ func (a *Attempts) later(c *Config, where target, atLeast, age time.Duration) De
 	return Decision{Action: Later, Wait: wait}
 }
 
-// givesUp is called after an attempt that has found no leader. It marks the route as leaderless once the search
-// has lasted LeaderlessAfter, and reports whether the request must then fail instead of waiting.
+// givesUp reports whether a request must fail because its shard has no leader, instead of waiting for an election. A
+// shard counts as leaderless once a request has searched for the duration c.LeaderlessAfter. givesUp records that in
+// the route cache, for other requests to see.
 func (a *Attempts) givesUp(c *Config, age time.Duration) bool {
 	if !a.needsLeader() {
 		return false
@@ -229,8 +249,8 @@ func (a *Attempts) givesUp(c *Config, age time.Duration) bool {
 	return a.HoldsLocks || a.FailFast && a.Doubt == nil
 }
 
-// nextBackoff returns the wait before the next attempt. It grows with the number of earlier backoffs, not of
-// attempts, because a leader transfer causes several immediate retries.
+// nextBackoff returns the wait before the next attempt. The wait grows with the number of earlier backoffs. Immediate
+// retries do not count, because a mere leader transfer causes several of them and would make the wait long.
 func (a *Attempts) nextBackoff(c *Config, where target) time.Duration {
 	earlier, longest := a.backoffs-int(a.shortBackoffs), c.MaxBackoff
 	switch {

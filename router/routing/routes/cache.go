@@ -16,15 +16,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Source is the cache's interface to the placement driver. WatchRoutes delivers a full table
-// and then updates until ctx ends. It reconnects by itself.
+// Source is the cache's interface to the placement driver. WatchRoutes first delivers the full route table. It then
+// delivers each change, until ctx ends. It reconnects by itself.
 type Source interface {
 	WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error
 	// Trouble returns why the placement driver is unreachable, or nil.
 	Trouble() error
 }
 
-// Cache holds the current table. The zero value knows nothing.
+// Cache holds the router's current route table. The zero value is an empty cache.
 type Cache struct {
 	table atomic.Pointer[Table] // nil until the first full update
 
@@ -46,7 +46,8 @@ func (c *Cache) Cluster() ident.ClusterID {
 	return 0
 }
 
-// errNoTable is normal in a new cluster, whose first full update has no shards.
+// errNoTable means that an incremental update arrived before the cache had a table. That is normal in a new cluster,
+// where the first full update has no shards and so yields no table.
 var errNoTable = errors.New("the placement driver sent changes before a table")
 
 // Watch applies the updates from the source until ctx ends. It passes each new table to the callback, always from the
@@ -122,11 +123,11 @@ func (c *Cache) Hint(shard ident.ShardID, hint *kvpb.LeaderHint) bool {
 	})
 }
 
-// Confirm records that a store has responded as leader, and clears the route's Leaderless flag. The first argument is
-// the route that the request used, which may name another leader.
+// Confirm records that a store has responded as a shard's leader, and clears the route's Leaderless flag. "was" is
+// the route that the request used. If the cached leader or term has changed since then, Confirm does nothing.
 //
-// Responses carry no term. But if the cached term had another known leader, this store must lead a later term. From
-// then on, only a report of a later term than the cached one may replace this store as leader.
+// Responses carry no Raft term, so the route keeps the old leader's term. A delayed route update from that term
+// cannot restore the old leader. To replace a known leader, an update needs a higher term or generation.
 func (c *Cache) Confirm(was *Route, leader ident.StoreID) {
 	if was.Leader == leader && !was.Leaderless {
 		return
@@ -139,8 +140,8 @@ func (c *Cache) Confirm(was *Route, leader ident.StoreID) {
 	})
 }
 
-// MarkLeaderless records that a request has looked for the shard's leader without success. The mark is cleared by
-// Confirm, or by a report of a leader.
+// MarkLeaderless records that a request has looked for the shard's leader without success. The mark is cleared when a
+// store responds as leader, or when the router is told of a leader.
 func (c *Cache) MarkLeaderless(was *Route) {
 	c.amend(was.Shard, func(r *Route) bool {
 		changed := !r.Leaderless && r.SameLeader(was)
@@ -150,7 +151,7 @@ func (c *Cache) MarkLeaderless(was *Route) {
 }
 
 // amend calls the given function on a copy of a shard's route. If the function returns true, amend publishes the
-// copy.
+// copy. It reports whether the cached leader has changed.
 func (c *Cache) amend(shard ident.ShardID, change func(*Route) bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

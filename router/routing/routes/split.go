@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Split replaces a shard by the successors that a store has named, all at once (S19). It does nothing if the table
-// lacks the shard or has a later version of the shard. It returns an error if the successors do not divide the
-// shard's range among them.
+// Split atomically replaces a shard's route by the routes of its children, which a store has reported (S19). It does
+// nothing if the table lacks the shard or has a later version of it. It returns an error unless the children cover
+// exactly the shard's range.
 func (c *Cache) Split(shard ident.ShardID, successors []*kvpb.Successor) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,7 +40,7 @@ func (t *Table) split(parent *Route, successors []*kvpb.Successor) (*Table, erro
 	for _, child := range children {
 		switch {
 		case !child.supersedes(parent):
-			return t, nil // the split has been undone since
+			return t, nil // the store's report is outdated: the split was undone
 		case !parent.Range.Contains(child.Range.First), !parent.Range.Contains(child.Range.Last):
 			return nil, errors.New("one lies outside its range")
 		case len(child.Stores) == 0:
@@ -51,11 +51,11 @@ func (t *Table) split(parent *Route, successors []*kvpb.Successor) (*Table, erro
 	return &next, next.setRoutes(t.merge(children))
 }
 
-// merge returns the table's routes, in which each offered route replaces the cached routes that it overlaps.
+// merge returns the table's routes combined with the given routes. Each given route replaces the cached routes that
+// it overlaps, but is ignored if any of them is newer.
 //
-// An offered route is ignored if a cached route supersedes it for any hash. Stores name the children of a split
-// before the placement driver knows that the split has ended, so even a full table from the driver can be outdated
-// (S19).
+// The cache can be newer than even a full table from the placement driver, because stores tell routers of a split
+// before the driver knows that the split has ended (S19).
 func (t *Table) merge(offered []*Route) []*Route {
 	var routes []*Route
 	replaced := map[*Route]bool{}
@@ -77,16 +77,17 @@ func (t *Table) merge(offered []*Route) []*Route {
 	return routes
 }
 
-// supersedes reports whether r is newer than the given route, which overlaps r. A higher range version is not enough
-// between different shards: r also needs a higher generation.
+// supersedes reports whether r is newer than another route with an overlapping range. To be newer, r needs a higher
+// range version. If the routes belong to different shards, r also needs a higher generation.
 //
-// Children begin one generation above their parent, and a parent whose split is complete is never recovered. So if a
-// parent has reached its children's generation, the split was undone, even if a rebuilt placement driver has not
-// raised the parent's range version.
+// The second condition matters when a recovery of the parent shard has undone a split. The children's routes must
+// then not replace the parent's. Their range version may still be higher, if the placement driver's records were
+// rebuilt. But their generation is not: children start one generation above the parent, and the recovery raises the
+// parent's generation.
 func (r *Route) supersedes(other *Route) bool {
 	return r.Epoch.Version > other.Epoch.Version && (r.Shard == other.Shard || r.Epoch.Generation > other.Epoch.Generation)
 }
 
-// AwaitsFirstLeader reports whether no leader of the shard's generation has been heard of, as
-// right after a split.
+// AwaitsFirstLeader reports whether the router has yet to learn of any leader in the shard's current generation. That
+// is the case right after a split, for example.
 func (r *Route) AwaitsFirstLeader() bool { return r.Term == 0 && r.Leader == 0 }

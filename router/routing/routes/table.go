@@ -21,11 +21,12 @@ type Table struct {
 	Cluster ident.ClusterID
 	PDs     []string
 	Routers []*pdpb.RouterReport
-	// BackupID, if not zero, names the cluster in backups. The router passes it on to tools in pdpb.DiscoverResponse.
+	// BackupID, if not zero, identifies the cluster in backups, so that a clone of a cluster cannot append to the
+	// original's backup. The router does not use it, and only passes it on to tools in pdpb.DiscoverResponse.
 	BackupID uint64
 
 	cover     *partition.Table
-	routes    []*Route // sorted by hash, with the same indexes as the field cover
+	routes    []*Route // sorted by hash; cover.Find returns an index into this slice
 	positions map[ident.ShardID]int
 	addrs     map[ident.StoreID]string
 }
@@ -35,7 +36,7 @@ type Route struct {
 	Shard ident.ShardID
 	Range partition.Range
 	Epoch *metapb.Epoch
-	// Target is what requests carry: the shard and the epoch.
+	// Target holds the shard's ID and epoch, ready to be put into each request to the shard.
 	Target *kvpb.Target
 	// Stores lists the stores with a replica that may become leader, in the order of the shard's peers.
 	Stores []ident.StoreID
@@ -52,7 +53,7 @@ func (t *Table) Find(key []byte) *Route { return t.FindHash(partition.Of(key)) }
 // FindHash returns the route of a hash.
 func (t *Table) FindHash(h partition.Hash) *Route { return t.routes[t.cover.Find(h)] }
 
-// Overlapping lists the routes that own a hash of a range, in order. The caller must not change the slice.
+// Overlapping returns the routes whose hash ranges overlap r, in order. The caller must not change the slice.
 func (t *Table) Overlapping(r partition.Range) []*Route {
 	return t.routes[t.cover.Find(r.First) : t.cover.Find(r.Last)+1]
 }
@@ -75,8 +76,8 @@ func (t *Table) Addr(store ident.StoreID) string { return t.addrs[store] }
 // Addrs returns the address of every known store. The caller must not change the map.
 func (t *Table) Addrs() map[ident.StoreID]string { return t.addrs }
 
-// with returns the table that results from an update from the placement driver. The receiver is nil for the first
-// update.
+// This method applies the placement driver's update u to the routes in t, and returns the result as a new table. t is
+// nil for the first update.
 func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	next := &Table{Version: u.Version, Learned: now, Cluster: ident.ClusterID(u.Cluster), PDs: u.Pds, Routers: u.Routers, BackupID: u.BackupId}
 	if t != nil && t.Cluster.Conflicts(next.Cluster) {
@@ -110,13 +111,13 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	return next, nil
 }
 
-// precedesRebuild reports whether u is the first update from a placement driver whose records were rebuilt or
-// imported. The router must then discard its cached routes (S19). The new records may lack a split or a recovery that
-// only lost stores knew of, so no later update would supersede the cached route.
+// precedesRebuild reports whether the placement driver's records were rebuilt or imported between table t and update
+// u. If so, the router must discard its cached routes (S19). The rebuilt records may lack a recent split or recovery.
+// The cached route of such a shard would look newer than every update, and would never be replaced.
 //
-// Such a driver skips 2^32 terms (R51), which shows in the upper half of the number. Terms are etcd revisions, so an
-// ordinary election hardly ever changes that half. If it does, the router learns of recent splits from the stores
-// again.
+// Version.Revision is the driver's term. A rebuild raises it by 2^32 (R51), so this function compares the upper 32
+// bits. Very rarely, an ordinary election changes those bits too. That is harmless: the router merely has to learn of
+// recent splits from the stores again.
 func (t *Table) precedesRebuild(u *pdpb.RouteUpdate) bool {
 	return u.Full && u.Version.GetRevision()/ident.DriverTermJump > t.Version.GetRevision()/ident.DriverTermJump
 }
@@ -137,7 +138,8 @@ func (t *Table) carryOver(old *Table, u *pdpb.RouteUpdate) {
 	}
 }
 
-// parse checks the routes of an update and converts them. The receiver may be nil.
+// parse validates the routes in an update from the placement driver, and converts them from protobuf messages to
+// Route values. t is the current table, or nil if there is none.
 func (t *Table) parse(u *pdpb.RouteUpdate) ([]*Route, error) {
 	routes := make([]*Route, len(u.Routes))
 	for i, r := range u.Routes {
@@ -192,7 +194,8 @@ func newRoute(r *pdpb.Route, old *Route) *Route {
 			next.Stores = append(next.Stores, ident.StoreID(p.Store))
 		}
 	}
-	// The cached leader may come from a store's hint that is newer than the placement driver's update.
+	// Keep the cached leader unless the placement driver's update is newer. A store may already have told the router
+	// of a later election.
 	if old != nil && !newer(next.Epoch.Generation, next.Term, next.Leader, old) {
 		next.Leader, next.Term = old.Leader, old.Term
 		next.Leaderless = old.Leaderless
@@ -201,8 +204,8 @@ func newRoute(r *pdpb.Route, old *Route) *Route {
 	return next
 }
 
-// newer reports whether a leader report supersedes a route. A term has one leader, so within a
-// term a report can only fill in an unknown leader.
+// newer reports whether the given generation, term and leader are more recent than those of a route. If generation
+// and term are equal, a known leader counts as newer than an unknown one.
 func newer(generation uint32, term uint64, leader ident.StoreID, than *Route) bool {
 	switch {
 	case generation != than.Epoch.Generation:

@@ -28,22 +28,31 @@ type attempt struct {
 	home     parts.Pin
 	others   []participant
 	stage    stage
-	// thenBytes and elseBytes are the sizes of the values that the prepared parts return for each branch.
+	// thenBytes and elseBytes are the total sizes of the values in the TxnPrepare responses, for the transaction's
+	// "then" and "else" branches.
 	thenBytes, elseBytes int
 
-	// decide is the TxnDecide request. If its outcome is unknown, the field ask is the latest TxnAbort request, whose
-	// response shows that outcome.
+	// One shard, the home, decides whether the transaction commits. "decide" is the TxnDecide request that asks the
+	// home to commit. If its outcome is unknown, the router finds out by sending TxnAbort, and "ask" is the latest
+	// such request. The home replies with its decision, and aborts only if it has not decided yet.
 	decide, ask *Step
-	askAt       time.Time // when to send the next TxnAbort, if a.ask is nil
-	lastAsk     bool      // lastAsk is set if the client already has its result. A failed TxnAbort is then not repeated.
-	// decision is the home shard's decision. It is nil if the router drops the prepared parts without a decision.
+	// If a commit's outcome is unknown, the router asks the deciding shard for it. If that request fails, askAt is
+	// the time of the next try.
+	askAt time.Time
+	// If a commit's outcome is unknown, the router keeps asking the deciding shard for it. lastAsk is set when time
+	// runs out and the client is told "outcome unknown". The router then asks one last time.
+	lastAsk bool
+	// One shard, the home, decides whether the transaction commits or aborts. "decision" is the home's answer. It
+	// stays nil if the router aborts without such an answer.
 	decision *kvpb.TxnDecision
-	// background is set if nothing waits for the responses to TxnFinish. Stores then need not sync just to send them
-	// (X22).
+	// A commit ends with TxnFinish requests, which tell the shards the decision. A store answers them only after a
+	// disk sync. "background" is set if no client waits for those answers. The store then starts no sync of its own
+	// for TxnFinish, and answers after its next sync (X22).
 	background bool
 }
 
-// participant is the transaction's part in a shard other than the home shard, which decides on the commit.
+// participant tracks one shard's progress in a two-phase commit. Each shard of the transaction is a participant,
+// except the shard that makes the commit decision.
 type participant struct {
 	*write.Part
 	prepare, finish *Step
@@ -94,8 +103,9 @@ func (a *attempt) advance(t *Txn) bool {
 	return a.stage == finishing && a.finish(t)
 }
 
-// awaitPrepares sends TxnDecide once all parts are prepared. If any TxnPrepare fails, it aborts the attempt at once,
-// so that the transaction holds no lock while it waits to retry.
+// awaitPrepares asks for the commit decision (TxnDecide) once every participating shard has prepared the transaction.
+// If any shard fails to prepare, it aborts the attempt at once, so that the transaction holds no lock while it waits
+// to retry.
 func (a *attempt) awaitPrepares(t *Txn) {
 	prepared := 0
 	for _, p := range a.others {
@@ -117,7 +127,8 @@ func (a *attempt) awaitPrepares(t *Txn) {
 	a.stage = deciding
 }
 
-// accept records a participant's response to TxnPrepare. It does nothing if the response is already recorded.
+// accept saves one shard's response to TxnPrepare, and enforces the size limit on the returned values. A second call
+// for the same shard does nothing.
 func (a *attempt) accept(p participant) {
 	if p.Prepared != nil {
 		return
@@ -131,9 +142,10 @@ func (a *attempt) accept(p participant) {
 	a.elseBytes = limitValues(p.Prepared.ElseBranch, a.elseBytes)
 }
 
-// limitValues adds the size of the values that one shard has returned for a branch to the given sum, and returns the
-// total. If the total exceeds command.MaxTxnReturned, the values are dropped, because the home shard will refuse that
-// branch anyway. So the router's memory does not grow with the number of shards.
+// limitValues keeps the router's memory for a transaction from growing with the number of shards. b holds one shard's
+// results for the "then" or "else" branch. The function adds the size of b's values to "sum", and returns the new
+// sum. If that exceeds command.MaxTxnReturned, it drops b's results, because the branch would be refused as too large
+// anyway.
 func limitValues(b *kvpb.TxnBranch, sum int) int {
 	for _, r := range b.GetResults() {
 		sum += len(r.Previous.GetValue())
@@ -146,8 +158,9 @@ func limitValues(b *kvpb.TxnBranch, sum int) int {
 	return sum
 }
 
-// omitValues is like limitValues, but for an atomic batch. A batch is still applied if its previous values exceed the
-// limit; the response omits those that do not fit.
+// An atomic batch can return the previous values of its keys, up to command.MaxTxnReturned bytes in all. Values
+// beyond that limit are omitted, but the batch is still applied. omitValues enforces the limit on b, the results from
+// one shard. "sum" is the size of the values so far, and the function returns the new sum.
 func omitValues(b *kvpb.TxnBranch, sum int) int {
 	for _, r := range b.GetResults() {
 		sum += len(r.Previous.GetValue())
@@ -162,15 +175,21 @@ func (a *attempt) handleDecide(t *Txn) {
 	switch {
 	case a.decide.succeeded():
 		a.handleDecision(t, a.decide.response.GetTxnDecide())
-	case a.decide.hadNoEffect(), !t.writes(): // without writes, a commit and an abort have the same effect
+	// Abort if the commit request has certainly had no effect. A read-only transaction can abort in any case, because
+	// even a commit would have changed nothing.
+	case a.decide.hadNoEffect(), !t.writes():
 		a.abort(t, a.decide)
 	default:
 		a.stage = asking
 	}
 }
 
-// askHome resolves a TxnDecide whose outcome is unknown. It sends TxnAbort to the home shard until that shard reports
-// its decision (X10). It returns false if it gives up.
+// askHome finds out whether the attempt has committed, after the request to commit has ended with an unknown outcome
+// (X10). It sends TxnAbort to the home, the shard that makes the commit decision. The home reports its decision if it
+// has made one, and otherwise aborts the attempt.
+//
+// askHome retries a failed TxnAbort. After a permanent error, or when time has run out, it gives up and returns
+// false.
 func (a *attempt) askHome(t *Txn) bool {
 	switch ask := a.ask; {
 	case ask == nil:
@@ -198,7 +217,8 @@ func (a *attempt) askHome(t *Txn) bool {
 	return true
 }
 
-// unknown returns the error for a TxnDecide whose outcome the router could not learn.
+// unknown returns the error for the client if the router has asked a shard to commit the transaction, but could not
+// learn the outcome.
 func (a *attempt) unknown() *kvpb.ErrorDetail {
 	cause := a.decide.err
 	d := kvpb.Detail(cause.Reason, "%s; the transaction has taken effect as a whole or not at all: read its keys to find out", cause.Message)
@@ -211,7 +231,7 @@ func (a *attempt) unknown() *kvpb.ErrorDetail {
 	return d
 }
 
-// handleDecision acts on the home shard's decision to commit or abort this attempt.
+// handleDecision acts on the decision to commit or abort this attempt, once the deciding shard has reported it.
 func (a *attempt) handleDecision(t *Txn, got *kvpb.TxnDecision) {
 	a.decision = got
 	a.stage = finishing
@@ -238,8 +258,8 @@ func (a *attempt) handleDecision(t *Txn, got *kvpb.TxnDecision) {
 	}
 }
 
-// awaitsVersions reports whether the client's result must wait for the responses to TxnFinish, which carry the
-// versions of the writes.
+// awaitsVersions reports whether the client's result must wait until all shards have applied the commit (TxnFinish).
+// It must wait if the client needs the versions of the writes, which only the shards' responses supply.
 func (a *attempt) awaitsVersions(t *Txn) bool {
 	if !a.decision.Committed || t.call.NoVersions || t.call.Quiet {
 		return false
@@ -283,8 +303,8 @@ func (a *attempt) noteLock(t *Txn, lock *kvpb.TxnLock) {
 	}
 }
 
-// finish sends TxnFinish to each part that may be prepared, and reports whether all these requests have ended. The
-// next attempt must wait for them, or it would run into this attempt's locks.
+// finish sends TxnFinish to each shard that may have prepared the transaction, and reports whether all these requests
+// have ended. The next attempt must wait until then, or it would run into this attempt's locks.
 func (a *attempt) finish(t *Txn) bool {
 	ended := true
 	for i := range a.others {
@@ -303,8 +323,9 @@ func (a *attempt) finish(t *Txn) bool {
 	return ended
 }
 
-// end runs once every TxnFinish has ended. If the client's result was waiting for the versions of the writes, end
-// sets that result now. Parts that could not be finished are left to a Resolver.
+// end completes the attempt once all TxnFinish requests have ended. Those requests pass the commit decision on to the
+// shards, and their responses carry the versions of the writes. A client that needs the versions gets its result
+// here. If a TxnFinish has failed, a Resolver releases that shard's locks later.
 func (a *attempt) end(t *Txn) {
 	finished := true
 	for _, p := range a.others {
@@ -313,7 +334,8 @@ func (a *attempt) end(t *Txn) {
 			a.noteLock(t, p.prepare.err.GetLock())
 		case p.finish.succeeded():
 			p.Finished = p.finish.response.GetTxnFinish()
-		case p.finish.Deadline.Equal(t.call.Deadline): // The client's deadline cut the TxnFinish short, so send it again.
+		// If the client's deadline has cut the TxnFinish request short, send it again with a new deadline.
+		case p.finish.Deadline.Equal(t.call.Deadline):
 			finished = false
 			t.send(&Step{Request: p.finish.Request, Hash: p.Hash, Deadline: t.limit()})
 		default:
@@ -323,8 +345,8 @@ func (a *attempt) end(t *Txn) {
 	if !a.decision.GetCommitted() {
 		return
 	}
-	// The home shard must keep its decision until every other shard of the transaction has applied that decision
-	// (X8).
+	// The deciding shard must store the commit decision until all other shards have applied it (X8). If they all
+	// have, tell the caller that the decision can be deleted.
 	if finished {
 		t.work.Forget = a.id
 	}

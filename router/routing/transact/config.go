@@ -7,16 +7,17 @@ import (
 
 // Config configures a Coordinator. Safety depends on none of its durations.
 type Config struct {
-	// Limit bounds the duration of an attempt (X1), and of each request that cleans up after an attempt. The default
-	// is 5 s.
+	// Limit is the timeout of one attempt to commit a cross-shard transaction (X1). It also applies to each request
+	// that cleans up after an attempt. The default is 5 s.
 	Limit time.Duration
 	// FirstPause is the wait after the first abort. It doubles with each further abort, up to MaxPause. Default
 	// 1 ms and 50 ms.
 	FirstPause, MaxPause time.Duration
-	// ResolveAfter is the age from which a lock counts as abandoned (X7). Default 500 ms.
+	// ResolveAfter is the age at which a transaction's lock counts as abandoned, so that the router tries to release
+	// it (X7). The default is 500 ms.
 	ResolveAfter time.Duration
-	// Unavailable is how long the router remembers that a shard's feature level is too low for transactions over
-	// shards (X13). Default 1 s.
+	// Unavailable is how long the router remembers that a shard's feature level is too low for cross-shard
+	// transactions (X13). Default 1 s.
 	Unavailable time.Duration
 	// Random is the source of attempt IDs and of the jitter in pauses. It is required. If the Coordinator is used
 	// concurrently, Random must be safe for concurrent use.
@@ -32,19 +33,21 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// For attempt.go.
+// Limits of the cross-shard commit protocol in attempt.go.
 const (
-	// maxBackgroundBytes is the size of the largest transaction whose TxnFinish responses the stores may delay. A
-	// transaction holds its memory in the router until those responses arrive. Other requests may be waiting for the
-	// memory of a larger transaction.
+	// A commit ends with TxnFinish requests to the shards. If no client waits for them, stores may answer them late,
+	// which avoids an extra disk sync. Only transactions of up to maxBackgroundBytes allow that delay. The router
+	// holds a transaction's memory until the answers arrive, so a large one could leave other requests waiting for
+	// memory.
 	maxBackgroundBytes = 64 << 10
 )
 
-// For read.go.
+// Limits of the read-only transactions in read.go.
 const (
-	// maxReads is how often a read-only transaction tries to read without locks. After that it takes locks,
-	// because concurrent writes could make every such read fail.
+	// maxReads is how many times a read-only transaction tries to read without locks. After that it takes locks,
+	// because concurrent writes could make every try fail.
 	maxReads = 2
-	// minFetchBytes is the lowest limit on the bytes of values that one shard may return in a first fetch.
+	// minFetchBytes is how many bytes each shard is always allowed to return to a read-only transaction. The
+	// transaction divides its size limit equally among its shards, but gives no shard less than this.
 	minFetchBytes = 64 << 10
 )

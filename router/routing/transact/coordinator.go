@@ -13,26 +13,29 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Coordinator starts the state machines (Txn and Resolver) of one router. It holds their shared knowledge of the
-// stores' clocks and the shards' feature levels. It is safe for concurrent use.
+// Coordinator creates the state machines that run a router's transactions (Txn) and clean up abandoned ones
+// (Resolver). It remembers what they have learned about the stores' clocks and the shards' feature levels. It is safe
+// for concurrent use.
 type Coordinator struct {
 	config Config
-	// aheadMs is by how much the stores' clocks are ahead of the router's.
+	// aheadMs is the estimated clock offset in milliseconds: the stores' time minus the router's time.
 	aheadMs atomic.Int64
-	// unavailable holds the shards that were found to be below feature level 6, which transactions over shards need.
-	// It maps each shard's ID to the time at which the router may try the shard again.
+	// unavailable holds the shards that cannot run cross-shard transactions, because they were found to be below
+	// feature level 6. It maps each shard's ID to the time at which the router may try the shard again.
 	unavailable sync.Map
 }
 
 // NewCoordinator returns a Coordinator that knows nothing of the stores yet.
 func NewCoordinator(c Config) *Coordinator { return &Coordinator{config: c.withDefaults()} }
 
-// IsAbandoned reports whether a lock is old enough to be resolved. A nil lock is not.
+// IsAbandoned reports whether a lock is so old that the router should start a Resolver to release it. It returns
+// false for nil.
 func (c *Coordinator) IsAbandoned(lock *kvpb.TxnLock) bool {
 	return lock.GetAttempt() != nil && lock.AgeMs >= uint64(c.config.ResolveAfter.Milliseconds())
 }
 
-// newAttempt returns an attempt with a random ID. Its time limit is in terms of the stores' clocks (X1).
+// newAttempt returns a commit attempt with a random ID. The attempt's time limit is computed from the router's
+// estimate of the stores' time (X1).
 func (c *Coordinator) newAttempt(home partition.Hash, now time.Time) *kvpb.TxnAttempt {
 	id := make([]byte, 16)
 	binary.LittleEndian.PutUint64(id, c.config.Random())
@@ -41,9 +44,12 @@ func (c *Coordinator) newAttempt(home partition.Hash, now time.Time) *kvpb.TxnAt
 	return &kvpb.TxnAttempt{Id: id, Home: uint32(home), LimitMs: uint64(limit)}
 }
 
-// syncClock reports whether, by a store's clock, an attempt's time limit has passed or lies too far ahead. If so, it
-// updates the router's estimate of the stores' time. If the limit has passed, the estimate may only move forward,
-// because the time in a delayed response is too early.
+// The router computes an attempt's deadline from its estimate of the stores' clocks. syncClock checks that deadline
+// against storeMs, the time that a store has reported. If the deadline has already passed or lies too far ahead,
+// syncClock corrects the estimate and returns true.
+//
+// For a deadline that has passed, the estimate only moves forward. The response may have been delayed, which makes
+// the store's clock seem slow.
 func (c *Coordinator) syncClock(a *kvpb.TxnAttempt, storeMs uint64, now time.Time) bool {
 	ahead := int64(storeMs) - now.UnixMilli()
 	switch {

@@ -10,18 +10,19 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Forgetter collects the committed transactions that all their shards have applied. Their stored decisions can be
-// deleted, and collecting them lets one log entry delete many decisions (X2). The zero value is ready for use.
+// Forgetter batches the deletion of stored commit decisions, so that one log entry deletes many (X2). A decision may
+// be deleted once all shards of its transaction have applied it. The zero value is ready for use.
 type Forgetter struct{ attempts []*kvpb.TxnAttempt }
 
-// Add queues a commit that a machine has returned in Work.Forget.
+// Add queues a committed transaction whose stored decision may be deleted. The argument comes from Work.Forget.
 func (f *Forgetter) Add(a *kvpb.TxnAttempt) { f.attempts = append(f.attempts, a) }
 
-// Len counts the commits since the last Flush.
+// Len returns how many transactions Add has queued since the last Flush.
 func (f *Forgetter) Len() int { return len(f.attempts) }
 
-// Flush returns a TxnForget for each shard that stores decisions of the queued commits. The responses do not matter.
-// If a request fails, the shard later lists its decisions as abandoned, and a router sends another TxnForget (X9).
+// Flush empties the queue. It returns the TxnForget requests that tell the shards to delete the stored commit
+// decisions of the queued transactions. The caller may ignore the responses. If a request fails, the shard later
+// reports the leftover decisions to a router, which sends another TxnForget (X9).
 func (f *Forgetter) Flush(deadline time.Time, table *routes.Table) (steps []*Step) {
 	open := map[*routes.Route]*kvpb.TxnForgetRequest{}
 	for _, a := range f.attempts {

@@ -7,12 +7,14 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// leaderWait is the phase in which a transaction waits for one of its shards to get a leader (X26). An attempt
-// to commit would lock the keys in the other shards for all that time. So this phase only sends a read to the
-// shard, which locks nothing and is answered as soon as there is a leader.
+// leaderWait is the phase in which a transaction waits for one of its shards to get a leader (X26). It waits by
+// sending the shard a read, which is answered as soon as there is a leader. Trying to commit instead would keep the
+// keys in the other shards locked for the whole wait.
 type leaderWait struct{ step *Step }
 
-// leaderless returns a key whose shard has no leader, or nil.
+// leaderless checks whether the transaction must wait for one of its shards to elect a leader. If so, it returns one
+// of the transaction's keys in that shard. It returns nil if no shard is known to lack a leader, or if t.cannotWait
+// is set.
 func (t *Txn) leaderless() []byte {
 	if t.cannotWait {
 		return nil
@@ -44,7 +46,8 @@ func (w leaderWait) advance(t *Txn) bool {
 	switch step := w.step; {
 	case !step.ended:
 		return false
-	case step.moved, step.err == nil: // the next phase has the new routes
+	// The shard has been replaced, or has a leader again. Either way, the transaction can stop waiting for a leader.
+	case step.moved, step.err == nil:
 	case mayPass(step.err):
 		t.fail(asRefusal(step.err))
 	default:
@@ -53,8 +56,12 @@ func (w leaderWait) advance(t *Txn) bool {
 	return true
 }
 
-// givesUpAt fails the transaction and returns true if the option FailFast is set and the given shard has no leader.
-// It must be called only while no attempt can still commit.
+// givesUpAt fails the transaction, instead of waiting for an election, if all of these hold:
+//   - The given shard has no leader.
+//   - The caller has set Options.FailFast.
+//   - No earlier try can have taken effect.
+//
+// It reports whether it has done so. It must not be called while an attempt might still commit.
 func (t *Txn) givesUpAt(shard ident.ShardID) bool {
 	if route := t.table.Shard(shard); !t.call.FailFast || t.doubt != nil || route == nil || !route.Leaderless {
 		return false

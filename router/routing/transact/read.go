@@ -11,26 +11,35 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// read runs a transaction that cannot write, without a log entry or a lock (X12).
+// read runs a read-only transaction without a log entry or a lock (X12).
 //
-// In a first round, it fetches the keys from all shards. Once all shards have answered, a second round fetches the
-// keys again, without their values. If no key has changed between its two fetches, all values were current at the
-// moment when the first round ended. The router then evaluates the transaction on those values. The reply of an op on
-// a collection counts as a value, because the version of the collection's key covers all its elements (C6).
+// It first fetches the keys from all shards. Once all shards have answered, it fetches the keys again, without their
+// values. If no key has changed between its two fetches, all values were current at the moment when the first fetches
+// ended. The router then evaluates the transaction on those values.
+//
+// This also works for ops on a collection, because a change to any element changes the version of the collection's
+// key (C6).
 type read struct {
 	txn     *kvpb.TxnRequest
 	items   map[item]position
 	fetches []*fetch
-	resized bool // the first round of fetches was repeated with a higher size limit for values
-	second  bool // the second round of fetches has been sent
-	// unconfirmed says that the records from the first round of fetches may be outdated (X23).
+	// If a shard's values exceed the size limit of a Fetch request, the request is repeated once with a higher limit.
+	// "resized" records that this has happened.
+	resized bool
+	// The keys are fetched twice, to check that none has changed in between. "second" is true once the second
+	// requests have been sent.
+	second bool
+	// The keys are fetched twice: first to get their values, then to check that none has changed. If "unconfirmed" is
+	// set, a leader may answer the first fetch without confirming that it still leads. The values may then be
+	// outdated (X23).
 	unconfirmed bool
 }
 
 func (t *Txn) beginRead() phase {
 	r := newRead(t.call.Request.GetTxn(), t.table)
 	t.result.Shards = len(r.fetches)
-	// A key is fetched once for each distinct op on it, so many ops on few keys can exceed this limit.
+	// Fall back to reading with locks if the Fetch request for any shard would list too many keys. Even one
+	// collection key can cause this, because the request lists it once for each different op.
 	if slices.ContainsFunc(r.fetches, func(f *fetch) bool { return len(f.keys) > command.MaxTxnKeys }) {
 		t.failedReads = maxReads
 		return nil
@@ -41,8 +50,8 @@ func (t *Txn) beginRead() phase {
 			return nil
 		}
 	}
-	// The size limit of the response is divided among the shards, so that the router's memory does not grow with
-	// their number.
+	// Give each shard only a share of the response's size limit. Otherwise the router's memory use would grow with
+	// the number of shards.
 	share := max(minFetchBytes, command.MaxTxnReturned/len(r.fetches))
 	r.unconfirmed = r.needsSecondRound() && t.failedReads == 0
 	for _, f := range r.fetches {
@@ -51,7 +60,8 @@ func (t *Txn) beginRead() phase {
 	return r
 }
 
-// needsSecondRound reports whether the keys must be fetched a second time, whatever the first fetches return.
+// A read of several shards may fetch its keys a second time, to check that none has changed. needsSecondRound reports
+// whether that will be necessary whatever the first fetch returns.
 func (r *read) needsSecondRound() bool { return len(r.fetches) > 1 && len(r.txn.Compare) == 0 }
 
 func newRead(txn *kvpb.TxnRequest, table *routes.Table) *read {
@@ -102,7 +112,9 @@ func (r *read) advance(t *Txn) bool {
 
 func (r *read) handleFailure(t *Txn, s *Step) {
 	switch {
-	case s.moved: // the shard was replaced; the retry uses the new routes
+	// The shard was replaced, for example by a split. Nothing needs doing here: the transaction will read again with
+	// the new routes.
+	case s.moved:
 	case t.lacksTransactions(s.err):
 		t.coordinator.markUnavailable(s.Pin.Shard, t.now)
 		t.unavailable(s.Pin.Shard)
@@ -111,8 +123,8 @@ func (r *read) handleFailure(t *Txn, s *Step) {
 	}
 }
 
-// fail ends the transaction with an error. But if outdated records may have caused the error, the transaction reads
-// again instead (X23).
+// fail normally ends the transaction with the given error. But if r.unconfirmed is set, the values may have come from
+// a deposed leader. A TOO_LARGE error may then be due to outdated values, so the read is retried instead (X23).
 func (r *read) fail(t *Txn, why *kvpb.ErrorDetail) {
 	if r.unconfirmed && why.Reason == kvpb.Reason_REASON_TOO_LARGE {
 		t.failedReads++
@@ -121,7 +133,9 @@ func (r *read) fail(t *Txn, why *kvpb.ErrorDetail) {
 	t.fail(why)
 }
 
-// handleFirstRound acts on the responses to the first fetch from each shard, and reports whether the read is over.
+// handleFirstRound runs once every shard has returned its records. It may send further requests, to get large values
+// or to check that no key has changed. In that case it returns false. It returns true if this try at reading has
+// ended, successfully or not.
 func (r *read) handleFirstRound(t *Txn) bool {
 	for _, f := range r.fetches {
 		f.first = f.step.response.GetFetch()
@@ -144,8 +158,8 @@ func (r *read) handleFirstRound(t *Txn) bool {
 	return false
 }
 
-// lacksHead reports whether a get asks for the head of a collection, which is the record under the collection's own
-// key. A fetch does not return the head; only a command in the shard's log does.
+// lacksHead reports whether the transaction needs a collection's head, which the fetched data does not include. The
+// head is the raw record under the collection's key. To get it, the transaction must go through the Raft log.
 func (r *read) lacksHead() bool {
 	lacks := func(op *kvpb.TxnOp) bool {
 		get := op.GetGet()
@@ -154,9 +168,11 @@ func (r *read) lacksHead() bool {
 	return slices.ContainsFunc(r.txn.ThenOps, lacks) || slices.ContainsFunc(r.txn.ElseOps, lacks)
 }
 
-// resize fetches again from the shards whose values exceeded their share of the response. It returns false if the
-// values cannot fit. In that case the transaction fails, or runs with locks. With locks, the shards evaluate the
-// transaction themselves, and return only the values that are needed.
+// A shard omits values that exceed the size limit of a Fetch request. resize sends those requests again with a higher
+// limit.
+//
+// It returns false instead if the values cannot fit into one response. The transaction then fails, or runs again with
+// locks. With locks, the shards evaluate the transaction themselves and return only the needed values, which may fit.
 func (r *read) resize(t *Txn) bool {
 	var total uint64
 	for _, f := range r.fetches {
@@ -183,8 +199,8 @@ func (r *read) resize(t *Txn) bool {
 	return true
 }
 
-// isOfOneMoment reports whether the first fetches alone give a result that was true at one moment, so that the keys
-// need not be fetched again.
+// isOfOneMoment reports whether reading each shard once has already given a consistent result. If not, the keys must
+// be read a second time to check that none has changed.
 func (r *read) isOfOneMoment(validate bool) bool {
 	if r.needsSecondRound() {
 		return false
@@ -193,14 +209,19 @@ func (r *read) isOfOneMoment(validate bool) bool {
 		return true
 	}
 	if r.failedComparison() != nil {
-		return len(r.txn.ElseOps) == 0 // the transaction takes effect when the key of the failed comparison was read
+		// If a comparison has failed and there are no "else" operations, the result depends on that one key alone. A
+		// read of one key is always consistent, so no second read is needed.
+		return len(r.txn.ElseOps) == 0
 	}
 	return validate && len(r.txn.ThenOps) == 0 &&
 		!slices.ContainsFunc(r.txn.Compare, func(c *kvpb.Compare) bool { return c.Condition.GetVersion() == 0 })
 }
 
-// hasChanged reports whether any key may have changed between the two fetches. A key that is absent in both may have
-// existed in between. The stamp that the store returns for an absent key reveals that.
+// A read without locks fetches its keys twice. hasChanged reports whether any key of this shard may have changed
+// between the two fetches.
+//
+// A key that is absent both times may have been created and deleted in between. The key's stamp reveals that. A stamp
+// is an upper bound on the shard's version at the key's last write.
 func (f *fetch) hasChanged(table *routes.Table) bool {
 	if route := f.step.Pin.Route(table); route == nil || route.Epoch.Generation != f.route.Epoch.Generation {
 		return true
@@ -218,7 +239,7 @@ func (f *fetch) hasChanged(table *routes.Table) bool {
 	return false
 }
 
-// answer evaluates the transaction on the records from the first fetch of each key, and sets the result.
+// answer evaluates the read-only transaction on the fetched records, and sets the client's result.
 func (r *read) answer(t *Txn) {
 	got, branch := &kvpb.TxnResponse{Succeeded: true, Applied: true}, r.txn.ThenOps
 	var failedHash partition.Hash

@@ -8,12 +8,13 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// fetch is what a read asks of one shard.
+// fetch holds the keys that a read-only transaction needs from one shard, and the state of the requests for them.
 type fetch struct {
-	route  *routes.Route
-	keys   [][]byte
-	ops    [][]byte // nil if no key has an op; otherwise one element for each key
-	values bool     // the value of at least one key is needed
+	route *routes.Route
+	keys  [][]byte
+	// ops[i] is the encoded collection op to run on keys[i], if any. The whole slice is nil if no key has an op.
+	ops    [][]byte
+	values bool // the value of at least one key is needed
 	first  *kvpb.FetchResponse
 	step   *Step // the latest request to the shard
 }
@@ -22,7 +23,7 @@ type fetch struct {
 // item.
 type item struct{ key, op string }
 
-// position locates an item in the fetches.
+// position says where to find a key's record: in which shard's request, and at which index.
 type position struct {
 	fetch *fetch
 	index int
@@ -48,9 +49,12 @@ func (f *fetch) lacksValues() bool {
 	return f.values && slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.Length > uint64(len(got.Value)) })
 }
 
-// knownVersion returns the shard's version at the first fetch. With that version, the store can answer the second
-// fetch with "unchanged". The result is zero if a record has an expiry, because that record can vanish without a
-// write.
+// A read without locks fetches its keys a second time, to check that none has changed. knownVersion returns the
+// shard's version at the first fetch, to be sent with the second. If the shard still has that version, the store
+// simply answers "unchanged".
+//
+// A record with an expiry can vanish without a write. If there is such a record, knownVersion returns zero, which
+// disables the shortcut.
 func (f *fetch) knownVersion() uint64 {
 	if slices.ContainsFunc(f.first.Records, func(got *kvpb.GetResponse) bool { return got.ExpiryMs != 0 }) {
 		return 0

@@ -2,7 +2,7 @@ package transact
 
 import "github.com/miruvor/miruvor/proto/kvpb"
 
-// Refusal says why a request has had no effect, so that its caller may try another way.
+// Refusal classifies why a request was rejected without taking effect. Callers use it to choose a fallback.
 type Refusal uint8
 
 const (
@@ -10,23 +10,26 @@ const (
 	NotRefused Refusal = iota
 	// LockedOut means that the request gave up because other transactions held locks on its keys (X18).
 	LockedOut
-	// ResultNotKept means that a shard could not store the request's result, which a retry would need (C12).
+	// ResultNotKept means that a shard has refused the request because it could not store the result. A shard needs
+	// the stored result to answer retries (C12).
 	ResultNotKept
 	// Unavailable means that a shard's feature level is too low for transactions over arbitrary keys (X13).
 	Unavailable
-	// Unimplemented, CrossShard, TooLarge and Busy stand for the reasons of the same names.
+	// These values correspond to the kvpb error reasons UNIMPLEMENTED, CROSS_SHARD, TOO_LARGE and BUSY.
 	Unimplemented
 	CrossShard
 	TooLarge
 	Busy
-	// NotAllowed means that an argument is invalid, or that permissions, quotas or the cluster's mode forbid the request.
+	// NotAllowed means that an argument is invalid, that permissions or quotas forbid the request, or that the
+	// cluster is read-only.
 	NotAllowed
 	// OtherRefusal stands for all other reasons.
 	OtherRefusal
 )
 
-// Refusal classifies the result. It returns NotRefused for any error whose kind is not "refused", whatever its
-// reason. After such an error the request may have committed, so no part of it may run again (X10).
+// Refusal returns why the request was refused. It returns NotRefused if the request has succeeded, or has failed with
+// an error that is not a refusal. After such an error the request may have committed, so the caller must not repeat
+// any part of it (X10).
 func (r Result) Refusal() Refusal {
 	switch d := r.Response.GetError(); {
 	case d.GetKind() != kvpb.Kind_KIND_REFUSED:

@@ -12,17 +12,19 @@ import (
 
 // Resolver completes a transaction attempt whose router may have died (X7, X9).
 //
-// It sends TxnAbort to the home shard, which reports its decision or aborts the attempt now. It then commits or drops
-// the prepared parts accordingly. Only the home shard decides, so a Resolver is safe at any time, even while the
-// coordinator or other resolvers run.
+// Each attempt has a home shard, which alone decides whether it commits. The Resolver sends TxnAbort there. The home
+// shard reports its decision if it has made one, and otherwise aborts the attempt. The Resolver then passes the
+// decision on to the shards that have prepared the transaction. A Resolver decides nothing itself, so it is safe to
+// run even while the original router or other Resolvers are at work.
 //
-// It does not retry. After a failure, another Resolver starts when a request meets the lock or a store lists the
-// attempt as abandoned.
+// A Resolver does not retry. After a failure, another Resolver starts when a request runs into the attempt's lock or
+// a store reports the attempt as abandoned.
 type Resolver struct {
 	machine
 	id *kvpb.TxnAttempt
-	// hashes holds a hash in each shard whose part is to be finished. If the field all is set, the hashes come from
-	// the home shard's decision.
+	// The Resolver must tell shards whether the transaction has committed. "hashes" identifies those shards, each by
+	// a key hash that it owns. If "all" is set, the list is replaced by all participants named in the commit
+	// decision.
 	hashes []uint32
 	all    bool
 
@@ -32,20 +34,22 @@ type Resolver struct {
 	resolved bool
 }
 
-// Resolve returns a Resolver that releases a lock. Only the transaction's home shard and the locked shard need to be
-// available.
+// Resolve returns a Resolver that releases a lock. Only two shards need to be available: the one with the lock, and
+// the one that decides whether the lock's transaction commits.
 func (c *Coordinator) Resolve(lock *kvpb.TxnLock) *Resolver {
 	return &Resolver{machine: machine{coordinator: c}, id: lock.Attempt, hashes: []uint32{lock.Hash}}
 }
 
-// Adopt returns a Resolver for a transaction that a store has listed as abandoned. Even if the list shows the
-// transaction as committed, the Resolver first asks the home shard, because only a response proves that the commit is
-// durable (X22).
+// Adopt returns a Resolver for a transaction that a store has reported as abandoned.
+//
+// The report may say that the transaction has committed, but that commit may not be on disk yet. So the Resolver
+// always asks the deciding shard for the outcome. That shard syncs its disk before it responds (X22).
 func (c *Coordinator) Adopt(open *kvpb.OpenTxn) *Resolver {
 	return &Resolver{machine: machine{coordinator: c}, id: open.Attempt, hashes: open.Hashes, all: open.Committed}
 }
 
-// Next implements Machine.
+// Next returns what the caller must do now. The Resolver first asks for the transaction's commit decision, and then
+// passes that decision on to the other shards.
 func (r *Resolver) Next(now time.Time, table *routes.Table) Work {
 	r.now, r.table = now, table
 	switch {
@@ -56,8 +60,7 @@ func (r *Resolver) Next(now time.Time, table *routes.Table) Work {
 	}
 	if r.decision != nil && !r.resolved && !slices.ContainsFunc(r.finishes, func(s *Step) bool { return !s.succeeded() }) {
 		r.resolved = true
-		// The home shard may forget its decision once every other shard of the transaction has applied that decision
-		// (X8).
+		// The stored commit decision may be deleted once every shard of the transaction has applied it (X8).
 		if r.all && len(r.finishes) > 0 {
 			r.work.Forget = r.id
 		}
@@ -68,7 +71,9 @@ func (r *Resolver) Next(now time.Time, table *routes.Table) Work {
 func (r *Resolver) finish(decision *kvpb.TxnDecision) {
 	r.decision = decision
 	if r.all {
-		r.hashes = decision.Participants // empty if the home shard has forgotten the commit meanwhile
+		// Tell every shard of the transaction. If the stored decision has been deleted meanwhile, this list is empty
+		// and nothing is sent.
+		r.hashes = decision.Participants
 	}
 	for _, h := range r.hashes {
 		hash := partition.Hash(h)
@@ -76,6 +81,6 @@ func (r *Resolver) finish(decision *kvpb.TxnDecision) {
 	}
 }
 
-// Outcome reports whether all steps have succeeded, and whether the transaction has committed. It is valid once Next
-// has returned Work.Done.
+// Outcome returns the Resolver's result, once Next has returned Work.Done. "resolved" is true if the Resolver has
+// learned the commit decision and delivered it to the shards. "committed" is true if the decision was to commit.
 func (r *Resolver) Outcome() (resolved, committed bool) { return r.resolved, r.decision.GetCommitted() }

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// answer sets the result, unless a result is already set. Unlike t.fail it ignores t.doubt, because a response from a
-// shard's log is the true outcome.
+// answer sets the client's result to r, unless a result is already set. For an error that concerns only the latest
+// try, use t.fail instead. That method takes into account that an earlier try may have been applied.
 func (t *Txn) answer(r *kvpb.Response) {
 	if t.answered {
 		return
@@ -32,14 +32,16 @@ func (t *Txn) answer(r *kvpb.Response) {
 	t.work.Result = &t.result
 }
 
-// answerTxn is like t.answer, for the response to a Txn. If a comparison has failed, the argument failedHash is the
+// answerTxn sets the client's result from a TxnResponse. If a comparison has failed, the argument failedHash is the
 // hash of the compared key.
 func (t *Txn) answerTxn(got *kvpb.TxnResponse, failedHash partition.Hash) {
 	t.answer(&kvpb.Response{Answer: &kvpb.Response_LargeTxn{LargeTxn: &kvpb.LargeTxnResponse{Txn: got, FailedHash: uint32(failedHash)}}})
 }
 
-// fail ends the transaction with an error that does not come from a shard's log. If an earlier request may have
-// taken effect, the client gets that unknown outcome instead of a refusal (R36).
+// fail ends the transaction with the error d. A refusal would tell the client that nothing was written. So if an
+// earlier try may have taken effect, fail replaces a refusal with that try's "outcome unknown" error (R36).
+//
+// An error from applying the log entry is the definite outcome of all tries. Pass such an error to t.answer instead.
 func (t *Txn) fail(d *kvpb.ErrorDetail) {
 	if t.doubt != nil && d.Kind == kvpb.Kind_KIND_REFUSED {
 		d = t.doubt
@@ -75,8 +77,9 @@ func (t *Txn) conflict(lock *kvpb.TxnLock) {
 	t.retry(d)
 }
 
-// lacksTransactions reports whether a refusal shows that a shard is below level.Transactions. If the call has
-// ops on collections, the shard may only be below level.Collections, which must not stop other transactions.
+// lacksTransactions reports whether an error proves that a shard's feature level is below level.Transactions. The
+// router stops sending cross-shard transactions to such a shard. UNIMPLEMENTED is no proof if the request has ops on
+// collections. The shard might support transactions, but not collections.
 func (t *Txn) lacksTransactions(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED && !request.HasOps(t.call.Request)
 }
@@ -109,7 +112,7 @@ func (t *Txn) refusalBelowLevel() *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the keys cannot be read at one moment without the log: read them one by one")
 }
 
-// mayPass reports whether another attempt can succeed after an error.
+// mayPass reports whether an error may be temporary, so that another attempt can succeed.
 func mayPass(d *kvpb.ErrorDetail) bool {
 	switch d.Reason {
 	case kvpb.Reason_REASON_BUSY, kvpb.Reason_REASON_EPOCH_STALE, kvpb.Reason_REASON_NOT_LEADER, kvpb.Reason_REASON_NO_SHARD,
@@ -119,8 +122,8 @@ func mayPass(d *kvpb.ErrorDetail) bool {
 	return d.Kind == kvpb.Kind_KIND_UNKNOWN
 }
 
-// asRefusal returns the error for a transaction that is known to have no effect, although the
-// outcome of one of its steps was unknown.
+// asRefusal turns an error with an unknown outcome into one that says that nothing was written. It returns other
+// errors unchanged. The caller must know that the transaction has not committed and never will.
 func asRefusal(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	if d.Kind != kvpb.Kind_KIND_UNKNOWN {
 		return d

@@ -10,11 +10,13 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// single runs a transaction whose keys lie in one shard, as one command (T1).
+// The type "single" runs a transaction whose keys all lie in one shard. It sends the whole transaction to that shard
+// as one command (T1).
 type single struct{ step *Step }
 
-// beginSingle starts a transaction within one shard. It uses the oldest kind of request that can express the
-// transaction, so that it works at the lowest possible feature level (X13).
+// beginSingle starts a transaction whose keys all lie in one shard. Where possible it sends the client's request as
+// it is, which works even at low feature levels (X13). If a Txn request has keys with different hashes, or too many
+// operations, it must be sent as the newer request type LargeTxn.
 func (t *Txn) beginSingle(route *routes.Route, oneHash bool) phase {
 	t.result.Shards = 1
 	r := t.call.Request
@@ -62,7 +64,10 @@ func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
 	}
 }
 
-// answerOneHash sets the result from the response to a plain Txn, as if a LargeTxn had been sent.
+// If all keys of a transaction have the same hash, the router can send a plain Txn request instead of a LargeTxn.
+// answerOneHash sets the client's result from the response, and makes up for two features that Txn lacks. If
+// Options.Quiet is set, it removes the results of writes. If a comparison has failed, it reports the keys' hash as
+// the conflict.
 func (s single) answerOneHash(t *Txn, got *kvpb.TxnResponse) {
 	txn := t.call.Request.GetTxn()
 	if t.call.Quiet {

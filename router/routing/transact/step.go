@@ -9,65 +9,74 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Machine is a Txn or a Resolver. Its owner calls Next at the start, after each Answered or Moved,
-// and at Work.WakeAt, until the work is Done.
+// Machine is the interface of the state machines Txn and Resolver, which return requests for the caller to send. Call
+// Next at the start, after each call of Answered or Moved, and at the time Work.WakeAt, until Work.Done is set.
 type Machine interface {
 	Next(now time.Time, table *routes.Table) Work
-	// Answered ends a step with the store's response, or with the error of its last try.
+	// Answered gives the state machine the response to one of its requests. If the sender has given up retrying, the
+	// response holds the last error.
 	Answered(*Step, *kvpb.Response)
-	// Moved ends a step that was tied to a shard which has been replaced, as by a split. The argument doubt is nil
-	// unless a try may have taken effect.
+	// Moved ends a request whose shard has been replaced, for example by a split. "doubt" is the error of a try that
+	// may have taken effect, or nil if there was none.
 	Moved(s *Step, doubt *kvpb.ErrorDetail)
 }
 
-// Work is what the owner of a Machine must do, in the order of the fields.
+// Work is what the caller of Machine.Next must do next. The caller must handle the fields in the order of their
+// declaration.
 type Work struct {
-	// Resolve holds abandoned locks. The owner must pass each lock to Coordinator.Resolve.
+	// Resolve holds locks that other transactions seem to have abandoned. The caller must pass each to
+	// Coordinator.Resolve, to have it released.
 	Resolve []*kvpb.TxnLock
 	Steps   []*Step
 	// Result is the result for the client. A Txn returns it exactly once, and may return further steps afterwards.
 	Result *Result
-	// Forget is a committed attempt that all its shards have applied. The owner must pass it to Forgetter.Add.
+	// Forget, if set, identifies a transaction whose stored commit decision is no longer needed, because all its
+	// shards have applied it. The caller must pass it to Forgetter.Add, to have the decision deleted.
 	Forget *kvpb.TxnAttempt
-	// WakeAt is when a pause ends, or zero.
+	// WakeAt, unless zero, is the time at which the caller must call Next again.
 	WakeAt time.Time
-	// Dropped says that the machine no longer holds the values of earlier responses, except in Result.
+	// Dropped means that the Txn no longer refers to the values in earlier responses, except in Result. The caller
+	// may release the memory that it has reserved for those values.
 	Dropped bool
 	Done    bool
 }
 
 // Step is one request to one shard. Its sender finds the leader and retries, as for any other request. All tries of a
-// write carry the same sequence number of one session, and no try is made after the deadline.
+// write carry the same session and sequence number, and no try is made after the deadline.
 //
-// The machines rely on R36: a step ends with an error of the kind "refused" only if none of its tries has taken
-// effect or still can.
+// Txn and Resolver rely on this guarantee (R36): if a step ends with an error of the kind "refused", none of its
+// tries has taken effect, and none ever will.
 type Step struct {
-	// Request is the request to send, without its field Target. If the request writes and has no session, the sender
-	// gives it a sequence number in the sender's own session.
+	// Request is the request to send. The sender fills in Request.Target. If the request is a write without a
+	// session, the sender also adds its own session and a sequence number.
 	Request *kvpb.Request
-	// Pin is the only shard that may get the request. If Pin is zero, the request goes to the shard that owns the
-	// hash in the field Hash.
+	// Pin ties the request to one specific shard. If Pin is zero, the request goes to whichever shard owns Step.Hash.
 	Pin      parts.Pin
 	Hash     partition.Hash
 	Deadline time.Time
-	// NoWait says that BUSY or a shard without a leader ends the step, because the transaction holds
-	// locks (X3).
+	// NoWait makes the step fail instead of waiting if its shard answers BUSY or has no leader. It is set while the
+	// transaction holds locks, because waiting would block other requests and could deadlock (X3).
 	NoWait bool
-	// FailFast says that the step fails if its shard has no leader, unless a try may have taken effect.
+	// FailFast makes the request fail if its shard has no leader, instead of waiting for an election. It is ignored
+	// once a try may have taken effect.
 	FailFast bool
-	// FirstTry may be set by the sender before Answered, if no earlier try can have taken effect.
+	// FirstTry promises that no earlier try of this request can have taken effect. The sender may set it before
+	// calling Answered. After SESSION_EXPIRED, the transaction retries with a new timestamp only if FirstTry is set.
+	// Without that promise, the retry could apply the writes twice.
 	FirstTry bool
 
 	ended, moved bool
 	response     *kvpb.Response
-	// If the step ended because its shard was replaced, err is set only if a try may have taken effect.
+	// err is the request's final error, or nil. "moved" means that the request's shard was replaced. In that case,
+	// err is set only if the request may have taken effect.
 	err *kvpb.ErrorDetail
 }
 
-// succeeded reports whether the step has ended with a response that is no error.
+// succeeded reports whether the request has received a successful response.
 func (s *Step) succeeded() bool { return s.ended && !s.moved && s.err == nil }
 
-// hadNoEffect reports whether the step has ended, and no try of it has reached a log or still can.
+// hadNoEffect reports whether the finished request has certainly changed nothing. Neither the request nor any retry
+// of it has entered a shard's log, or ever will.
 func (s *Step) hadNoEffect() bool {
 	if s.err == nil {
 		return s.moved
@@ -75,8 +84,8 @@ func (s *Step) hadNoEffect() bool {
 	return s.err.Kind == kvpb.Kind_KIND_REFUSED && !s.err.IsOutcome()
 }
 
-// machine is the part that Txn and Resolver share. Responses are only recorded in their steps;
-// all decisions are made in Next, which knows the time.
+// machine is the state that Txn and Resolver have in common. When a response arrives, it is only stored in its Step.
+// The next call of Next acts on it, because only Next is given the current time.
 type machine struct {
 	coordinator *Coordinator
 	inFlight    int
@@ -87,7 +96,7 @@ type machine struct {
 	work  Work
 }
 
-// Answered implements Machine.
+// Answered stores the response to the request s. The next call of Next acts on it.
 func (m *machine) Answered(s *Step, r *kvpb.Response) {
 	m.inFlight--
 	s.ended = true
@@ -95,7 +104,8 @@ func (m *machine) Answered(s *Step, r *kvpb.Response) {
 	s.err = r.GetError()
 }
 
-// Moved implements Machine.
+// Moved ends the request s because its shard was replaced, for example by a split. "doubt" is the error of a try that
+// may have taken effect, or nil. The caller must call Next afterwards.
 func (m *machine) Moved(s *Step, doubt *kvpb.ErrorDetail) {
 	m.inFlight--
 	s.ended = true
@@ -109,7 +119,8 @@ func (m *machine) send(s *Step) *Step {
 	return s
 }
 
-// takeWork returns and clears the work that a call of Next has collected.
+// takeWork returns and clears the work that a call of Next has collected. It sets Work.Done if the argument is true
+// and no request is in flight.
 func (m *machine) takeWork(done bool) Work {
 	work := m.work
 	work.Done = done && m.inFlight == 0
@@ -117,5 +128,6 @@ func (m *machine) takeWork(done bool) Work {
 	return work
 }
 
-// limit is the deadline of a step that no client waits for.
+// limit returns the latest deadline that a request sent now may have: the current time plus Config.Limit. If a client
+// waits for the request, the client's deadline may end it sooner.
 func (m *machine) limit() time.Time { return m.now.Add(m.coordinator.config.Limit) }

@@ -16,24 +16,31 @@ type Call struct {
 	// Request is a valid Txn or atomic BatchWrite. If it can write, it must have a session.
 	Request  *kvpb.Request
 	Deadline time.Time
-	// OwnSession is true if the session is the router's. The Txn may then correct the session's timestamp. With a
-	// client's session it returns CLOCK_SKEW instead, because only the client knows whether it has sent the write
-	// before.
+	// OwnSession is true if the write uses the router's session instead of a client's.
+	//
+	// A write carries the time at which it was first sent, and a store may refuse that time as wrong. With
+	// OwnSession, the Txn may correct the time and retry. Otherwise the client gets CLOCK_SKEW. The client may have
+	// sent the write before, so a retry with a new time could apply it twice.
 	OwnSession bool
 	Options
 }
 
-// Options adapt a transaction to callers that need less than a gRPC client, such as Redis commands.
+// Options adjust how a transaction runs and what it returns. They serve callers such as Redis commands, which do not
+// need everything that a gRPC client gets.
 type Options struct {
-	// Quiet leaves only the answers of gets in the response. However many writes there are, the outcome is then small
-	// enough for the shard to store for retries (X16). Batches ignore Quiet.
+	// Quiet omits the results of writes from the response, and keeps those of gets. A shard must store the response
+	// in order to answer retries. Quiet keeps the response small enough for that, even with many writes (X16).
+	// Batches ignore Quiet.
 	Quiet bool
-	// NoVersions makes the router respond as soon as the transaction has committed. The response then has no versions
-	// for the writes outside the home shard.
+	// NoVersions makes the router respond as soon as the commit is decided, without waiting for all shards to apply
+	// their writes. The response then lacks the versions of the writes that it has not waited for.
 	NoVersions bool
-	// Validate says that the caller has read the compared versions before the call. If each version is still current
-	// when it is read again, all were current at the moment when the call began. With this option, a transaction that
-	// has only comparisons needs just one read of each shard.
+	// Validate says that the caller has already read the keys, and that the comparisons check the versions that it
+	// saw.
+	//
+	// A consistent read of several shards normally reads each key twice, to check that none has changed. With
+	// Validate, the caller's earlier read counts as the first of the two. So a transaction with only such comparisons
+	// reads each shard once.
 	Validate bool
 	// MaxAborts ends the transaction with BUSY once this many attempts have run into a lock (X18). With zero, only
 	// the deadline limits the attempts.
@@ -43,13 +50,13 @@ type Options struct {
 	FailFast bool
 	// Until, if set, replaces the router's default deadline.
 	Until time.Time
-	// CostlyFor, if set, names the user for whom the router makes this write, and says that the write is expected to
-	// take at least CostlyWork. The write is then throttled together with the user's other costly writes.
+	// CostlyFor, if set, marks the write as expensive for the store (see CostlyWork), and names the user who asked
+	// for it. The router throttles expensive writes per user.
 	CostlyFor string
 }
 
-// CostlyWork is the amount of work, in the units that stores report (C11), from which a write counts as costly. That
-// much work takes about 15 ms.
+// CostlyWork is the amount of work at which a write counts as expensive and is throttled. Stores report the work of
+// each op on a collection, roughly as the number of bytes processed (C11). This amount takes a store about 15 ms.
 const CostlyWork = 1 << 20
 
 // Result is how a transaction has ended.
@@ -57,68 +64,72 @@ type Result struct {
 	// Response is the response to the Txn or BatchWrite, or an error.
 	Response *kvpb.Response
 	// Unavailable says that a shard's feature level is too low for the transaction, and that nothing has run (X13).
-	// The field Response then holds the refusal that the transaction gets at the shard's level.
+	// The field Response then holds an error, such as CROSS_SHARD, that says what is not supported.
 	Unavailable bool
-	// Conflict is the hash of the key whose comparison has failed, or the hash of the lock that has caused a BUSY.
-	// Otherwise it is nil.
+	// Conflict is the hash of the key whose comparison has failed, or of the locked key that has caused a BUSY error.
+	// In all other cases it is nil.
 	Conflict *partition.Hash
 
 	// Shards is the number of shards that held the transaction's keys.
 	Shards int
-	// Attempts counts the runs of the commit protocol over several shards. Conflicts counts the runs that ran into a
-	// lock.
+	// Attempts is how many times the router has tried a cross-shard commit of this transaction. Conflicts is how many
+	// of those tries were blocked by a lock.
 	Attempts, Conflicts int
-	// LockedRead says that the transaction only read, and had to take locks.
+	// LockedRead is true for a read-only transaction that had to fall back to locking its keys.
 	LockedRead bool
 }
 
-// Txn is one transaction, from its call until its last lock is released.
+// Txn is one transaction, from its start until its last lock is released.
 //
-// It runs in phases, one at a time. Each phase is planned with the current routes, and is a read of all shards, a
-// command in one shard, or an attempt over several shards. A phase either gives the result, or leaves no effect that
-// another phase could repeat. The next phase follows after a pause.
+// It runs in phases, one at a time. A phase is one try with the current routes: a read without locks, a command in
+// one shard, or a cross-shard commit. If a phase ends without a result, another starts after a pause.
 //
 // Invariants:
 //
-//   - Every request that can commit writes has the same sequence number of one session. It goes to a shard that owns
-//     the transaction's home hash, or owned that hash before a split. That shard applies one of these requests, and
-//     answers the others with the stored outcome (X10).
-//   - The result is a refusal only if no such request has taken effect or still can.
-//   - The result comes by the call's deadline, because no step before the result has a later deadline.
+//   - The writes are never applied twice. All requests that can commit them carry the same session and sequence
+//     number. All go to the same shard, or after a split to the child that owns a fixed key hash. That shard applies
+//     one request, and answers the others with the stored outcome (X10).
+//   - The result is a refusal only if none of those requests has taken effect, and none ever will.
+//   - The result comes by Call.Deadline, because no request that it waits for has a later deadline.
 type Txn struct {
 	machine
 	call    Call
-	session *kvpb.Session // nil if nothing can be written
+	session *kvpb.Session // nil for a read-only transaction
 
-	phase    phase // nil between two phases
+	// "phase" is what the transaction is doing now, such as reading or committing. It is nil during the pause before
+	// a retry.
+	phase    phase
 	resumeAt time.Time
 	pauses   int
-	// failedReads counts the reads without locks that found a key changed. At maxReads the transaction takes
-	// locks.
+	// failedReads counts the failed tries to read without locks, for example because a key changed meanwhile. Once
+	// the count reaches maxReads, the transaction takes locks. A transaction that needs locks anyway sets it to
+	// maxReads at once.
 	failedReads int
-	// cannotWait is set if a shard has refused the read with which the transaction waits for a leader (see
-	// leaderWait). The transaction then stops waiting and makes an attempt, to find out whether the shard refuses the
-	// attempt too.
+	// If a shard has no leader, the transaction normally waits for one by sending a read to that shard. cannotWait is
+	// set if that read fails with a permanent error. The error may affect only reads, so the transaction then skips
+	// the wait and tries to commit.
 	cannotWait bool
 
 	// lastErr is the refusal to report if the time runs out.
 	lastErr *kvpb.ErrorDetail
-	// doubt is set if the transaction was sent as a command to one shard, which then split, and the command may
-	// have taken effect. Such a command has no attempt ID by which it could be aborted, so only a result from
-	// the log ends the doubt.
+	// "doubt" is the error of an earlier try that may have taken effect, or nil. It is set if the transaction was
+	// sent to a single shard, and that shard split before the outcome was known. The router can learn the outcome
+	// only by sending the transaction again.
 	doubt *kvpb.ErrorDetail
 
 	result             Result
 	answered, canceled bool
 }
 
-// phase is one way to run a transaction.
+// phase is what a transaction is currently doing: reading without locks, running in one shard, committing across
+// shards, or waiting for a leader.
 type phase interface {
-	// advance acts on the steps that have ended, and reports whether the phase is over.
+	// advance handles the responses that have arrived, and may send further requests. It returns true when this phase
+	// of the transaction is over.
 	advance(*Txn) bool
 }
 
-// Begin returns the machine of a transaction. It has sent nothing yet.
+// Begin creates the state machine of a transaction. Nothing is sent until the caller calls Next.
 func (c *Coordinator) Begin(call Call) *Txn {
 	t := &Txn{machine: machine{coordinator: c}, call: call}
 	if request.Writes(call.Request) {
@@ -128,16 +139,20 @@ func (c *Coordinator) Begin(call Call) *Txn {
 	return t
 }
 
-// Cancel prevents further phases, because the client has gone. Locks are still released.
+// Cancel stops the transaction from starting another try. Call it when the client has gone. The transaction still
+// releases its locks.
 func (t *Txn) Cancel() { t.canceled = true }
 
-// InDoubt reports, during a pause, whether the transaction may have taken effect.
+// InDoubt reports whether the transaction may have taken effect. Call it only while the transaction pauses before a
+// retry, that is, after Next has returned a Work.WakeAt.
 func (t *Txn) InDoubt() bool { return t.phase != nil || t.doubt != nil }
 
-// GiveUp fails a paused transaction with a refusal, which the following Next returns. InDoubt must be false.
+// GiveUp fails a transaction that is waiting to retry. The next call of Next returns the given refusal as the result.
+// Call GiveUp only if InDoubt returns false.
 func (t *Txn) GiveUp(why *kvpb.ErrorDetail) { t.fail(why) }
 
-// Next implements Machine.
+// Next advances the transaction using the responses received so far. It returns what the caller must do now, such as
+// the requests to send.
 func (t *Txn) Next(now time.Time, table *routes.Table) Work {
 	t.now, t.table = now, table
 	for t.phase == nil || t.phase.advance(t) {
@@ -157,8 +172,8 @@ func (t *Txn) Next(now time.Time, table *routes.Table) Work {
 	return t.takeWork(t.answered && t.phase == nil)
 }
 
-// plan begins the next phase. It returns nil if no phase is left running, for example because the deadline has
-// passed.
+// plan starts the transaction's next phase: a read without locks, a commit in one shard, a wait for a leader, or a
+// cross-shard commit. It returns nil if it has started nothing, for example because the deadline has passed.
 func (t *Txn) plan() phase {
 	if t.isLate() {
 		t.expire()
@@ -176,7 +191,8 @@ func (t *Txn) plan() phase {
 	return t.beginAttempt()
 }
 
-// onlyShard returns the shard that has all keys, or nil.
+// onlyShard returns the route of the shard that owns all keys of the transaction, or nil if they span shards. It also
+// reports whether all the keys have the same hash.
 func (t *Txn) onlyShard() (route *routes.Route, oneHash bool) {
 	hashes := Hashes(t.call.Request)
 	route = t.table.FindHash(hashes.First)
@@ -186,7 +202,7 @@ func (t *Txn) onlyShard() (route *routes.Route, oneHash bool) {
 	return route, hashes.First == hashes.Last
 }
 
-// Hashes returns the lowest and the highest hash in a valid Txn or BatchWrite.
+// Hashes returns the lowest and the highest hash of the keys in a valid Txn or BatchWrite request.
 func Hashes(r *kvpb.Request) partition.Range {
 	hashes := partition.Range{First: partition.Whole.Last}
 	add := func(key []byte) {
@@ -203,7 +219,8 @@ func Hashes(r *kvpb.Request) partition.Range {
 	return hashes
 }
 
-// wide returns the call as a LargeTxn, which needs level.Transactions. It returns a batch unchanged.
+// wide converts the client's Txn request to a LargeTxn request, whose keys may have different hashes within one
+// shard. The shard's feature level must be at least level.Transactions. A BatchWrite request is returned unchanged.
 func (t *Txn) wide() *kvpb.Request {
 	txn := t.call.Request.GetTxn()
 	if txn == nil {
@@ -216,7 +233,8 @@ func (t *Txn) writes() bool { return t.session != nil }
 
 func (t *Txn) isLate() bool { return t.canceled || !t.now.Before(t.call.Deadline) }
 
-// stepDeadline returns the deadline for a step of the commit protocol over shards.
+// stepDeadline returns the deadline for one request of a cross-shard commit. The client's deadline applies only until
+// the client has its result.
 func (t *Txn) stepDeadline() time.Time {
 	if !t.answered && t.call.Deadline.Before(t.limit()) {
 		return t.call.Deadline
@@ -229,7 +247,8 @@ func (t *Txn) retry(why *kvpb.ErrorDetail) {
 	if t.answered || t.givesUpAt(ident.ShardID(why.Shard)) {
 		return
 	}
-	// Keep an earlier refusal in place of a timeout, because it explains better why the time ran out.
+	// Remember the error, to report it to the client if time runs out. But do not overwrite an earlier error with a
+	// mere timeout, which explains less.
 	if t.lastErr == nil || why.Reason != kvpb.Reason_REASON_DEADLINE {
 		t.lastErr = why
 	}
@@ -244,9 +263,12 @@ func (t *Txn) nextPause() time.Duration {
 	return t.coordinator.pause(t.pauses - 1)
 }
 
-// restamp retries with a store's time as the session's timestamp. It fails instead if the session is the
-// client's, or if an earlier request may have taken effect: the store may have dropped that result, and would
-// apply the write again under a new timestamp.
+// restamp retries a write after a store has refused the write's timestamp. The retry carries the store's time,
+// storeMs.
+//
+// The store might not recognize that retry as a duplicate. So if the write may already have been applied, restamp
+// fails the transaction instead. That risk exists if an earlier try has an unknown outcome, or if the client has
+// supplied the session.
 func (t *Txn) restamp(why *kvpb.ErrorDetail, storeMs uint64) {
 	if !t.call.OwnSession || !t.writes() || t.doubt != nil || storeMs == 0 {
 		t.fail(why)

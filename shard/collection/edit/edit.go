@@ -1,6 +1,7 @@
 // Package edit describes how a sequence of elements has changed, by positions alone and without the elements
-// themselves (B10). The history has an edit for each op on a large collection, and a backup composes them to
-// learn which elements it must read. The package imports nothing of the project.
+// themselves (B10). A shard records such an edit in its history of changes for each op on a large collection. An
+// incremental backup combines the edits to learn which elements it must read. The package imports nothing of the
+// project.
 package edit
 
 import (
@@ -9,24 +10,28 @@ import (
 	"iter"
 )
 
-// Edit describes a changed sequence as runs of kept and of inserted elements. The kept runs are in the order of the
-// old sequence, and never overlap. The zero value keeps everything.
+// Edit is a diff between two sequences of elements. It describes the new sequence as runs of elements that were
+// either kept from the old sequence or inserted. The kept runs are in their old order, and never overlap. The zero
+// value means no change.
 type Edit struct {
 	Runs []Run
-	// Rest is a rank in the old sequence. All elements from there on are kept, and follow the runs.
+	// Rest says where the unchanged tail begins. The edited sequence consists of the elements that Runs describes,
+	// followed by original[Rest:].
 	Rest uint64
 }
 
-// Run is a series of consecutive elements of the new sequence, which are either all kept or all inserted.
+// Run describes consecutive elements of the sequence that an Edit produces. Either they were all kept from the old
+// sequence, or they were all inserted.
 type Run struct {
 	Inserted bool
-	// From is, for a kept run, the rank of its first element in the old sequence. For an inserted run it is zero, or
-	// the number that Place has assigned.
+	// From says where to find the first of these elements. If they were kept, it is an index into the original
+	// sequence. If they were inserted, it is zero until Edit.Place gives the inserted elements serial numbers.
 	From  uint64
 	Count uint64
 }
 
-// Splice returns the edit that removes elements at a rank, and inserts others there.
+// Splice returns the edit that removes a number of elements at the given position, and inserts a number of new ones
+// there.
 func Splice(at, removed, inserted uint64) Edit {
 	e := Edit{Rest: at + removed}
 	e.add(Run{Count: at})
@@ -34,7 +39,8 @@ func Splice(at, removed, inserted uint64) Edit {
 	return e
 }
 
-// add appends a run, or extends the last run if r continues it.
+// add appends r to e.Runs, or extends the last Run if r continues it. For example, "keep elements 0 to 4" and "keep
+// elements 5 to 9" become one Run.
 func (e *Edit) add(r Run) {
 	if r.Count == 0 {
 		return
@@ -49,7 +55,8 @@ func (e *Edit) add(r Run) {
 	e.Runs = append(e.Runs, r)
 }
 
-// after returns the value that r.From would have without the run's first n elements.
+// after returns the value that r.From would have if r's first n elements were dropped. For inserted elements, a From
+// of zero means "not numbered", and so stays zero.
 func (r Run) after(n uint64) uint64 {
 	if r.Inserted && r.From == 0 {
 		return 0
@@ -57,13 +64,15 @@ func (r Run) after(n uint64) uint64 {
 	return r.From + n
 }
 
-// Then returns the edit that has the effect of applying e and then the argument. It takes time in proportion to the
-// number of runs in both edits.
+// Then returns one edit that has the effect of applying e and then the argument. It takes time in proportion to
+// len(e.Runs) + len(next.Runs).
 func (e Edit) Then(next Edit) Edit {
 	both := Edit{Runs: make([]Run, 0, len(e.Runs)+len(next.Runs))}
-	// The variable start is the rank at which runs[0] begins in the sequence that e produces.
+	// Walk through e.Runs once. "runs" holds those that remain, and "start" counts the elements in those already
+	// passed.
 	runs, start := e.Runs, uint64(0)
-	// The function keep adds the parts of e's runs that cover the ranks [from, to) of the sequence that e produces.
+	// The edit "next" works on the output of e. When it keeps the positions [from, to) of that output, this function
+	// copies the matching parts of e.Runs into the combined edit.
 	keep := func(from, to uint64) {
 		for len(runs) > 0 && start < to {
 			r, end := runs[0], start+runs[0].Count
@@ -92,7 +101,8 @@ func (e Edit) Then(next Edit) Edit {
 	return both
 }
 
-// Insertions yields the new rank and the length of each inserted run.
+// Insertions yields the position and length of each range of elements that e inserts. The positions refer to the
+// sequence after e has been applied.
 func (e Edit) Insertions() iter.Seq2[uint64, uint64] {
 	return func(yield func(rank, count uint64) bool) {
 		rank := uint64(0)
@@ -105,9 +115,11 @@ func (e Edit) Insertions() iter.Seq2[uint64, uint64] {
 	}
 }
 
-// Place gives the inserted elements consecutive numbers, and returns how many there are. The argument is the number
-// to start with, and must not be zero. Edit.Then preserves these numbers, so a caller can use them to find where it
-// has stored each element of a composed edit.
+// Place assigns consecutive numbers to the inserted elements, and returns how many there are. The numbers start at
+// "first", which must not be zero.
+//
+// An Edit does not hold the elements themselves. The caller can store them elsewhere, and look them up by these
+// numbers, even after Edit.Then has combined edits.
 func (e Edit) Place(first uint64) (inserted uint64) {
 	for i := range e.Runs {
 		if r := &e.Runs[i]; r.Inserted {
@@ -118,20 +130,23 @@ func (e Edit) Place(first uint64) (inserted uint64) {
 	return inserted
 }
 
-// An edit is encoded as steps along the old sequence. Each is a uvarint: a count, and the kind in its two
-// lowest bits. All elements after the last step are kept.
+// An edit is encoded as a list of steps, each of which keeps, removes or inserts some elements. A step is a uvarint
+// with its kind in the two lowest bits and the number of elements above them. All elements after the last step are
+// kept.
 const (
 	keepStep = iota
 	removeStep
 	insertStep
 
 	kindBits = 2
-	// maxCount and maxBytes keep sums of counts from overflowing.
+	// An Edit is encoded as steps such as "keep 5 elements" or "remove 2". maxCount bounds the count in one step, and
+	// maxBytes bounds the whole encoding. Together they keep the sum of all counts from overflowing.
 	maxCount = 1 << 40
 	maxBytes = 1 << 22
 )
 
-// Append encodes an edit. The numbers that Place has assigned are not included.
+// Append appends the encoding of e to b. The encoding says where and how many elements were inserted, but omits the
+// field Run.From of those insertions.
 func (e Edit) Append(b []byte) []byte {
 	step := func(kind, count uint64) {
 		if count > 0 {
@@ -154,7 +169,7 @@ func (e Edit) Append(b []byte) []byte {
 
 var errMalformed = errors.New("the edit of a collection is malformed")
 
-// Parse decodes an edit.
+// Parse decodes an Edit that Edit.Append has encoded.
 func Parse(b []byte) (e Edit, err error) {
 	if len(b) > maxBytes {
 		return Edit{}, errMalformed
@@ -181,8 +196,8 @@ func Parse(b []byte) (e Edit, err error) {
 	return e, nil
 }
 
-// Series composes many edits. Composing them one by one would take quadratic time if they touch scattered positions.
-// So it joins only neighbouring edits of a similar size, as a merge sort does.
+// Series combines many successive Edits (diffs of a sequence) into one. Merging each new Edit into one growing result
+// could take quadratic time. So a Series merges only neighbouring Edits of similar size, as a merge sort does.
 type Series struct{ pending []Edit }
 
 // Add appends an edit, which applies after all edits that were added before.
@@ -194,7 +209,7 @@ func (s *Series) Add(e Edit) {
 	s.pending = append(s.pending, e)
 }
 
-// Runs returns the total number of runs in the series, as a measure of its memory.
+// Runs returns how many Run values s holds in all. Callers can use it to estimate the memory that s takes.
 func (s *Series) Runs() (n int) {
 	for _, e := range s.pending {
 		n += len(e.Runs)
@@ -202,7 +217,7 @@ func (s *Series) Runs() (n int) {
 	return n
 }
 
-// Edit returns the effect of all edits.
+// Edit returns a single edit that has the same effect as all edits of the series, applied in order.
 func (s *Series) Edit() (all Edit) {
 	for i := len(s.pending) - 1; i >= 0; i-- {
 		all = s.pending[i].Then(all)

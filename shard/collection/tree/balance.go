@@ -6,8 +6,8 @@ const (
 	// entryBytes is the overhead that each entry adds to a node's size, besides its key and value. It accounts for
 	// encoded lengths and node numbers. It also bounds how many tiny entries fit into a node.
 	entryBytes = 8
-	// minSplitEntries is the fewest entries with which a node may split. Each half keeps at least two entries, so
-	// that long keys cannot make a tree deep.
+	// minSplitEntries is the number of entries that a node needs before it may split, so that each half gets at least
+	// two. Otherwise very long keys could lead to nodes with a single entry, and thus to a very deep tree.
 	minSplitEntries = 4
 )
 
@@ -36,7 +36,7 @@ func (t *Tree) balanceRoot() {
 	for t.root.exceeds(t.rootLimit()) {
 		t.addLevel()
 	}
-	// Every change marks the root as changed, because the root's record stands for the whole tree.
+	// Mark the root as dirty even if only a node below it has changed, because Tree.Changed looks only at the root.
 	t.root.dirty = true
 }
 
@@ -66,7 +66,8 @@ func (t *Tree) addLevel() {
 	t.split(t.root, 0)
 }
 
-// split divides a child, which must be in memory, until no part is too large.
+// split divides the parent's i-th child into two nodes if it is too large, and then does the same with both halves.
+// The child must already be in memory.
 func (t *Tree) split(parent *node, i int) {
 	left := parent.entries[i].child
 	if !left.exceeds(t.limits.NodeBytes) {
@@ -104,8 +105,11 @@ func sideOf(i, entries int) side {
 	return inside
 }
 
-// middle returns the index at which a node splits, normally at half of its bytes. A node that last grew at one
-// end splits near that end: a queue keeps growing there, so the other part can stay full.
+// middle returns the index at which to split a node. Normally each side gets half of the bytes.
+//
+// If the last insertion was at one end of the node, the split is near that end instead. This suits queues, which
+// always insert at the same end. After an even split, the other node would get no more insertions and stay half
+// empty.
 func (n *node) middle() int {
 	switch n.grewAt {
 	case front:

@@ -2,8 +2,9 @@ package tree
 
 import "bytes"
 
-// Check reads every node of an unmodified tree, and passes each node's number to the callback. It aborts the
-// operation if a count, a height or the order of keys is wrong.
+// Check verifies the structure of a tree, such as the depth of its leaves, its element counts and the order of its
+// keys. It calls Abort if it finds corruption. It passes the number of each node to the callback. The tree must not
+// have been modified since Open.
 func (t *Tree) Check(visit func(number uint64)) {
 	c := checker{tree: t, visit: visit, leafDepth: -1}
 	c.node(t.root, 0)
@@ -13,7 +14,8 @@ type checker struct {
 	tree      *Tree
 	visit     func(number uint64)
 	leafDepth int
-	// last is the last key or separator so far.
+	// last is the key that the checker visited most recently. lastSeparates is true if that key is a separator in an
+	// inner node, and false if it is in a leaf.
 	last          []byte
 	lastSeparates bool
 }
@@ -58,8 +60,10 @@ func (c *checker) number(number uint64) {
 	c.visit(number)
 }
 
-// order checks that keys are visited in ascending order. There are two exceptions: a key may equal the preceding
-// separator, and all keys of a list are empty.
+// order checks that a key is greater than the previously visited key of the B+tree. The two may be equal in two
+// cases:
+//   - The previous key was a separator in an inner node.
+//   - Both are empty, as all keys of a Redis list are.
 func (c *checker) order(key []byte, separates bool) {
 	order := bytes.Compare(key, c.last)
 	if order < 0 || order == 0 && len(key) > 0 && !c.lastSeparates {

@@ -8,11 +8,11 @@ type Node struct {
 	Data   []byte
 }
 
-// Changes is what an operation has done to the stored nodes. No number occurs twice.
+// Changes lists the nodes that an operation has written or removed. No node is listed twice.
 type Changes struct {
 	Written []Node
-	// Freed lists the nodes to delete. Their children have moved to other nodes, or are listed in Freed or Garbage
-	// too.
+	// Freed lists single nodes to delete, without their children. Each child has either moved to another node, or is
+	// itself listed in Freed or Garbage.
 	Freed []uint64
 	// Garbage lists the roots of subtrees that have become unreachable.
 	Garbage []uint64
@@ -21,7 +21,8 @@ type Changes struct {
 // Changed reports whether the operation has written or removed an entry.
 func (t *Tree) Changed() bool { return t.root.dirty }
 
-// Commit ends the operation. It returns the prefix followed by the tree's new state, in a new slice.
+// Commit ends the operation, and returns what the caller must store. The first result is a new slice with the given
+// prefix, followed by the tree's encoded state for the next Open. The second result lists the changed nodes.
 func (t *Tree) Commit(prefix []byte) ([]byte, Changes) {
 	state := make([]byte, 0, len(prefix)+binary.MaxVarintLen64+t.root.encodedSize())
 	state = append(state, prefix...)
@@ -49,14 +50,16 @@ func appendDirty(written []Node, parent *node) []Node {
 	return written
 }
 
-// valueBit is set in the number of a node that holds a large value.
+// valueBit is a flag in a node's number (its ID). It marks a node that holds just one value, which is too large for a
+// leaf.
 const valueBit = 1
 
 // IsValue reports whether the node with this number holds a large value. Such a node has no children, so it can be
 // deleted without being read.
 func IsValue(number uint64) bool { return number&valueBit != 0 }
 
-// Children returns the numbers of the nodes to which a stored node points. The stored node must not be a large value.
+// Children returns the numbers of the nodes to which an encoded leaf or inner node points. Do not call it for a node
+// that holds only a large value (see IsValue).
 func Children(data []byte) ([]uint64, error) {
 	n, err := parseNode(data, nil)
 	if err != nil {

@@ -5,16 +5,18 @@ import (
 	"fmt"
 )
 
-// All numbers are uvarints.
+// This is the stored format of a tree. Each row names an item and lists its fields. The state is what Commit returns.
+// An entry is a child in an inner node, and an element in a leaf. All numbers are uvarints.
 //
-//	state        nodes ever numbered, root
+//	state        count of nodes ever created, root node
 //	node         number of entries << 1 | 1 if inner, entries
 //	child        length of key, key, node number, elements below it
 //	element      length of key, key, length of value << 1, value
 //	or if large  length of key, key, 16 << 1 | 1, first 16 bytes, node number, length of value
 //	large value  its bytes
 
-// appendNode encodes a node. It copies each series of unchanged entries from the node's stored bytes.
+// appendNode appends the encoding of a node to b. Unchanged entries are not encoded again, but copied from the bytes
+// that were read from storage.
 func appendNode(b []byte, n *node) []byte {
 	b = appendFlagged(b, len(n.entries), n.inner)
 	var run span
@@ -55,8 +57,8 @@ func appendFlagged(b []byte, n int, flag bool) []byte {
 	return binary.AppendUvarint(b, v)
 }
 
-// encodedSize estimates the size of the encoded node. The estimate is usually large enough for the buffer of
-// appendNode.
+// encodedSize estimates the size of the encoded node, so that the caller can allocate a buffer for appendNode. The
+// estimate is rarely too low.
 func (n *node) encodedSize() int {
 	size := entryBytes
 	for i := range n.entries {
@@ -113,8 +115,9 @@ func parseNode(data []byte, s *slab) (*node, error) {
 	return n, nil
 }
 
-// numberAt and bytesAt return the position after what they have read. After a failure that position is beyond the end
-// of the data, where every further read fails. Both functions are short enough to be inlined.
+// numberAt decodes a uvarint from data[at:]. It returns the number, and the position of the next byte. If the data is
+// malformed, that position is beyond the end, so all further reads fail too. bytesAt reports failure in the same way.
+// Both functions are short enough to be inlined.
 func numberAt(data []byte, at int) (v uint64, next int) {
 	for shift := 0; at < len(data) && shift < 63; shift += 7 {
 		b := data[at]

@@ -8,8 +8,9 @@ type Contents struct {
 	HasChildren     bool
 }
 
-// Measure describes a stored node, which must not be a large value. Unlike parseNode it allocates
-// nothing, because it runs for each leaf that is written in a namespace.
+// Measure counts the elements in an encoded leaf, and their bytes. For an inner node, both counts are zero. It runs
+// for every leaf that is written in a namespace, to keep the namespace's size up to date. Because it runs so often,
+// it avoids the allocations of parseNode.
 func Measure(data []byte) (Contents, error) {
 	header, at := numberAt(data, 0)
 	if header&1 != 0 {
@@ -36,7 +37,8 @@ func Measure(data []byte) (Contents, error) {
 	return c, nil
 }
 
-// RootOf returns the root in a tree's state, and whether the tree has ever had another node.
+// RootOf extracts the encoded root node from the state that Tree.Commit has returned. It also reports whether the
+// tree has ever had a node besides the root.
 func RootOf(state []byte) (root []byte, hadNodes bool) {
 	numbered, at := numberAt(state, 0)
 	return state[min(at, len(state)):], numbered > 0

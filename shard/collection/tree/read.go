@@ -14,7 +14,8 @@ type Entry struct {
 	held entry
 }
 
-// prefixBytes is how many bytes from the start of a large value are kept in its leaf.
+// A large value is stored in a separate node, to which a leaf points. The leaf keeps a copy of the value's first
+// prefixBytes bytes.
 const prefixBytes = 16
 
 // Value returns the entry's value. For a large value it has to read a separate node.
@@ -40,7 +41,8 @@ func (e Entry) Size() int {
 	return int(e.held.count)
 }
 
-// Prefix returns the value, or at least its first 16 bytes, without reading a node.
+// Prefix returns the beginning of the value, without reading from storage. That is the whole value if it is stored in
+// the leaf, and otherwise its first 16 bytes.
 func (e Entry) Prefix() []byte { return e.held.value }
 
 func (t *Tree) export(e *entry) Entry { return Entry{Key: e.key, tree: t, held: *e} }
@@ -78,7 +80,7 @@ func (t *Tree) rank(key []byte) (rank uint64, found bool) {
 	return rank + uint64(i), found
 }
 
-// At returns the entry with a rank, which must be below Len.
+// At returns the entry at the given rank, which is its position counted from 0. The rank must be below Len.
 func (t *Tree) At(rank uint64) Entry {
 	t.charge(lookupWork)
 	n := t.root
@@ -106,17 +108,17 @@ func (t *Tree) Descend(from, to uint64) iter.Seq[Entry] {
 	}
 }
 
-// walk is one loop over a range of ranks.
+// walk is the state of one iteration over the tree's entries at the positions [from, to).
 type walk struct {
 	tree     *Tree
 	from, to uint64
-	// begun is set once the walk has reached its first entry. The nodes on the path to that entry stay in memory,
-	// because an operation often goes on to remove the entry. Later nodes are decoded and then dropped.
+	// begun is set once the walk has reached its first entry. Only the nodes on the path to that entry stay in
+	// memory. They are worth keeping because an operation such as a pop goes on to remove that entry.
 	begun bool
 }
 
-// forward walks a node in ascending order. The argument start is the rank of the node's first element. The result is
-// false once the whole walk is over.
+// forward visits the requested elements under n in ascending order. "start" is the position of n's first element in
+// the whole tree. The result is false once the whole walk is over.
 func (w *walk) forward(n *node, start uint64, yield func(Entry) bool) bool {
 	for i := range n.entries {
 		e := &n.entries[i]
@@ -137,7 +139,8 @@ func (w *walk) forward(n *node, start uint64, yield func(Entry) bool) bool {
 	return true
 }
 
-// backward walks a node in descending order. The argument end is the rank that follows the node's last element.
+// backward visits the requested elements under n in descending order. "end" is the position in the whole tree just
+// after n's last element.
 func (w *walk) backward(n *node, end uint64, yield func(Entry) bool) bool {
 	for i := len(n.entries) - 1; i >= 0; i-- {
 		e := &n.entries[i]
@@ -177,7 +180,7 @@ func (n *node) elementsOf(e *entry) uint64 {
 	return 1
 }
 
-// search returns the index of the first entry of a leaf that is not below the key.
+// search returns the index of the leaf's first entry with a key >= the given key, and whether the two keys are equal.
 func (n *node) search(key []byte) (int, bool) {
 	return sort.Find(len(n.entries), func(i int) int { return bytes.Compare(key, n.entries[i].key) })
 }
@@ -187,8 +190,9 @@ func (n *node) childOfKey(key []byte) int {
 	return sort.Search(len(n.entries)-1, func(i int) bool { return bytes.Compare(n.entries[i+1].key, key) > 0 })
 }
 
-// childOfRank returns the index of the child that contains the given rank, and the rank within that child. The rank
-// after the last element belongs to the last child.
+// childOfRank finds the element with the given rank (its position below n). It returns the index of the child that
+// holds the element, and the element's rank within that child. For a rank past the last element, it returns the last
+// child.
 func (n *node) childOfRank(rank uint64) (int, uint64) {
 	i := 0
 	for i < len(n.entries)-1 && rank >= n.entries[i].count {

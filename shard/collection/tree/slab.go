@@ -2,7 +2,8 @@ package tree
 
 import "sync"
 
-// These sizes let a slab hold the nodes on a few root-to-leaf paths of a tree of usual height.
+// These are the capacities of a slab, the reusable memory of one operation. They are enough for a few root-to-leaf
+// paths in a tree of usual height.
 const slabNodes, slabEntries = 16, 512
 
 // slab is reusable memory for one operation's Tree and the nodes that it decodes. Without it, allocation takes a
@@ -29,8 +30,8 @@ func (s *slab) newNode(entries int) *node {
 	return n
 }
 
-// Close lets other operations reuse the tree's memory. Only the bytes that its methods have returned
-// stay valid.
+// Close releases the tree's memory for reuse. The tree must not be used afterwards, but the byte slices that its
+// methods have returned stay valid.
 func (t *Tree) Close() {
 	s := t.slab
 	clear(s.nodes[:s.usedNodes])

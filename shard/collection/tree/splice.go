@@ -1,6 +1,7 @@
 package tree
 
-// Splice is one change to the sequence of a tree's entries.
+// Splice describes one change to a tree's entries: its position, and how many entries were removed and inserted
+// there.
 type Splice struct {
 	At, Removed, Inserted uint64
 	// Key is the key of the changed entry. It is empty if the change has addressed the entry by its rank.
@@ -11,11 +12,11 @@ type Splice struct {
 // change the outcome of an operation.
 func (t *Tree) Track() { t.tracks = true }
 
-// Splices returns the changes since Track, in order.
+// Splices returns the insertions, overwrites and removals since Tree.Track was called, in order.
 func (t *Tree) Splices() []Splice { return t.splices }
 
-// noteStore records a write in t.splices, and must be called before the write. It reads only nodes that the write
-// reads too.
+// noteStore must be called just before an entry is inserted or overwritten. It records the entry's position in
+// t.splices, so that a backup can copy just the changed elements. It reads only nodes that the write needs anyway.
 func (t *Tree) noteStore(at place) {
 	rank, exists := at.rank, !at.insert
 	if at.byKey {

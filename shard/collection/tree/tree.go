@@ -1,8 +1,7 @@
-// Package tree is the B+tree in which a collection keeps its elements (C2). It imports nothing of
-// the project.
+// Package tree is the B+tree in which a collection keeps its elements (C2). It imports nothing of the project.
 //
-// The bytes of nodes, and the points at which nodes split and join, belong to a feature level:
-// replicas compare them (C5).
+// Replicas compare their stored bytes, so they must all build the same nodes. Changing how nodes are encoded, or when
+// they split and join, therefore needs a new feature level (C5).
 //
 //	to change                               edit
 //	lookups and walks                       read.go
@@ -24,18 +23,19 @@ type Nodes interface {
 	Node(number uint64) ([]byte, error)
 }
 
-// Limits are the sizes of nodes, and the bounds of one operation.
+// Limits sets how large a tree's nodes may grow, and how much work one operation on the tree may do.
 type Limits struct {
 	// NodeBytes is the size above which a node splits, provided that it has at least four entries. A node smaller
 	// than a quarter of NodeBytes is merged with a neighbour.
 	NodeBytes int
-	// RootLeafBytes replaces NodeBytes while the root is the only leaf.
+	// RootLeafBytes is the size above which the root splits while it is still a leaf. It applies instead of
+	// NodeBytes.
 	RootLeafBytes int
-	// InlineBytes is the size above which a value is stored in a node of its own. That happens only once the tree no
-	// longer fits in its root.
+	// InlineBytes is the largest value that is stored inside a leaf. A larger value gets a node of its own, unless
+	// the whole tree still fits in its root.
 	InlineBytes int
-	// Reads bounds the nodes that one operation reads. Work bounds the operation's time and memory, as Tree.Work
-	// measures them.
+	// Reads limits how many nodes one operation may read. Work limits the operation's cost (Tree.Work), and thus the
+	// time and memory that the operation takes.
 	Reads, Work int
 }
 
@@ -73,15 +73,17 @@ type Tree struct {
 	splices []Splice
 }
 
-// node is a leaf, an inner node or a large value, decoded.
+// node is a decoded tree node. It is a leaf, an inner node, or a node that holds a single value too large for a leaf.
 type node struct {
 	inner   bool
 	entries []entry
 	data    []byte // the bytes from which the node was decoded
-	value   []byte // the bytes of a large value; such a node has no entries
-	stored  bool   // the node was read from Tree.nodes
+	value   []byte // Some nodes hold one large value and no entries. The field "value" is set only in those nodes.
+	stored  bool   // the node was read from storage, not created by this operation
 	dirty   bool
-	grewAt  side // where the last insertion went
+	// grewAt says whether the last insertion was at the node's front, at its back, or in between. It helps to choose
+	// where to split the node.
+	grewAt side
 }
 
 // side says whether a position is at the front of a node, at the back, or inside.
@@ -95,18 +97,22 @@ const (
 
 // entry is an element of a leaf, or a child of an inner node.
 type entry struct {
-	// In an inner node, the field key is a separator. It is at most the child's first key, and above all keys of the
-	// preceding children. The first child has no key.
+	// key is the element's key in a leaf. In an inner node it separates two children: it is at most this child's
+	// first key, and above all keys of the preceding children. The first child has no key.
 	key []byte
-	// value is the element's value. Of a large value it holds only the beginning.
+	// value is the element's value. For a large value that is stored in a separate node, this field holds only the
+	// first bytes.
 	value []byte
-	// number is the node number of the child or of the large value, otherwise zero.
+	// number identifies the node to which the entry points: a child, or a separate node that holds the entry's large
+	// value. It is zero if the entry points to no node.
 	number uint64
-	// count is the number of elements below the child, or the length of the large value.
+	// The meaning of "count" depends on the node that holds this entry:
+	//   - In an inner node, it is the number of elements in the child's subtree.
+	//   - In a leaf, it is the full length of a large value that is stored in a separate node.
 	count uint64
-	// child is the node that the field number refers to, once that node is in memory.
+	// child is the node that entry.number identifies. It is nil until that node is in memory.
 	child *node
-	// at locates the entry's encoding in node.data. It is zero for an entry that is new or changed.
+	// at is the entry's byte range in node.data. It is zero for an entry that is new or changed.
 	at span
 }
 
@@ -122,19 +128,24 @@ func (e *entry) setCount(count uint64) {
 	e.at = span{}
 }
 
-// Work is counted in bytes. With these weights, no unit of work takes much more than 20 ns, unless it waits for a
-// disk. The weights decide which operations fail, so changing a weight needs a new feature level.
+// These weights are used in Tree.Work, which expresses an operation's cost as a number of bytes. They are chosen so
+// that one byte of cost takes not much more than 20 ns, apart from disk waits.
+//
+// An operation fails if it costs too much, and all replicas must agree on whether it fails. Changing a weight
+// therefore needs a new feature level.
 const (
-	// entryWork is charged for each decoded entry that stays in memory, and is about the size of such an entry.
+	// entryWork is added to the operation's cost (Tree.Work) for each decoded entry that stays in memory. It is about
+	// the size of such an entry in bytes.
 	entryWork = 72
-	// lookupWork and changeWork are charged for each lookup or change, plus the length of its key. They cover one
-	// descent through nodes that are already in memory.
+	// lookupWork and changeWork are the fixed costs of one lookup and of one change, which are added to Tree.Work.
+	// They stand for a walk from the root to a leaf in memory. The key's length and any reads of nodes are charged
+	// separately.
 	lookupWork = 32
 	changeWork = 96
 )
 
-// Open starts an operation on the state that Commit has returned. An empty state is an empty tree. The caller should
-// close the returned Tree.
+// Open decodes a tree for one operation. Pass the encoded state that an earlier Commit has returned, or no bytes for
+// an empty tree. The caller should close the returned Tree.
 func Open(state []byte, nodes Nodes, limits *Limits) (*Tree, error) {
 	s := slabs.Get().(*slab)
 	numbered, root, err := parseState(state, s)
@@ -145,7 +156,7 @@ func Open(state []byte, nodes Nodes, limits *Limits) (*Tree, error) {
 	return &s.tree, nil
 }
 
-// aborted is the value of the panic that ends an operation.
+// aborted is the panic value that carries an error from Abort to Guard.
 type aborted struct{ err error }
 
 // Guard runs an operation. It returns the operation's error, or the error that was passed to Abort.
@@ -162,19 +173,19 @@ func Guard(operation func() error) (err error) {
 	return operation()
 }
 
-// Abort ends the operation that Guard is running.
+// Abort ends the current operation with a panic. The enclosing call of Guard recovers from the panic and returns err.
 func Abort(err error) { panic(aborted{err}) }
 
 // Len is the number of entries.
 func (t *Tree) Len() uint64 { return t.root.count() }
 
-// HasNodes reports whether the tree has outgrown its root.
+// HasNodes reports whether the tree has any node besides its root.
 func (t *Tree) HasNodes() bool {
 	return slices.ContainsFunc(t.root.entries, func(e entry) bool { return e.number != 0 })
 }
 
-// Work measures the operation so far: the bytes that it has read and decoded, and a weight for each
-// lookup and change. It does not depend on what Nodes has cached.
+// Work returns the cost of the operation so far: the bytes that it has read and decoded, plus a charge for each
+// lookup and change. A node costs the same whether or not it came from a cache.
 func (t *Tree) Work() int { return t.work }
 
 // child returns the child of an inner node's entry, and keeps it in memory.
@@ -207,7 +218,7 @@ func (t *Tree) read(number uint64) []byte {
 	if err != nil {
 		Abort(err)
 	}
-	t.charge(max(len(data), t.limits.NodeBytes)) // even a short node costs a full read
+	t.charge(max(len(data), t.limits.NodeBytes)) // charge at least the cost of reading a full node
 	return data
 }
 

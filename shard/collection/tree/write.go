@@ -7,12 +7,13 @@ func (t *Tree) Put(key, value []byte) (replaced bool) {
 	return !t.store(place{byKey: true, key: key}, value)
 }
 
-// InsertAt inserts a value without a key at a rank, which must be at most Len.
+// InsertAt inserts an entry with the given value and an empty key. The rank is the new entry's position, and must be
+// at most Len.
 func (t *Tree) InsertAt(rank uint64, value []byte) {
 	t.store(place{rank: rank, insert: true}, value)
 }
 
-// SetAt replaces the value of the entry with a rank, which must be below Len.
+// SetAt replaces the value of the entry at the given rank, which must be below Len.
 func (t *Tree) SetAt(rank uint64, value []byte) {
 	t.store(place{rank: rank}, value)
 }
@@ -104,7 +105,7 @@ func (t *Tree) Delete(key []byte) bool {
 }
 
 // Remove removes the entries with ranks in [from, to). It reads only the nodes at the two ends of the range and their
-// neighbours. The subtrees in between become garbage.
+// neighbours. The subtrees in between are listed in Changes.Garbage, to be deleted later.
 func (t *Tree) Remove(from, to uint64) {
 	to = min(to, t.Len())
 	if from >= to {
@@ -118,7 +119,8 @@ func (t *Tree) Remove(from, to uint64) {
 	t.balanceRoot()
 }
 
-// remove deletes the ranks [from, to) in or below a node. It may leave the node too small or too large.
+// remove deletes the elements at the positions [from, to) of the subtree under n. It does not rebalance n itself, so
+// the caller may have to merge or split n.
 func (t *Tree) remove(n *node, from, to uint64) {
 	n.dirty = true
 	if !n.inner {
@@ -157,8 +159,13 @@ func (t *Tree) remove(n *node, from, to uint64) {
 	}
 }
 
-// dropChild discards a subtree. Only subtrees that this operation has never read are listed as garbage. Nodes in
-// memory are freed one by one instead, because their stored form may list outdated children.
+// dropChild schedules the deletion of a child node and of all nodes below it.
+//
+// If the child is not in memory, dropChild just adds its number to t.garbage. A later cleanup reads the child from
+// storage to find the nodes below it.
+//
+// If the child is in memory, it may have been changed, so the cleanup could not trust the stored copy. dropChild then
+// marks this one node as deleted, and recurses into its children.
 func (t *Tree) dropChild(e *entry) {
 	if e.child == nil {
 		t.garbage = append(t.garbage, e.number)
@@ -180,7 +187,8 @@ func (t *Tree) dropValue(e *entry) {
 	}
 }
 
-// free deletes one node, unless this operation has created it.
+// free lists one node for deletion. It skips a node that this operation has created, because that node was never
+// stored.
 func (t *Tree) free(e *entry) {
 	if e.child == nil || e.child.stored {
 		t.freed = append(t.freed, e.number)

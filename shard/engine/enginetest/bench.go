@@ -10,8 +10,8 @@ import (
 
 const benchKeys = 100_000
 
-// Bench measures what a storage node does most: 16-byte keys, 100-byte values,
-// random access among 100,000 keys of one space.
+// Bench benchmarks an engine's commits, gets and iterators. It uses random access to 100,000 keys in one space, with
+// 16-byte keys and 100-byte values.
 func Bench(b *testing.B, empty func(b *testing.B) Opener) {
 	s := &store{opener: empty(b)}
 	s.open(b)

@@ -77,7 +77,8 @@ func (c *crowd) read() {
 	}
 }
 
-// churn makes spaces, drops them and reads what they held.
+// churn repeatedly creates and drops a space. It checks that a view opened before the drop can still read the space
+// afterwards.
 func (c *crowd) churn() {
 	for range rounds / 10 {
 		sp, err := c.store.engine.CreateSpace()
@@ -104,8 +105,8 @@ func (c *crowd) sync() {
 	}
 }
 
-// droppedUnderWriters drops spaces while goroutines write to them. From some batch on, these writes must be refused.
-// Writes to other spaces must still succeed.
+// droppedUnderWriters drops spaces while goroutines write to them. Once a space is dropped, writes to it must be
+// refused. Writes to other spaces must still succeed.
 func droppedUnderWriters(t *testing.T, s *store) {
 	for range rounds / 4 {
 		doomed := s.create(t)

@@ -1,10 +1,8 @@
-// Package enginetest is the suite that every engine must pass: the contract of
-// shard/engine as tests.
+// Package enginetest is the test suite that every implementation of shard/engine must pass.
 //
-// Run takes an Opener, an empty store that can be opened again and again, and checks every method against a
-// sorted model. Script is for crashes: it writes a sequence of batches that each leave a recognisable state, so
-// a test can kill the writer anywhere and say afterwards which batches survived. Bench measures what a storage
-// node does most.
+// The function Run checks every method of an engine against a simple model. It takes an Opener, which can open the
+// same storage repeatedly. The type Script generates numbered batches for crash tests, so that a test can kill the
+// writer at any point and then tell which batches survived. The function Bench measures the most common operations.
 //
 // Only tests import this package.
 package enginetest

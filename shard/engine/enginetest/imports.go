@@ -40,8 +40,8 @@ func exportMoment(t *testing.T, s *store) {
 	it.Close()
 }
 
-// snapshotMoment checks that a snapshot keeps its content while spaces are imported and dropped. Splits and replica
-// moves do that during a backup.
+// snapshotMoment checks that a snapshot keeps its content while spaces are written, imported and dropped. A backup
+// relies on this, because shards may split or move while it holds a snapshot.
 func snapshotMoment(t *testing.T, s *store) {
 	sp := s.create(t)
 	s.write(t, sp, "a=1 b=2")

@@ -114,8 +114,8 @@ func (c *cursor) search(key []byte) int { return sort.SearchStrings(c.keys, stri
 
 // iteratorModel moves an iterator at random through random keys, and compares it with a model.
 func iteratorModel(t *testing.T, s *store) {
-	// Short keys over a small alphabet, so that seeks hit, miss narrowly and
-	// fall on the bounds.
+	// Use short keys over a small alphabet. Random seeks then often hit an existing key, a neighbour of one, or a
+	// bound of the iterator.
 	key := rapid.SliceOfN(rapid.SampledFrom([]byte{0, 'a', 'b', 0xff}), 0, 4)
 	limit := rapid.OneOf(rapid.Just([]byte(nil)), key)
 	rapid.Check(t, func(rt *rapid.T) {

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// journalKeeps checks that journal records can be read back, whether they repeat all, some or none of the values in
-// their batches.
+// journalKeeps checks that journal records are read back unchanged. If a Put and a journal record hold the same
+// bytes, an engine may deduplicate them. To exercise that, the test's records repeat all or part of a Put's data.
 func journalKeeps(t *testing.T, s *store) {
 	sp, random := s.create(t), rand.NewChaCha8([32]byte{})
 	want := map[engine.JournalKey][]byte{}

@@ -41,7 +41,7 @@ func closeHeld(t *testing.T, s *store) {
 		if s.engine.Close() == nil {
 			t.Fatalf("closed under a holder")
 		}
-		s.has(t, engine.Local, "a=1") // still open
+		s.has(t, engine.Local, "a=1") // the refused Close has left the engine usable
 		let()
 	}
 	s.close(t)
@@ -66,7 +66,7 @@ func closedSays(t *testing.T, s *store) {
 	equal(t, "spaces of a closed engine", len(e.Spaces()), 0)
 }
 
-// history is the model of what the engine must hold.
+// history tracks what the engine should hold after the random operations that a test has run so far.
 type history struct {
 	store  *store
 	spaces map[engine.Space]map[string]string
@@ -94,7 +94,8 @@ func historyModel(t *testing.T, s *store) {
 	})
 }
 
-// begin empties the store and returns an empty model. All iterations of rapid.Check share the same store.
+// begin starts one iteration of rapid.Check, and returns an empty model of the engine's contents. It first empties
+// the engine, because all iterations share it.
 func begin(t *rapid.T, s *store) *history {
 	for _, sp := range s.engine.Spaces()[1:] {
 		s.drop(t, sp)
@@ -165,7 +166,8 @@ func (h *history) refuse(t *rapid.T) {
 	}
 }
 
-// fill adds random writes to the batch. If the argument counts is true, fill also applies the writes to the model.
+// fill adds random writes to the batch. If "counts" is true, it also applies them to h.spaces, the contents that the
+// test expects.
 func (h *history) fill(t *rapid.T, b engine.Batch, counts bool) {
 	for range rapid.IntRange(0, 8).Draw(t, "writes") {
 		sp := rapid.SampledFrom(h.alive()).Draw(t, "space")
@@ -204,8 +206,8 @@ func (h *history) pairs(sp engine.Space) string {
 	return strings.Join(pairs, " ")
 }
 
-// getAll reads all keys and compares them with the model. Each check reads the same keys, which exposes a stale
-// cache in the engine.
+// getAll reads all keys from the engine, and compares their values with the expected ones. Every call reads the same
+// keys. So if the engine serves an outdated value from a cache, a later call notices.
 func (h *history) getAll(t *rapid.T, sp engine.Space) {
 	v := h.store.view(t, sp)
 	defer v.Release()

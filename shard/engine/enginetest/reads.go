@@ -58,8 +58,8 @@ func getMany(t *testing.T, s *store) {
 	equal(t, "large ones among little ones", ask("a", "large", "x", "large", "c"), "1,"+large+",none,"+large+",3")
 }
 
-// getManyNeverGoesBack increments 4 keys while readers read them. No read may return less than
-// an earlier read.
+// getManyNeverGoesBack increments the values of 4 keys while readers read them. No read may return a lower value for
+// a key than an earlier read did.
 func getManyNeverGoesBack(t *testing.T, s *store) {
 	c := counting{space: s.create(t), keys: [][]byte{[]byte("a"), []byte("b"), []byte("c"), []byte("d")}}
 	no(t, c.write(s.engine, 0), "commit")

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Script is a sequence of batches, numbered from 1, over Local and some spaces.
-// Each batch records its number, so the state that a crash left tells which
-// batches survived, and whether they survived whole, in order, without gaps.
+// Script generates a reproducible sequence of write batches for crash tests. The batches are numbered from 1, and
+// each writes its own number to the engine. After a crash, a test can thus tell which batch was the last to survive,
+// and check that all batches up to it are complete.
 type Script struct {
 	Seed   uint64
 	Spaces []engine.Space // the spaces to write, in addition to engine.Local
@@ -24,7 +24,7 @@ const (
 
 var counterKey = []byte("script")
 
-// Fill resets b and adds the writes of the script's n-th batch.
+// Fill resets b and fills it with the writes of batch number n of s.
 func (s Script) Fill(b engine.Batch, n int) {
 	b.Reset()
 	all := s.all()
@@ -38,8 +38,8 @@ func (s Script) Fill(b engine.Batch, n int) {
 	b.Put(engine.Local, counterKey, strconv.AppendInt(nil, int64(n), 10))
 }
 
-// Survived returns the number of batches that the engine holds. It returns an error if the engine's state is not
-// that of a prefix of the script.
+// Survived returns the number n of the Script's batches that have survived a crash. It returns an error unless the
+// engine holds exactly the result of the first n batches.
 func (s Script) Survived(e engine.Engine) (int, error) {
 	local, err := read(e, engine.Local)
 	if err != nil {
@@ -114,7 +114,7 @@ func read(e engine.Engine, sp engine.Space) (map[string]string, error) {
 	return pairs, it.Err()
 }
 
-// compare describes the first difference, or returns nothing.
+// compare describes the first difference between two maps. It returns "" if they are equal.
 func compare(got, want map[string]string) string {
 	var diffs []string
 	for k, v := range want {

@@ -27,14 +27,16 @@ func serialsNeverReturn(t *testing.T, s *store) {
 		return sp
 	}
 	a, b, c := fresh(), fresh(), fresh()
-	s.drop(t, c) // the highest number, which an engine would reuse if it counted only the remaining spaces
+	// Drop the space with the highest number, and restart. This catches an engine that derives the next number from
+	// the remaining spaces, and would thus reuse the dropped number.
+	s.drop(t, c)
 	s.reopen(t)
 	d := fresh()
 	s.drop(t, d)
 	e := fresh()
 	s.drop(t, b)
 	s.reopen(t)
-	for range 6 { // more spaces than any engine creates in advance
+	for range 6 { // use up any spare spaces that the engine has created in advance
 		s.drop(t, fresh())
 	}
 	s.reopen(t)

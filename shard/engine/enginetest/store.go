@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// tester is what the methods below need of a test; *testing.T, *testing.B and *rapid.T have it.
+// tester holds the methods that the test helpers need. *testing.T, *testing.B and *rapid.T all implement it.
 type tester interface {
 	Helper()
 	Fatalf(format string, args ...any)
@@ -80,7 +80,7 @@ func (s *store) try(sp engine.Space, script string) error {
 	return s.engine.Commit(b, false)
 }
 
-// has checks that the space holds exactly the pairs, in the form "a=1 b=2".
+// has checks that the space holds exactly the keys and values in "want", which has the form "a=1 b=2".
 func (s *store) has(t tester, sp engine.Space, want string) {
 	t.Helper()
 	v := s.view(t, sp)
@@ -90,7 +90,7 @@ func (s *store) has(t tester, sp engine.Space, want string) {
 	}
 }
 
-// dump writes all pairs of a view or snapshot in the form "a=1 b=2".
+// dump returns all keys and values of a view or snapshot, in the form "a=1 b=2".
 func dump(t tester, v engine.Snapshot) string {
 	t.Helper()
 	it, err := v.Iterate(nil, nil)

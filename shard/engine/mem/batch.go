@@ -2,7 +2,7 @@ package mem
 
 import "github.com/miruvor/miruvor/shard/engine"
 
-// batch collects writes until a commit takes them.
+// batch implements engine.Batch. It collects the writes that Engine.Commit applies together.
 type batch struct {
 	engine   *Engine
 	writes   []write

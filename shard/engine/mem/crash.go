@@ -5,7 +5,7 @@ import "github.com/miruvor/miruvor/internal/process/invariant"
 // Operation names what is about to be done to the disk.
 type Operation int
 
-// These are the operations before which the engine calls the hook that was passed to Inject.
+// A test can make these operations of the engine fail, by installing a hook with Engine.Inject.
 const (
 	Commit Operation = iota
 	Sync
@@ -23,18 +23,20 @@ type Fault struct {
 	Applied bool
 }
 
-// strikes reports whether the operation takes effect on the disk.
+// strikes reports whether the operation reaches the simulated disk. It does if no error is injected, or if f.Applied
+// lets it take effect despite the error.
 func (f Fault) strikes() bool { return f.Err == nil || f.Applied }
 
-// Inject installs a hook that is called before every operation of this Engine that would succeed. The hook runs under
-// the engine's lock, and must not call the engine.
+// Inject installs a hook with which a test can make the engine's operations fail. The engine calls the hook before
+// each Operation that would otherwise succeed. The hook runs under the engine's lock, and must not call the engine.
 func (e *Engine) Inject(hook func(Operation) Fault) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.hook = hook
 }
 
-// ask returns the hook's Fault for an operation. If the Fault has an error, ask marks the engine as broken.
+// ask calls the fault injection hook, if there is one, to learn whether an operation should fail. If it should, ask
+// marks the engine as broken.
 func (e *Engine) ask(o Operation) Fault {
 	if e.hook == nil {
 		return Fault{}
@@ -63,9 +65,9 @@ func (e *Engine) ProcessCrash() *Engine {
 	return &Engine{disk: e.disk}
 }
 
-// MachineCrash simulates a power failure and returns the restarted engine. The argument says how many of the oldest
-// unsynced batches survive and become durable, from 0 to Unsynced(). The creation and dropping of spaces always
-// survive.
+// MachineCrash simulates a power failure, and returns the restarted engine. Of the unsynced batches, the oldest
+// "keep" survive and become durable. "keep" may range from 0 to Unsynced(). The crash never undoes a CreateSpace or
+// DropSpace.
 func (e *Engine) MachineCrash(keep int) *Engine {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -74,7 +76,8 @@ func (e *Engine) MachineCrash(keep int) *Engine {
 	return &Engine{disk: e.disk}
 }
 
-// Copy returns an engine over a copy of the disk, as a snapshot of its volume would.
+// Copy returns a new engine with its own copy of the simulated disk. This simulates taking a snapshot of a disk
+// volume.
 func (e *Engine) Copy() *Engine {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -28,18 +28,20 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Engine is an open store, until it crashes or is closed.
+// Engine implements engine.Engine in memory. It can be used until Close or a simulated crash.
 type Engine struct {
 	mu     sync.RWMutex
 	disk   *disk
 	hook   func(Operation) Fault
-	broken error // the fault that ended writing, if there was one
+	broken error // the injected error, if any, after which the engine refuses all writes
 
-	dead atomic.Bool  // dead is set once, under mu, by a crash or Close. From then on, the disk belongs to the next Engine.
+	// dead is set, under mu, by Close or by a simulated crash. This Engine must then leave the simulated disk alone,
+	// because a restart hands that disk to a new Engine.
+	dead atomic.Bool
 	held atomic.Int64 // views, iterators and batches not yet released
 
-	// synced is the sequence number of the last sync. It is read without mu, because a blocked hook may hold that
-	// lock.
+	// synced is the sequence number of the newest batch that has been synced. It is read without mu, because a test's
+	// fault hook may block while that lock is held.
 	synced atomic.Uint64
 }
 
@@ -97,7 +99,7 @@ func (e *Engine) Spaces() []engine.Space {
 	return e.disk.list()
 }
 
-// View pins a space for reading.
+// View returns a handle for reading a space. The caller must release it.
 func (e *Engine) View(s engine.Space) (engine.View, error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -171,7 +173,7 @@ func (e *Engine) sync() {
 	e.synced.Store(e.disk.sequence)
 }
 
-// Close shuts the engine down cleanly; see Reopen.
+// Close shuts the engine down cleanly. The simulated disk keeps its data, and Reopen starts a new Engine on it.
 func (e *Engine) Close() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -196,7 +198,7 @@ func (e *Engine) writable() error {
 	return nil
 }
 
-// release drops one reference. It may be called after a crash.
+// release records that a view, iterator or batch has been released. It may be called after a simulated crash.
 func (e *Engine) release() {
 	invariant.True(e.held.Add(-1) >= 0, "engine: more releases than holders")
 }

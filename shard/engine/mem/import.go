@@ -15,7 +15,7 @@ type importer struct {
 	done   bool
 }
 
-// Import starts building a space atomically.
+// Import starts building a new space, which stays invisible until Importer.Finish.
 func (e *Engine) Import() (engine.Importer, error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// maxJournalBytes bounds the journal, apart from its newest record.
+// maxJournalBytes bounds the total size of the journal's records, not counting the newest one.
 const maxJournalBytes = 4 << 20
 
 // journal holds the records of the newest batches, oldest first.
@@ -39,7 +39,7 @@ func (j *journal) add(records []journalRecord, sequence uint64) {
 	}
 }
 
-// truncate drops the records of the batches after a sequence number.
+// truncate drops the journal records of all batches whose sequence number is above the given one.
 func (j *journal) truncate(sequence uint64) {
 	for last := len(j.records) - 1; last >= 0 && j.records[last].sequence > sequence; last-- {
 		j.bytes -= len(j.records[last].data)
@@ -47,7 +47,7 @@ func (j *journal) truncate(sequence uint64) {
 	}
 }
 
-// ReadJournal returns the newest record that covers index.
+// ReadJournal returns the newest journal record that holds the log entry with the given index.
 func (e *Engine) ReadJournal(s engine.JournalStream, index uint64) ([][]byte, error) {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -62,10 +62,11 @@ func (e *Engine) ReadJournal(s engine.JournalStream, index uint64) ([][]byte, er
 	return nil, nil
 }
 
-// HoldJournal does nothing, because this engine discards journal records only to make room for new records.
+// HoldJournal does nothing. This engine never deletes journal records because of their age, so it has no deletion to
+// postpone.
 func (e *Engine) HoldJournal() {}
 
-// LoseJournal forgets all records so far, as age or damage would.
+// LoseJournal discards all journal records. It simulates records that were deleted as too old, or are corrupt.
 func (e *Engine) LoseJournal() {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// view pins one space of one Engine.
+// view implements engine.View. It is a reference-counted handle for reading one space.
 type view struct {
 	engine  *Engine
 	space   *space
@@ -114,7 +114,8 @@ func (v *view) usable() error {
 	return nil
 }
 
-// scribble overwrites an expired buffer to expose callers that retain it.
+// scribble overwrites a buffer that was returned to a caller and is no longer valid. This exposes callers that keep
+// using the buffer.
 func scribble(lent []byte) {
 	for i := range lent {
 		lent[i] = 0xdb

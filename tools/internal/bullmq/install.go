@@ -20,10 +20,11 @@ import (
 //go:embed program/*.ts program/*.json
 var sources embed.FS
 
-// Programs is a directory with the compiled programs.
+// Programs is the path of a directory that holds this package's TypeScript programs, compiled to JavaScript.
 type Programs string
 
-// Install fetches the pinned packages with npm, and compiles the programs in an empty directory.
+// Install compiles this package's TypeScript programs in dir, which must be empty. It first fetches their
+// dependencies with npm, in the versions of the lock file.
 func Install(ctx context.Context, dir string) (Programs, error) {
 	program, err := fs.Sub(sources, "program")
 	if err != nil {

@@ -21,42 +21,43 @@ import (
 // Mode says whether a Load adds jobs, processes them, or does both.
 type Mode string
 
-// The modes of load.ts.
+// These modes make the load generator load.ts add BullMQ jobs, process them, or do both.
 const (
 	Add        Mode = "add"
 	Work       Mode = "work"
 	AddAndWork Mode = "both"
 )
 
-// InFlight is the number of concurrent additions in load.ts.
+// InFlight is how many BullMQ jobs the load generator load.ts adds concurrently.
 const InFlight = 64
 
-// Load is one run of load.ts. Its workers end when the queue is empty.
+// Load describes one run of the BullMQ load generator, load.ts. Its workers end when the queue is empty.
 type Load struct {
 	Mode Mode
-	// Addrs are the servers' addresses on 127.0.0.1. The producer connects to the first, and one worker connects to each.
+	// Addrs are the servers' addresses on 127.0.0.1. Jobs are added through the first address. One BullMQ worker
+	// connects to each address.
 	Addrs []string
 	// Jobs is the number of jobs to add. If it is 0, the producer goes on until the channel Stop is closed.
 	Jobs int
 	Stop <-chan struct{}
 	// Concurrency is the number of jobs that all workers together process at once. The default is InFlight.
 	Concurrency int
-	// Wait makes the clients send WAIT 1 after each script.
+	// Wait makes the BullMQ clients send the Redis command WAIT 1 after each Lua script.
 	Wait bool
 }
 
-// Ledger records what happened to the jobs of one queue, over one or more loads. While a load runs, only the method
-// Ran may be called.
+// Ledger records which jobs of one BullMQ queue were added and processed, over one or more calls of Programs.Run.
+// Only Ledger.Ran is safe to call concurrently with Programs.Run.
 type Ledger struct {
 	Queue  string
 	Errors []string // the errors that BullMQ reported
 
-	added []int       // the numbers of acknowledged jobs
+	added []int       // the numbers of the jobs that were added successfully
 	runs  map[int]int // how often each job has run, by its number
 	ran   atomic.Int64
 }
 
-// NewLedger returns the ledger of a queue that has had no job.
+// NewLedger returns an empty record of jobs for a new BullMQ queue.
 func NewLedger(queue string) *Ledger { return &Ledger{Queue: queue, runs: map[int]int{}} }
 
 // Run runs a load to its end. It returns the time from the first connection to the last job.
@@ -123,7 +124,7 @@ func (p Programs) Run(ctx context.Context, load Load, ledger *Ledger) (took time
 // Ran returns how often a worker has begun a job.
 func (l *Ledger) Ran() int { return int(l.ran.Load()) }
 
-// Added returns the number of acknowledged jobs.
+// Added returns how many BullMQ jobs were added successfully.
 func (l *Ledger) Added() int { return len(l.added) }
 
 // Repeats returns how often a worker has begun a job that had run before.
@@ -132,8 +133,8 @@ func (l *Ledger) Repeats() int { return l.Ran() - len(l.runs) }
 // Key returns the name of one of the queue's keys, such as "wait".
 func (l *Ledger) Key(name string) string { return "bull:" + l.Queue + ":" + name }
 
-// Check returns an error unless each acknowledged job has run, and the server lists the job as completed with the
-// right result.
+// Check verifies that no BullMQ job was lost. Each job that was added successfully must have run, and the server must
+// list it as completed with the right result.
 func (l *Ledger) Check(ctx context.Context, c *redis.Client) error {
 	pipe := c.Pipeline()
 	finished, results := make([]*redis.FloatCmd, len(l.added)), make([]*redis.StringCmd, len(l.added))
@@ -142,7 +143,7 @@ func (l *Ledger) Check(ctx context.Context, c *redis.Client) error {
 		finished[i] = pipe.ZScore(ctx, l.Key("completed"), id)
 		results[i] = pipe.HGet(ctx, l.Key(id), "returnvalue")
 	}
-	_, _ = pipe.Exec(ctx) // each command has its own error
+	_, _ = pipe.Exec(ctx) // the error of each command is checked below
 	var lost []int
 	for i, n := range l.added {
 		for _, err := range []error{finished[i].Err(), results[i].Err()} {

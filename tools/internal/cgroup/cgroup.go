@@ -20,21 +20,22 @@ type Group string
 // setting is a file of a cgroup and its content.
 type setting struct{ file, value string }
 
-// LimitMemory creates a group whose processes may together use the given number of bytes.
+// LimitMemory creates a cgroup whose processes may together use the given number of bytes.
 func LimitMemory(bytes int64) (Group, error) {
 	limit := fmt.Sprint(bytes)
 	return create("memory", []setting{{"memory.limit_in_bytes", limit}}, []setting{{"memory.max", limit}})
 }
 
 const (
-	// cpuPeriod bounds how long a throttled process waits. With the kernel's default of 100 ms, these
-	// waits would add up along the path of a request.
+	// cpuPeriod is the period over which a cgroup's CPU quota is enforced. It is short, because a process that has
+	// used up its quota stalls for the rest of the period. With the kernel's default, a request could stall for up to
+	// 100 ms in each process that it passes through.
 	cpuPeriod = 20 * time.Millisecond
-	// minCPUQuota is the least that the kernel accepts.
+	// minCPUQuota is the smallest CPU quota per period that the kernel accepts.
 	minCPUQuota = time.Millisecond
 )
 
-// LimitCPU creates a group whose processes may together use the given number of cores, such as 0.1.
+// LimitCPU creates a cgroup whose processes may together use the given number of cores, such as 0.1.
 func LimitCPU(cores float64) (Group, error) {
 	quota := max(minCPUQuota, time.Duration(cores*float64(cpuPeriod))).Microseconds()
 	period := int64(float64(quota) / cores)
@@ -67,13 +68,14 @@ func create(controller string, v1, v2 []setting) (Group, error) {
 	return g, nil
 }
 
-// own returns the directory of this process's group.
+// own returns the directory of the cgroup that this process is in.
 func own(controller string) (string, error) {
 	text, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return "", err
 	}
-	// The line for cgroup v2 comes last, so a matching v1 controller takes precedence.
+	// Use the first line that is for this controller (cgroup v1), or for no controller (cgroup v2). The v2 line comes
+	// last in the file, so v1 takes precedence.
 	for line := range strings.Lines(string(text)) {
 		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(f) == 3 && (f[1] == "" || slices.Contains(strings.Split(f[1], ","), controller)) {
@@ -100,5 +102,5 @@ func (g Group) write(settings ...setting) error {
 // Add moves a running process into the group, with all its threads.
 func (g Group) Add(pid int) error { return g.write(setting{"cgroup.procs", fmt.Sprint(pid)}) }
 
-// Remove deletes the group. It fails while the group has a process.
+// Remove deletes the cgroup. It fails while the cgroup contains a process.
 func (g Group) Remove() error { return os.Remove(string(g)) }

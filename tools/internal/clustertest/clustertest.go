@@ -1,4 +1,5 @@
-// Package clustertest gives the tests of miructl a real router over the stores of package routertest.
+// Package clustertest starts a real router in front of the fake stores of package routertest, for the tests of
+// miructl.
 package clustertest
 
 import (
@@ -14,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/router/routertest"
 )
 
-// Cluster has a Go client and a Redis client of one router. It ends with the test.
+// Cluster is a test cluster with one router, and a Go client and a Redis client connected to it. It is shut down when
+// the test ends.
 type Cluster struct {
 	*client.Client
 	Redis  *redis.Client

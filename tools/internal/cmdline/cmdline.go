@@ -22,8 +22,8 @@ const (
 	codeInterrupted = 130 // SIGINT or SIGTERM
 )
 
-// Run runs one command line and returns the exit code. An error of type Negative means that a check failed, and has
-// its own exit code for scripts. The end of ctx counts as an interrupt.
+// Run runs one command line and returns the exit code. The type parameter Negative is the error type with which the
+// tool reports a failed check. Such an error gets its own exit code. The end of ctx counts as an interrupt.
 //
 // newRoot builds the command tree. A command must set *began once it has accepted its flags and arguments. An error
 // before that counts as a usage error.

@@ -21,7 +21,8 @@ const (
 	probes                = 101
 )
 
-// Proxy forwards connections on loopback, and adds half of a round trip to each direction.
+// Proxy forwards TCP connections on loopback, and simulates network latency. It delays each direction by half of the
+// configured round-trip time.
 type Proxy struct {
 	listener net.Listener
 	oneWay   time.Duration
@@ -80,7 +81,7 @@ func (p *Proxy) serve(ctx context.Context, client net.Conn, target string) {
 	<-ctx.Done()
 }
 
-// chunk is the result of one read.
+// chunk holds the bytes of one read from a connection, and the time at which to forward them.
 type chunk struct {
 	data []byte
 	due  time.Time
@@ -102,8 +103,8 @@ func (p *Proxy) receive(ctx context.Context, from io.Reader, chunks chan<- chunk
 	}
 }
 
-// deliver writes each chunk when it is due. It waits on a timerfd, because an idle Go program rounds its own
-// timers up to a millisecond.
+// deliver writes each chunk of bytes when its delay has passed. It waits on a timerfd, because Go's timers are too
+// coarse: an idle program rounds them up to a millisecond.
 func deliver(chunks <-chan chunk, to io.Writer) error {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
@@ -128,7 +129,8 @@ func deliver(chunks <-chan chunk, to io.Writer) error {
 	return nil
 }
 
-// MeasureRoundTrip returns the median time that an echo really takes through a Proxy.
+// MeasureRoundTrip measures the delay that a Proxy really adds when it is configured with roundTrip. It returns the
+// median round-trip time to a local echo server.
 func MeasureRoundTrip(roundTrip time.Duration) (time.Duration, error) {
 	echo, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -138,7 +140,7 @@ func MeasureRoundTrip(roundTrip time.Duration) (time.Duration, error) {
 	go func() {
 		if conn, err := echo.Accept(); err == nil {
 			defer conn.Close()
-			_, _ = io.Copy(conn, conn) // a failure shows at the other end
+			_, _ = io.Copy(conn, conn) // if echoing fails, the client below gets an error
 		}
 	}()
 	p, err := NewProxy(echo.Addr().String(), roundTrip)

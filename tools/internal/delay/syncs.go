@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Tracer is the program that delays syncs. An LD_PRELOAD library would miss the syncs that Go makes by direct system
-// calls.
+// Tracer is the program that is used to delay a process's fsync calls. An LD_PRELOAD library could not do that,
+// because Go makes its system calls directly, bypassing libc.
 const Tracer = "strace"
 
 // CheckTracer returns an error if syncs cannot be delayed on this machine, because strace is missing or a container
@@ -24,9 +24,9 @@ func CheckTracer(ctx context.Context) error {
 	return nil
 }
 
-// SyncCommand returns the words to put before a command, so that each of its syncs is delayed by the given duration
-// and recorded in the log file. The started process has the pid of the command itself, and the tracer ends with the
-// command.
+// SyncCommand returns a command prefix that runs a program under strace. Each fsync of the program is then delayed by
+// the given duration, and recorded in the log file. strace moves itself to the background, so the pid that the caller
+// gets is the program's. strace exits when the program does.
 func SyncCommand(extra time.Duration, log string) []string {
 	return []string{
 		Tracer, "--daemonize", "--follow-forks", "--seccomp-bpf", "--syscall-times", "--signal=none", "--output=" + log,

@@ -13,7 +13,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// History is what all callers saw, by key. It is safe for concurrent use.
+// History records the calls of a test's clients and their results, so that each key can be checked for
+// linearizability. It is safe for concurrent use.
 type History struct {
 	begin time.Time
 
@@ -22,8 +23,8 @@ type History struct {
 	counts map[string]Counts
 }
 
-// Counts says how calls ended. The fields Acknowledged and Unknown count only writes. The field Refused counts all
-// calls that certainly had no effect.
+// Counts counts the clients' calls by outcome. Acknowledged and Unknown count only writes. Refused counts all calls
+// that certainly had no effect.
 type Counts struct{ Acknowledged, Unknown, Refused int }
 
 // Client calls the cluster over one protocol.
@@ -33,10 +34,10 @@ type Client interface {
 	Ask(ctx context.Context, in Input) (Output, error)
 }
 
-// ErrRefused matches a Client's error if the call had no effect.
+// ErrRefused is the error that a Client returns or wraps if a call certainly had no effect.
 var ErrRefused = errors.New("refused")
 
-// New begins a history.
+// New returns an empty History, whose times are measured from now.
 func New() *History {
 	return &History{begin: time.Now(), calls: map[string][]porcupine.Operation{}, counts: map[string]Counts{}}
 }
@@ -86,7 +87,7 @@ type Finding struct {
 	Calls []porcupine.Operation
 }
 
-// maxShown bounds the calls reported for a bad history.
+// maxShown limits how many calls are reported for a key that fails the linearizability check.
 const maxShown = 100
 
 // Judge checks each key's history for linearizability, with the given time limit for each key. It returns the

@@ -6,8 +6,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Call is a kind of operation. Registers are put, read, conditionally changed and deleted. Counters are incremented,
-// read, and deleted with Take.
+// Call is a kind of operation on a key. Tests use a key either as a plain value or as a counter. A plain value is
+// put, read, conditionally changed and deleted. A counter gets only Increment, Read and Take.
 type Call int
 
 const (
@@ -30,18 +30,21 @@ func (c Call) String() string {
 type Input struct {
 	Call   Call
 	Key    string
-	Client string // ignored by the model
+	Client string // the name of the client that made the call; ignored by the model
 	From   int64  // the value that a Swap expects
-	// Version is the version at which the key held the value in the field From. Some clients make a Swap compare the
-	// version instead of the value, which is equivalent as long as no value is written twice.
+	// Version is for clients that implement compare-and-swap by comparing versions instead of values. It is the
+	// version that was read together with the expected value, Input.From. Both methods are equivalent as long as no
+	// value is written twice.
 	Version uint64
 	Value   int64 // the value to write, or the amount that an Increment adds
 }
 
 // Output is the result that the caller received.
 type Output struct {
-	Unknown bool   // the call may or may not have taken effect
-	Held    bool   // the key existed, or the write's condition held, or the write had no condition
+	Unknown bool // the call may or may not have taken effect
+	// Held depends on the call. For Read, Exchange, Delete and Take, it says whether the key existed. For a
+	// conditional put, it says whether the condition was met. For Put and Increment it is always true.
+	Held    bool
 	Value   int64  // the value that was read or replaced, or the result of an Increment
 	Version uint64 // the key's version after the call, or 0 if the response has none
 }
@@ -50,8 +53,8 @@ type Output struct {
 type state struct {
 	found bool
 	value int64
-	// version is the version of the current value, if the field exact is set. Otherwise no response has shown the
-	// current version yet, and all that is known is that it is higher than this number.
+	// version is the key's current version if "exact" is true. Otherwise the current version is unknown, but higher
+	// than this number.
 	version uint64
 	exact   bool
 }
@@ -62,8 +65,8 @@ func (s state) holding(value int64) state {
 func (s state) gone() state   { return state{version: s.version} }
 func (s state) shown() Output { return Output{Held: s.found, Value: s.value} }
 
-// model is the sequential specification of a key. A write with an unknown outcome never
-// returns: it may take effect at any later time, even after the last read.
+// model describes how one key behaves, for the linearizability checker Porcupine. A write with an unknown outcome is
+// recorded as a call that never ends, so it may take effect at any later time, even after the last read.
 func model() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return state{} },
@@ -85,15 +88,16 @@ func step(s state, in Input, out Output) (bool, state) {
 	return next.shows(out.Version)
 }
 
-// Apply computes the effect and the output of a call, for a client that emulates the call with a read and a write.
-// The first argument is what a read of the key returns before the call. The first result is what a read returns
-// afterwards, without a version.
+// Apply computes what a call would do to a key. A client can thus implement the call in three steps:
+//   - Read the key, and pass the result as "before".
+//   - Write the new state, which is returned in "after" without a version.
+//   - Report "out" as the call's result.
 func Apply(before Output, in Input) (after, out Output) {
 	next, out := apply(state{found: before.Held, value: before.Value}, in)
 	return next.shown(), out
 }
 
-// apply returns a call's effect on a key and its output, without the version.
+// apply returns the key's state after a call, and the call's output. The output has no version.
 func apply(s state, in Input) (state, Output) {
 	done := Output{Held: true}
 	switch in.Call {
@@ -130,8 +134,8 @@ func holds(s state, in Input) bool {
 	}
 }
 
-// shows reports whether the version in a response is possible in this state, and returns the state with that
-// version known. Zero means that the response had no version.
+// The method "shows" checks whether a response could show the given version while the key is in state s. It also
+// returns the state with that version recorded. Zero means that the response had no version, and is always accepted.
 func (s state) shows(version uint64) (bool, state) {
 	switch {
 	case version == 0:

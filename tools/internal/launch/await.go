@@ -28,8 +28,8 @@ func Await(ctx context.Context, timeout time.Duration, check func(context.Contex
 		if err == nil || errors.As(err, new(fatal)) {
 			return err
 		}
-		// Near the deadline, keep the previous reason: a check that the deadline has interrupted reports only the
-		// timeout.
+		// Save the error, to report it if time runs out. But do not overwrite a saved error close to the deadline.
+		// The last check may have been cut short, and its error would then say only "deadline exceeded".
 		if reason == nil || time.Until(deadline) > PollInterval {
 			reason = err
 		}

@@ -53,7 +53,7 @@ type Store struct {
 	AdvertiseAddr string
 	// PD is the address of the placement driver.
 	PD string
-	// RouterConfig is the path of a file from WriteRouterConfig. If it is set, the store runs a router in its own
+	// RouterConfig is the path of a file from WriteRouterConfig. If it is set, a router runs inside the store's
 	// process.
 	RouterConfig string
 }
@@ -77,7 +77,7 @@ type Router struct {
 	// AdvertiseAddr is set if clients cannot dial the address in the field Addr, for example because that is a
 	// wildcard.
 	AdvertiseAddr string
-	// These listeners may be "off".
+	// Each of these addresses may be "off", which disables its listener.
 	RedisAddr, HTTPAddr, SentinelAddr, SentinelMasterAddr string
 	// PD is the address of the placement driver.
 	PD string
@@ -97,7 +97,8 @@ func (r Router) Args(more ...string) []string {
 	return append(f, more...)
 }
 
-// flags writes each flag as one word, --name=value, so that a test can find and replace it.
+// flags is a command line that is being built. Each flag is one word, --name=value, so that a test can find and
+// replace it.
 type flags []string
 
 func (f *flags) add(name, value string) {
@@ -112,8 +113,8 @@ func (f *flags) addNumber(name string, value int) {
 	}
 }
 
-// CoresFlag gives a daemon its share of this machine's cores, in a cluster of some stores, a
-// placement driver and a router. More running threads than cores would only add overhead.
+// CoresFlag returns the flag that gives a daemon an equal share of this machine's cores. The machine runs the given
+// number of stores, a placement driver and a router. More running threads than cores would only add overhead.
 func CoresFlag(stores int) string {
 	return fmt.Sprint("--cores=", share(runtime.GOMAXPROCS(0), stores+2))
 }
@@ -121,7 +122,8 @@ func CoresFlag(stores int) string {
 // share divides and rounds up.
 func share(total, parts int) int { return (total + parts - 1) / parts }
 
-// FreeAddrs reserves n unused addresses on loopback. They stay free while a daemon restarts.
+// FreeAddrs reserves n unused addresses on loopback. Their ports lie below the ephemeral range, so no outgoing
+// connection takes one while its daemon restarts.
 func FreeAddrs(n int) ([]string, error) {
 	ports, err := listen.FreePorts(n)
 	if err != nil {

@@ -6,16 +6,16 @@ import (
 	"os"
 )
 
-// Ready is the content of the ready file of `miructl playground`. Programs that start a playground
-// depend on its format.
+// Ready lists the processes of a local cluster. `miructl playground --ready-file` writes it as JSON once the cluster
+// is ready. Programs that start a playground depend on its format.
 type Ready struct {
 	PD      []ReadyPD     `json:"pd"`
 	Stores  []ReadyStore  `json:"stores"`
 	Routers []ReadyRouter `json:"routers"`
 }
 
-// ReadyPD describes a placement driver. In this type, ReadyStore and ReadyRouter, Command is the shell command
-// that restarts the process after it was killed.
+// ReadyPD describes a placement driver of a local cluster. Command is the shell command that restarts the process
+// after it was killed. ReadyStore and ReadyRouter have the same field.
 type ReadyPD struct {
 	Addr    string `json:"addr"`
 	PID     int    `json:"pid"`
@@ -59,7 +59,7 @@ func (r Ready) Write(path string) error {
 	return nil
 }
 
-// ReadReady reads a ready file.
+// ReadReady reads the file that `miructl playground --ready-file` has written.
 func ReadReady(path string) (Ready, error) {
 	var r Ready
 	text, err := os.ReadFile(path)

@@ -8,8 +8,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// WriteRouterConfig converts a router's command line into the file for Store.RouterConfig. Each flag must be one
-// word, --name=value or --name. If a flag is repeated, its last value counts.
+// WriteRouterConfig writes a router's command-line flags to a YAML configuration file. The file's path can then be
+// used as Store.RouterConfig. Each flag must be one word, --name=value or --name. If a flag is repeated, its last
+// value counts.
 func WriteRouterConfig(path string, args []string) error {
 	section := map[string]string{}
 	for _, arg := range args {

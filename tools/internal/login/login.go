@@ -25,7 +25,7 @@ type Source struct {
 	password, token string
 }
 
-// AddFlags binds s to flags.
+// AddFlags defines the flags --user, --password-file and --token-file, which store their values in s.
 func (s *Source) AddFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&s.User, "user", "", "user `name`; alone, it prompts for the password (default $MIRUVOR_USER, else admin if a password is given)")
 	flags.StringVar(&s.PasswordFile, "password-file", "", "`file` with the user's password (default $MIRUVOR_PASSWORD_FILE or $MIRUVOR_PASSWORD)")
@@ -39,9 +39,11 @@ func environment() Source {
 	}
 }
 
-// BesideCertificate returns the profile's credentials to use when the flags give only a client certificate. Normally
-// it returns none, so that the certificate identifies the user. But credentials in the environment take precedence
-// over the certificate. If there are any, BesideCertificate warns and returns the profile unchanged.
+// BesideCertificate returns the saved credentials to use when the command line gives only a client certificate.
+// Normally it returns none, so that the certificate identifies the user.
+//
+// Credentials in environment variables, however, override the certificate. If there are any, BesideCertificate warns
+// and returns the saved profile unchanged.
 func BesideCertificate(profile Source, warn func(string)) Source {
 	if environment() == (Source{}) {
 		return Source{}
@@ -69,8 +71,9 @@ func (l Login) Current() access.Credentials {
 	return access.Credentials{User: l.User, Secret: token}
 }
 
-// Find looks for credentials in the flags, the environment and the profile, in that order. It may find none. Once a
-// source has named a user, sources that name another user are skipped. Find prompts if the user has no secret.
+// Find looks for credentials in the flags, the environment and the saved profile, in that order. It is not an error
+// if there are none. Once a source has named a user, sources that name another user are skipped. If a user is named
+// without a password or token, Find prompts for the password.
 func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, err error) {
 	env := environment()
 	for _, path := range []*string{&env.PasswordFile, &env.TokenFile} {
@@ -86,7 +89,8 @@ func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, e
 			if c.Secret, err = prompt.Ask(ctx, "Password of "+c.User); !errors.Is(err, ErrNoTerminal) {
 				return c, err
 			}
-			// There is no terminal to ask on. A script's profile may hold a secret without a user name, so try that secret.
+			// Asking for the password has failed, because there is no terminal. Fall back to the password or token in
+			// the saved profile, although it may belong to another user.
 			prompt.warn("trying the profile's secret for " + c.User + ": give --password-file, or name the user in the profile")
 		}
 		switch password, token := s.PasswordFile+s.password != "", s.TokenFile+s.token != ""; {
@@ -111,7 +115,9 @@ func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, e
 	return c, err
 }
 
-// mayBelongToAnother reports whether s holds a secret that is not known to belong to the given user.
+// mayBelongToAnother reports whether s has a password or token that might not be the given user's. That is possible
+// only if s does not name its user. A password without a user name is assumed to belong to "admin"
+// (access.FirstAdministrator).
 func (s Source) mayBelongToAnother(user string) bool {
 	return s.User == "" && user != "" && (s.TokenFile != "" || s.PasswordFile != "" && user != access.FirstAdministrator)
 }

@@ -20,15 +20,16 @@ type Case struct {
 	Seed          uint64
 }
 
-// Pair returns a name such as kill,split.
+// Pair returns the names of the test case's two faults, such as "kill,split".
 func (c Case) Pair() string { return c.first.name + "," + c.second.name }
 
 func (c Case) String() string { return fmt.Sprint(c.Pair(), ",", c.Seed) }
 
-// Campaign selects cases and runs them.
+// Campaign runs a series of test cases, each of which injects two faults into a new cluster.
 type Campaign struct {
-	// Only is a regular expression that must match the whole name of a pair. If it is empty, the simulator runs
-	// all pairs, and real processes run the pairs in which both faults depend on RocksDB's files.
+	// Only is a regular expression that selects the pairs of faults to test. It must match a whole name, such as
+	// "kill,split". If it is empty, a simulated run tests all pairs. A run with real processes then tests the pairs
+	// in which both faults depend on RocksDB's files.
 	Only        string
 	Real        bool
 	From, Seeds uint64
@@ -36,7 +37,7 @@ type Campaign struct {
 	Out         io.Writer
 }
 
-// Cases lists the selected cases, and fails if there is none.
+// Cases returns one test case for each selected pair of faults and each seed. It fails if there is none.
 func (c Campaign) Cases() (all []Case, err error) {
 	only, err := regexp.Compile("^(?:" + c.Only + ")$")
 	if err != nil {
@@ -60,8 +61,8 @@ func (c Campaign) Cases() (all []Case, err error) {
 	return all, nil
 }
 
-// Run runs the selected cases, and prints a line for each case and then a summary. It continues after a case has
-// failed.
+// Run tests each selected pair of faults with each seed. It prints a line for each test, and then a summary. It
+// continues after a test has failed.
 func (c Campaign) Run(ctx context.Context, run func(Case) (Outcome, error)) error {
 	cases, err := c.Cases()
 	if err != nil {

@@ -1,11 +1,12 @@
 // Package pairs tests faults two at a time (docs/internals/pairs.md).
 //
-// Every ordered pair of the kinds in kinds.go strikes a new cluster under load. Two checks follow:
-// no acknowledged write leaves its last disk without a command, and the cluster heals, by itself or
-// through the remedies that its health names. A Site provides the machines, which are simulated
-// (tools/lab/simulator/daemons) or real processes (tools/miruchaos).
+// It injects every ordered pair of the faults in kinds.go into a new cluster under load, and checks two things. The
+// cluster must never delete the last copy of an acknowledged write, unless an administrator tells it to. It must also
+// recover, by itself or through the repairs that `miructl cluster health` advises. A Site provides the machines,
+// which are simulated (tools/lab/simulator/daemons) or real processes (tools/miruchaos).
 //
-// One goroutine owns a trial and its machines. Only the load and cluster verify run beside it.
+// The test of one pair is called a trial. One goroutine owns a trial and its machines. Only the workload and `miructl
+// cluster verify` run concurrently with it.
 //
 //	to change                               edit
 //	a fault, a mistake or an operation      kinds.go

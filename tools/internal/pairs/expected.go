@@ -2,8 +2,9 @@ package pairs
 
 import "slices"
 
-// expectations lists every pair that may need an administrator or lose data. All others must heal.
-// A row states a limit of the design, never a bug, and docs/internals/pairs.md repeats it for users.
+// expectations lists the pairs of faults after which the cluster may need an administrator or lose data. After any
+// other pair, the cluster must recover by itself. Each entry must be a limit of the design, never a known bug.
+// docs/internals/pairs.md repeats the list for users.
 func expectations() []expectation {
 	var (
 		// These faults destroy a store's data for good.

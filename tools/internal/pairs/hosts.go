@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// host is a machine with its volumes, and the state that decides whether its process is restarted.
+// host is one machine of the test cluster. It tracks the machine's data volumes, and whether its process may be
+// restarted.
 type host struct {
 	Machine
 	name string
@@ -22,17 +23,19 @@ type host struct {
 	snapshot string
 	// unmounted lists the host's former volumes, oldest first.
 	unmounted []string
-	remounted bool // the host has got its original volume back
+	// A fault can replace a machine's data volume. "remounted" is set once a repair has mounted the original volume
+	// again.
+	remounted bool
 
-	down       int  // the number of faults that keep the process from starting
+	down       int  // the number of active faults that prevent a restart of the process
 	gone       bool // the host never starts again
-	parked     bool // the administrator has stopped the host
+	parked     bool // the simulated administrator keeps the host stopped during a repair
 	discardLog bool
 	started    time.Time
 }
 
-// newHost adds a host that runs a store of the placement driver at the given address. If the address is empty, the
-// host runs a placement driver instead.
+// newHost adds a host that runs a store, which connects to the placement driver at driverAddr. If that address is
+// empty, the host runs a placement driver instead.
 func (t *trial) newHost(role, driverAddr string) (h *host, err error) {
 	h = &host{name: fmt.Sprint(role, "-", len(t.supervised))}
 	h.dir = filepath.Join(t.dir, h.name)
@@ -78,7 +81,8 @@ func (h *host) ended() error {
 	return nil
 }
 
-// kill ends the hosts' processes at one instant. The next call of trial.await restarts them.
+// kill kills the hosts' processes all at once. They are restarted automatically when the test next waits in
+// trial.await.
 func (t *trial) kill(hosts ...*host) error {
 	for _, h := range hosts {
 		h.Kill()
@@ -143,7 +147,7 @@ func (t *trial) mount(h *host, volume string) error {
 	return os.Rename(volume, h.dir)
 }
 
-// restore mounts volumes that are made from the snapshots.
+// restore gives the hosts outdated data: it mounts the copies of their volumes that were taken before the faults.
 func (t *trial) restore(hosts ...*host) error {
 	if err := t.kill(hosts...); err != nil {
 		return err

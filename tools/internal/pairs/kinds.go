@@ -11,24 +11,29 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// kind is a fault, an administrator's mistake, or an operation.
+// kind is an event that a test can inject into a cluster: a fault, an administrator's mistake, or a normal operation
+// such as a split.
 type kind struct {
 	name string
-	// strike injects the fault or starts the operation. A temporary fault registers its end with trial.lasts.
+	// The function "strike" injects the fault, or starts the operation, on the given machine. For a temporary fault,
+	// it must also call trial.lasts with a function that undoes the fault.
 	strike func(t *trial, victim *host) error
-	// underWay, if set, reports whether a shard shows the operation in progress. The second fault of the pair
-	// waits for that.
+	// Some injected events are lengthy operations, such as a split. For those, underWay reports whether the operation
+	// is running on a shard; for other events it is nil. The test waits for a true result before it injects its
+	// second fault.
 	underWay func(*pdpb.ShardStatus) bool
-	// onFiles says that the result depends on RocksDB's files, which the simulator lacks.
+	// onFiles is set if the fault's effect depends on real RocksDB files, which the simulator lacks. Such a fault is
+	// also tested with real processes.
 	onFiles bool
 	// simulatedOnly says that the fault can be injected only into a Simulated machine.
 	simulatedOnly bool
 }
 
-// kinds lists all kinds of faults, mistakes and operations. Every pair is made from this list.
+// kinds lists the faults, administrators' mistakes and normal operations that tests can inject. Each test combines
+// two of them.
 func kinds() []kind {
 	return []kind{
-		// Faults.
+		// Failures of processes, machines, disks and the network.
 		{name: "kill", strike: func(t *trial, h *host) error { return t.keepDown(h) }},
 		{name: "power-loss", strike: func(t *trial, h *host) error { return t.cutPower(h) }},
 		{name: "power-loss-all", strike: func(t *trial, _ *host) error { return t.cutPower(t.hosts()...) }, onFiles: true},
@@ -43,7 +48,7 @@ func kinds() []kind {
 		{name: "driver-down", strike: func(t *trial, _ *host) error { return t.keepDown(t.driver) }},
 		{name: "lost-driver", strike: func(t *trial, _ *host) error { return t.wipe(t.driver) }},
 
-		// Mistakes.
+		// Mistakes that an administrator can make with data volumes.
 		{name: "old-copy", strike: func(t *trial, h *host) error { return t.restore(h) }, onFiles: true},
 		{name: "old-driver", strike: func(t *trial, _ *host) error { return t.restore(t.driver) }},
 		{name: "restore-all", strike: func(t *trial, _ *host) error { return t.restore(t.hosts()...) }},
@@ -51,7 +56,7 @@ func kinds() []kind {
 		{name: "remount", strike: remount},
 		{name: "clone", strike: startClone},
 
-		// Operations.
+		// Normal operations of the cluster, which a fault may interrupt.
 		{name: "restart", strike: restart},
 		{name: "move", strike: move, underWay: hasLearner},
 		{name: "split", strike: split, underWay: isSplitting},
@@ -70,9 +75,11 @@ func troubleKind(name string, trouble Trouble) kind {
 	}}
 }
 
-// loseDisk brings the machine back with a new, empty disk.
+// loseDisk simulates the loss of a disk: it reboots the machine with an empty one.
 func loseDisk(t *trial, h *host) error {
-	// Followers sync only after the leader has answered, so the lost disk may hold the only synced copy of a write.
+	// Tell the checker that a later power failure may lose acknowledged writes. A leader answers a client before the
+	// followers have synced the write. If the leader's disk is lost now, only unsynced copies remain, and a power
+	// failure would erase them.
 	t.ledger.unsyncedMayVanish = true
 	return t.wipe(h)
 }
@@ -82,14 +89,15 @@ func loseMachine(t *trial, h *host) error {
 	return loseDisk(t, h)
 }
 
-// damageCopies corrupts old data in the host's replicas. The damage stays unnoticed until a snapshot, a split
-// or the final verification reads it.
+// damageCopies corrupts the replicas on one machine's disk. It hits data that was written early in the test. The
+// store notices only when it reads that data for a snapshot, a split or `miructl cluster verify`.
 func damageCopies(t *trial, h *host) error { return t.ledger.destroy(h.DamageCopies) }
 
 func damageDatabase(t *trial, h *host) error { return errors.Join(t.kill(h), h.DamageDatabase()) }
 
-// remount gives the stores their former volumes back, one at a time, after the cluster has gone on without those
-// volumes. If no volume is unmounted, the victim first runs on an empty volume.
+// remount gives stores their original volumes back, one at a time, after the cluster has run without those volumes
+// for a while. If no earlier fault has unmounted a volume, remount first swaps the given host's volume for an empty
+// one.
 func remount(t *trial, victim *host) error {
 	if !slices.ContainsFunc(t.stores, func(h *host) bool { return len(h.unmounted) > 0 }) {
 		if err := t.mount(victim, ""); err != nil {
@@ -109,7 +117,8 @@ func remount(t *trial, victim *host) error {
 	return nil
 }
 
-// startClone runs a copy of all directories at other addresses, with a placement driver of its own.
+// startClone copies the data directories of the placement driver and all stores, and starts a second cluster on the
+// copies. That cluster uses other addresses.
 func startClone(t *trial, _ *host) error {
 	var driverAddr string
 	discardLog := pick(t, false, true)
@@ -133,7 +142,8 @@ func startClone(t *trial, _ *host) error {
 	return nil
 }
 
-// restart is a planned reboot. The administrator has not asked miructl's ok-to-stop whether the reboot is safe.
+// restart stops the host's process gracefully, and reboots the machine. It does not first ask the cluster whether
+// stopping that store is safe, as miructl's command ok-to-stop would.
 func restart(t *trial, h *host) error {
 	const gracePeriod = 10 * time.Second
 	h.down++
@@ -143,7 +153,7 @@ func restart(t *trial, h *host) error {
 	return t.cutPower(h)
 }
 
-// move adds a store, and moves a replica of the victim there.
+// move adds a store, and moves a replica from host h to the new store.
 func move(t *trial, h *host) error {
 	t.request(func() error {
 		if shards, _ := t.load.shards(); len(shards) > 0 && hasLearner(shards[0]) {
@@ -161,7 +171,8 @@ func split(t *trial, _ *host) error {
 
 func rebuild(t *trial, h *host) error {
 	err := damageCopies(t, h)
-	// the error is ignored, because verify fails when it finds the damage
+	// Run a verification, so that the cluster finds the corrupt replicas. The command fails when it finds them, so
+	// ignore its error.
 	t.background.Go(func() { _ = t.miructl("cluster", "verify") })
 	return err
 }

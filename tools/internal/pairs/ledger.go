@@ -10,18 +10,22 @@ import (
 // ledger checks that the cluster never deletes the last copy of an acknowledged write, unless an administrator asks
 // for that.
 //
-// It searches all volumes, mounted or not, before and after each fault that destroys data. A write that vanishes
-// between these two searches is blamed on the fault. A write that vanishes at any other time is blamed on the
-// cluster. Volume snapshots and clones are not searched.
+// It looks for the acknowledged keys on all data volumes, mounted or not. It does so just before and just after each
+// fault that destroys data. A key that vanishes between these two searches is blamed on the fault. A key that
+// vanishes at any other time is blamed on the cluster. The copies of volumes that the test itself has made do not
+// count.
 type ledger struct {
 	search       func(dir string, visit func([]byte)) error
 	acknowledged func() []string
 	volumes      []string
-	// unsyncedMayVanish says that the guarantees allow a power failure to lose writes.
+	// unsyncedMayVanish is set if a power failure may now legitimately lose acknowledged writes, for example because
+	// a disk was lost earlier in the test.
 	unsyncedMayVanish bool
-	// These keys may be missing from all disks. The field destroyed lists the keys that a fault has removed. Such
-	// keys are checked again if they reappear, for example from a Raft log. The field discarded lists the keys that
-	// the administrator has given up for good.
+	// These two fields list the keys that are allowed to be missing from all disks:
+	//   - "destroyed" has the keys that an injected fault has erased. If such a key reappears, for example from a
+	//     Raft log, it must not vanish again.
+	//   - "discarded" has the keys that the simulated administrator has agreed to lose. They are not checked any
+	//     more.
 	destroyed, discarded []string
 }
 
@@ -37,7 +41,8 @@ func (l *ledger) check() error {
 	return nil
 }
 
-// destroy runs a fault that may destroy the last copy of a write, and records which writes are missing afterwards.
+// destroy injects a fault that may erase the last copy of a write. It records which writes are missing afterwards, so
+// that their loss is not blamed on the cluster.
 func (l *ledger) destroy(fault func() error) (err error) {
 	if err := l.check(); err != nil {
 		return err
@@ -56,8 +61,8 @@ func (l *ledger) losePower(fault func() error) error {
 	return fault()
 }
 
-// missing returns the acknowledged keys that are on no volume. It searches the volumes twice, because running
-// stores move data between files during a search.
+// missing returns the keys whose writes were acknowledged, but which cannot be found on any volume. It searches
+// twice, because one search can miss data that a running store is moving between files.
 func (l *ledger) missing() ([]string, error) {
 	missing := map[string]bool{}
 	for _, key := range l.acknowledged() {

@@ -24,12 +24,14 @@ import (
 const (
 	keyPrefix = "pair/"
 	keyDigits = 6
-	// valueBytes is the size of a value. With this much random data, RocksDB does not compress its blocks. Each value
-	// contains its key, so the ledger can find a write by searching the raw files.
+	// valueBytes is the size of each value that the test writes. A value consists of its key and random bytes. The
+	// test checks that a write still exists by searching RocksDB's raw files for the key. That works only in
+	// uncompressed blocks, and this much random data keeps RocksDB from compressing them.
 	valueBytes = 1 << 10
 )
 
-// load writes each key once, directly to the stores. It is safe for concurrent use.
+// load is the test's workload. It keeps writing new keys, and sends them directly to the stores, without a router. It
+// is safe for concurrent use.
 type load struct {
 	ctx  context.Context
 	dial dial.Func
@@ -97,7 +99,7 @@ func (l *load) run() {
 		}
 		routes := l.knownRoutes()
 		if l.write(routes[rand.IntN(len(routes))], valueBytes) != nil {
-			_, _ = l.shards() // without an answer the old routes stay
+			_, _ = l.shards() // refresh the routes; if that fails, keep the old ones
 		}
 	}
 }
@@ -133,8 +135,8 @@ func (l *load) nextKey(route *pdpb.Route) string {
 	}
 }
 
-// valueOf returns random bytes that begin and end with the key. A block boundary in a file can split at most one of
-// the two copies of the key, so a search of the file finds the other.
+// valueOf returns random bytes that begin and end with the key. The test finds a write on disk by searching the raw
+// files for its key. The key is included twice, because a block boundary in a file may split one of the copies.
 func valueOf(key string, size int) []byte {
 	value := make([]byte, max(size, valueBytes))
 	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(key))).Read(value) // never fails
@@ -143,7 +145,8 @@ func valueOf(key string, size int) []byte {
 	return value
 }
 
-// unserved returns the acknowledged keys that a linearizable scan lacks.
+// The method "unserved" returns the keys that the cluster has acknowledged but no longer serves. It finds them by
+// scanning all shards with linearizable reads.
 func (l *load) unserved() ([]string, error) {
 	if _, err := l.shards(); err != nil {
 		return nil, err
@@ -170,7 +173,7 @@ func (l *load) unserved() ([]string, error) {
 	return without(acknowledged, served), nil
 }
 
-// call tries the shard's last leader, and then every store.
+// call sends a request to the shard's last known leader. If that fails, it tries each store in turn.
 func (l *load) call(route *pdpb.Route, req *kvpb.Request) (*kvpb.Response, error) {
 	req.Id, req.Target, req.TimeoutMs = 1, &kvpb.Target{Shard: route.Shard, Epoch: route.Epoch}, uint32(callTimeout.Milliseconds())
 	l.mu.Lock()

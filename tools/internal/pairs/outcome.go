@@ -8,12 +8,12 @@ import (
 
 // Outcome describes how a cluster has recovered from one pair of faults.
 type Outcome struct {
-	// Remedies names the advice of cluster health that the simulated administrator has followed.
+	// Remedies lists the manual repairs that the test has made on the advice of `miructl cluster health`.
 	Remedies []string
 	// Lost counts the acknowledged writes that the cluster no longer serves.
 	Lost int
-	// Refused says that the second half of the pair was an operation, such as a split, and that the cluster did not
-	// accept the operation.
+	// Refused is set if the test's second "fault" was a normal operation, such as a split, and the cluster refused to
+	// start it.
 	Refused bool
 }
 
@@ -61,12 +61,13 @@ type loss int
 
 const (
 	noLoss       loss = iota
-	reportedLoss      // cluster health reports the loss
+	reportedLoss      // writes may be lost, if `miructl cluster health` reports it
 	silentLoss
 )
 
-// expectation is the worst outcome that is allowed for a pair with one fault from each of its two lists, in either
-// order. An empty list stands for every fault.
+// expectation says which manual repairs and which loss of data are acceptable after a pair of faults. It applies if
+// the list "one" contains either fault, and the list "other" contains the remaining fault. An empty list matches
+// every fault.
 type expectation struct {
 	one, other []string
 	remedies   []string
@@ -79,8 +80,8 @@ func (e expectation) covers(c Case) bool {
 	return has(e.one, c.first) && has(e.other, c.second) || has(e.one, c.second) && has(e.other, c.first)
 }
 
-// judge fails if the outcome is worse than the expectations for this case allow. If there is no such
-// expectation, the cluster must have healed by itself.
+// judge fails if the cluster needed more manual repairs, or lost more data, than expected.go allows for this pair of
+// faults. If that file does not list the pair, the cluster must have recovered by itself.
 func (c Case) judge(o Outcome) error {
 	unexpected, allowed := o.Remedies, noLoss
 	for _, e := range expectations() {

@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The remedies, as the manual lists them.
+// The names of the repairs that an administrator may have to make. The documentation uses the same names.
 const (
 	mountVolume    = "mount the volume"
 	recoverDriver  = "pd recover"
@@ -26,17 +26,19 @@ const (
 	checkWrites    = "check the last writes"
 )
 
-// remedy is a piece of advice from cluster health that the simulated administrator can recognize and follow.
-// The administrator knows the machines and their volumes, but not which faults were injected.
+// remedy is a repair that `miructl cluster health` may advise, and that the test can carry out. The test acts as an
+// administrator who knows the machines and their volumes, but not which faults were injected.
 type remedy struct {
 	name string
-	// pattern is a regular expression for a health issue, written as "problem => advice". Its first capture group is
-	// passed to the function in the field follow.
+	// "pattern" is a regular expression that recognizes when this repair is advised. Each health issue is formatted
+	// as "problem => advice" and matched against it. The first capture group is passed to the function "follow",
+	// which makes the repair.
 	pattern string
 	follow  func(t *trial, text string) error
 }
 
-// remedies lists the remedies in the order in which they are tried, the harmless ones first.
+// remedies lists the repairs that the test can make when `miructl cluster health` advises them. They are tried in
+// this order, the harmless ones first.
 func remedies() []remedy {
 	return []remedy{
 		{recoverDriver, "=> .*`miructl (pd recover)`", recoverRecords},
@@ -58,14 +60,15 @@ const idList = `\d+(?:(?:, ?| and )\d+)*`
 var (
 	number     = regexp.MustCompile(`\d+`)
 	newCluster = regexp.MustCompile(`of cluster (\w+), .* stop its stores, and start the drivers with empty directories`)
-	// deadStores matches the store IDs that a command's output tells the administrator to declare dead.
+	// deadStores extracts the store IDs from advice in miructl's output, such as "declare store 3" or "--dead 3".
 	deadStores = regexp.MustCompile(`(?:declare stores?|--dead) (` + idList + `)`)
 )
 
 var errMounted = errors.New("a store that the command misses has got its volume back instead")
 
-// followHealth follows the advice of `miructl cluster health`. It finds the first remedy that works, and applies that
-// remedy to every issue that recommends it.
+// followHealth makes one kind of repair that `miructl cluster health` advises. It goes through the known remedies in
+// order, and tries each on all issues that recommend it. It stops after the first remedy that succeeds, and reports
+// whether there was one.
 func (t *trial) followHealth() (followed bool) {
 	status, err := t.status()
 	if err != nil {
@@ -95,11 +98,14 @@ func (t *trial) followHealth() (followed bool) {
 
 func command(t *trial, line string) error { return t.miructl(strings.Fields(line)...) }
 
-// recoverRecords runs the command that rebuilds the placement driver's records. A store with an empty volume may have
-// formed a new cluster with the empty placement driver. In that case the store and the driver first get empty volumes
-// again, as the command's preview advises.
+// recoverRecords runs `miructl pd recover`, which restores the placement driver's lost records from the stores.
+//
+// A placement driver without data starts a new cluster, and a store that has also lost its data may join it. The
+// command's dry run reports this case. recoverRecords then gives the driver and that store empty volumes before the
+// real run.
 func recoverRecords(t *trial, line string) error {
-	// A preview that reports an obstacle fails, but only its text matters here.
+	// Do a dry run, and ignore its error. A dry run fails if something blocks the recovery, but its output still says
+	// what to do.
 	preview, _ := t.miructlWith("", strings.Fields(line))
 	match := newCluster.FindStringSubmatch(preview)
 	if match == nil {
@@ -112,7 +118,10 @@ func recoverRecords(t *trial, line string) error {
 		if err := t.mount(h, ""); err != nil {
 			return err
 		}
-		h.unmounted = h.unmounted[:len(h.unmounted)-1] // that volume is of no use to this cluster
+		// Forget the volume that was just unmounted, so that no later repair mounts it again. It has no data of the
+		// original cluster. It belongs to an unwanted new cluster, which the placement driver started after losing
+		// its data.
+		h.unmounted = h.unmounted[:len(h.unmounted)-1]
 		h.parked = true
 		defer func() { h.parked = false }()
 	}
@@ -127,10 +136,11 @@ func recoverRecords(t *trial, line string) error {
 	}
 }
 
-// commit previews a recovery command, and then runs the command with --commit and the flags that the preview asks
-// for.
+// commit runs one of miructl's recovery commands. It first does a dry run, whose output may ask for more flags. It
+// then runs the command for real, with those flags and --commit.
 func commit(t *trial, line string) error {
-	// A preview that reports an obstacle fails, but only its text matters here.
+	// Do a dry run, and ignore its error. A dry run fails if something blocks the recovery, but its output still says
+	// what to do.
 	preview, _ := t.miructlWith("", strings.Fields(line))
 	var dead []string
 	for _, match := range deadStores.FindAllStringSubmatch(preview, -1) {
@@ -142,7 +152,9 @@ func commit(t *trial, line string) error {
 			return errMounted
 		}
 		line += " --dead " + ids
-		preview, _ = t.miructlWith("", strings.Fields(line)) // if the preview fails, so does the real command
+		// Repeat the dry run with the new flag, because its output may now ask for --allow-open. Only the output
+		// matters, so ignore the error.
+		preview, _ = t.miructlWith("", strings.Fields(line))
 	}
 	if strings.Contains(preview, "--allow-open") {
 		line += " --allow-open"
@@ -150,8 +162,8 @@ func commit(t *trial, line string) error {
 	return command(t, line+" --commit")
 }
 
-// mountStores gives each of the listed stores its original volume back, which is the store's oldest unmounted volume.
-// Each machine gets its volume back at most once.
+// mountStores undoes the replacement of data volumes, for the stores whose IDs appear in the text "ids". On each such
+// store's machine it mounts the original volume again. It does so at most once for each machine.
 func mountStores(t *trial, ids string) error {
 	err := errors.New("no such volume is unmounted")
 	for _, h := range t.stores {
@@ -211,9 +223,11 @@ func startWithoutLog(t *trial, id string) error {
 	return errors.New("no such store lacks the flag")
 }
 
-// saveAndDiscard runs the first and the last command in a piece of advice. The first command backs data up, and the
-// last discards that data. A discard is allowed to delete the last copy of a write. From here on, the ledger
-// therefore no longer expects to find the writes that the cluster does not serve.
+// A store may keep the data of a replaced replica, in case it holds the last copy of some writes. saveAndDiscard
+// backs such data up and then discards it. "text" is the advice from `miructl cluster health`, which begins with the
+// backup command and ends with the discard command.
+//
+// From then on, the test accepts that writes which the cluster no longer serves are gone from all disks.
 func saveAndDiscard(t *trial, text string) (err error) {
 	quoted := strings.Split(text, "`")
 	save, line := strings.Fields(quoted[0]), strings.TrimPrefix(quoted[len(quoted)-1], "miructl ")
@@ -223,7 +237,7 @@ func saveAndDiscard(t *trial, text string) (err error) {
 	if save[len(save)-1], err = os.MkdirTemp(t.dir, "backup-"); err != nil {
 		return err
 	}
-	// Damaged data cannot be saved, so go on to discard it.
+	// Back up the data before discarding it. If the backup fails because the data is corrupt, go on anyway.
 	if err := t.miructl(save...); err != nil && !strings.Contains(err.Error(), "damaged") {
 		return err
 	}

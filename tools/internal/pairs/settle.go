@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// settle waits until the cluster has fully recovered. If that takes long, it follows the advice of cluster health.
+// settle waits until the cluster has fully recovered. If that takes long, it makes the repairs that `miructl cluster
+// health` advises.
 func (t *trial) settle() error {
 	since, wait := time.Now(), patience
 	for followed := 0; t.ctx.Err() == nil; {
@@ -41,8 +42,8 @@ func (t *trial) settle() error {
 	return t.ctx.Err()
 }
 
-// whole fails unless the cluster is healthy, and its replicas are equal and undamaged. It also counts the
-// acknowledged writes that the cluster has lost.
+// The method "whole" returns nil if the cluster has fully recovered. The cluster must be healthy, and each shard's
+// replicas must be identical and intact. The method also records in t.outcome how many acknowledged writes were lost.
 func (t *trial) whole() error {
 	verify := func() error { return t.miructl("cluster", "verify") }
 	for _, check := range []func() error{t.serves, verify, t.serves} {
@@ -55,7 +56,8 @@ func (t *trial) whole() error {
 	return err
 }
 
-// serves requires that health says "healthy", and that every shard has three replicas and takes a write.
+// The method "serves" checks three things: the cluster reports itself healthy, every shard has three replicas, and
+// every shard accepts a write.
 func (t *trial) serves() error {
 	status, err := t.status()
 	if err != nil {
@@ -79,8 +81,9 @@ func (t *trial) serves() error {
 	return t.load.writeToEveryShard(valueBytes)
 }
 
-// status returns the cluster's status without the warnings of possibly lost writes, because those stay for a
-// day. It records in the outcome that there was such a warning.
+// status returns the cluster's status. It removes any warning that writes may have been lost, and records that
+// warning in t.outcome instead. The warning lasts a day, so the cluster would otherwise never look healthy again
+// during the test.
 func (t *trial) status() (*pdpb.ClusterStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, callTimeout)
 	defer cancel()

@@ -13,7 +13,7 @@ const (
 	Shards = 2
 )
 
-// Site provides the machines of one trial.
+// Site provides the real or simulated machines on which one test runs its cluster.
 type Site interface {
 	// NewDriver and NewStore return a machine with an address of its own. Its process is not started.
 	NewDriver(name, dataDir string) (Machine, error)
@@ -22,36 +22,38 @@ type Site interface {
 	Dial() dial.Func
 	// Miructl runs a command, and fails unless it exits with 0.
 	Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error
-	// Search passes to the callback all data that is stored below a directory, whether or not a replica uses the
-	// data.
+	// Search calls "visit" with all data stored under a directory, even data that no replica uses any more. The test
+	// uses it to find out whether a write still exists on some disk.
 	Search(dir string, visit func(data []byte)) error
-	// BallastBytes is how much data a trial must write so that a snapshot takes a few seconds.
+	// BallastBytes is how much filler data a test must write, so that sending a shard's snapshot takes a few seconds.
 	BallastBytes() int
 }
 
 // Machine runs one daemon on a data directory.
 type Machine interface {
 	Addr() string
-	// Start starts the process. If the argument is true, it adds the flag --copied-raft-log=discard.
+	// Start starts the process. If discardLog is true, it adds the flag --copied-raft-log=discard. That flag lets a
+	// store start on a copied data directory, by discarding its Raft log.
 	Start(discardLog bool) error
 	Running() bool
 	// Kill and Terminate send SIGKILL and SIGTERM, and do not wait.
 	Kill()
 	Terminate()
-	// Reboot discards the data that a power failure would lose. The process must have ended.
+	// Reboot simulates a power failure, by discarding the data that would not survive one. The process must have
+	// ended.
 	Reboot() error
 	// Snapshot copies the data directory at one instant.
 	Snapshot(to string) error
-	// DamageCopies spoils a block of old data in each replica.
+	// DamageCopies corrupts one disk block of old data in each replica on this machine.
 	DamageCopies() error
-	// DamageDatabase makes the database impossible to open. The process has ended.
+	// DamageDatabase corrupts the store's database, so that it cannot be opened. The process must have ended.
 	DamageDatabase() error
 }
 
 // Trouble is a temporary fault of a machine, such as a partition or a wrong clock.
 type Trouble int
 
-// These are the kinds of Trouble.
+// These are the temporary faults that a test can inject into a simulated machine.
 const (
 	HungDisk Trouble = iota
 	FullDisk

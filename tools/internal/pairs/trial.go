@@ -17,13 +17,13 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// trial runs one case on a new cluster.
+// trial tests one pair of faults on a new cluster.
 //
-// First the cluster gets data, and all volumes are copied. Further writes make these copies outdated. Then the first
-// fault is injected. The second fault follows while the first is in effect or under repair.
+// The trial writes data, copies all volumes, and goes on writing. Some faults later put these outdated copies back.
+// The trial then injects the first fault. The second fault follows while the first is in effect or under repair.
 //
-// After the temporary faults have ended, the cluster must recover, if necessary with the remedies that cluster health
-// recommends (settle.go).
+// After the temporary faults have ended, the cluster must recover. If necessary, the trial makes the repairs that
+// `miructl cluster health` advises (settle.go).
 type trial struct {
 	ctx    context.Context
 	site   Site
@@ -31,9 +31,11 @@ type trial struct {
 	log    io.Writer
 	random *rand.Rand
 
-	driver     *host
-	stores     []*host
-	supervised []*host // all hosts that are restarted after an exit, including clones
+	driver *host
+	stores []*host
+	// The test restarts the processes of the machines in "supervised" whenever they exit. If the test has cloned the
+	// cluster, the list includes the clone's machines.
+	supervised []*host
 	mounts     int
 
 	load       *load
@@ -41,7 +43,7 @@ type trial struct {
 	background sync.WaitGroup
 
 	ends        []func()       // each function ends one temporary fault
-	requests    []func() error // commands that the cluster has not yet accepted
+	requests    []func() error // miructl commands, such as a split, to retry until the cluster accepts them
 	lastRequest time.Time
 	startErr    error
 
@@ -54,7 +56,8 @@ type Violation string
 
 func (v Violation) Error() string { return string(v) }
 
-// Run runs the case with volumes in an empty directory. The caller ends the site's processes afterwards.
+// Run starts a cluster on the machines that site provides, injects the two faults, and checks the result. The
+// machines' volumes are created in dir, which must be empty. The caller must stop the cluster's processes afterwards.
 func (c Case) Run(ctx context.Context, site Site, dir string, log io.Writer) (Outcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	t := &trial{ctx: ctx, site: site, dir: dir, log: log, random: rand.New(rand.NewChaCha8(sha256.Sum256([]byte(c.String()))))}
@@ -87,7 +90,8 @@ func (t *trial) start() (err error) {
 		}
 	}
 	configure := func() error { return t.miructl("config", "set", "store.down-after", downAfter.String()) }
-	// The restart moves the data from t.writeCold into RocksDB's table files.
+	// Restart all processes after t.writeCold has written the initial data, so that RocksDB flushes that data to
+	// table files.
 	restart := func() error { return t.kill(t.hosts()...) }
 	for _, step := range []func() error{t.serves, configure, t.writeCold, t.serves, restart, t.serves} {
 		if err := t.await(stepTimeout, step); err != nil {
@@ -145,8 +149,8 @@ func (t *trial) strikeBoth(c Case) error {
 	return nil
 }
 
-// victims chooses the stores that the two faults hit, by their roles as leader or follower of the first shard.
-// Four consecutive seeds cover all choices.
+// victims chooses the store that each of the two faults hits. Each is the leader or a follower of the cluster's first
+// shard. The seed selects one of four combinations, so four consecutive seeds cover them all.
 func (t *trial) victims(seed uint64) (first, second *host) {
 	leads := uint64(ident.PeerID(t.load.knownRoutes()[0].Leader).Store())
 	i := max(0, slices.IndexFunc(t.stores, func(h *host) bool { return storeOn(h.dir) == leads }))
@@ -155,13 +159,15 @@ func (t *trial) victims(seed uint64) (first, second *host) {
 	return choice[0], choice[1]
 }
 
-// strike injects one fault. It writes to every shard just before, so that the fault strikes while some writes are
-// applied only on the leaders.
+// strike injects one fault. It writes to every shard just before, so that the fault comes while followers have not
+// yet applied the latest writes.
 func (t *trial) strike(k kind, victim *host) error {
 	written := make(chan struct{})
 	t.background.Go(func() {
 		defer close(written)
-		_ = t.load.writeToEveryShard(valueBytes) // the first fault may have stopped a shard
+		// Try to write one key to each shard. A failure is acceptable, because an earlier fault may have made a shard
+		// unavailable.
+		_ = t.load.writeToEveryShard(valueBytes)
 	})
 	select {
 	case <-written:
@@ -181,7 +187,8 @@ func (t *trial) underWay(k kind) error {
 	return nil
 }
 
-// lasts registers the function that ends a temporary fault.
+// A temporary fault calls "lasts" with a function that undoes the fault. The test calls that function when it is time
+// for the fault to end.
 func (t *trial) lasts(end func()) { t.ends = append(t.ends, end) }
 
 func (t *trial) endFaults() {
@@ -192,7 +199,8 @@ func (t *trial) endFaults() {
 	t.ends = nil
 }
 
-// request repeats a command until the cluster accepts it, so that an operation begins as early as it can.
+// request queues an administrator's command, such as a split. trial.await repeats the command until the cluster
+// accepts it, so that it takes effect as early as possible.
 func (t *trial) request(command func() error) {
 	t.requests = append(t.requests, command)
 	t.lastRequest = time.Time{}
@@ -205,8 +213,8 @@ func (t *trial) accepted() error {
 	return nil
 }
 
-// await waits for a condition. Meanwhile it restarts ended processes, and repeats the commands that the cluster has
-// not yet accepted.
+// await waits until "holds" returns nil. Meanwhile it restarts processes that have ended, and retries the miructl
+// commands in t.requests until they succeed.
 func (t *trial) await(limit time.Duration, holds func() error) error {
 	return launch.Await(t.ctx, limit, func(context.Context) error {
 		for _, h := range t.supervised {

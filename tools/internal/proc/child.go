@@ -107,7 +107,7 @@ func (c *Child) Ended() (how string, ended bool) {
 // has reused the pid.
 func (c *Child) Signal(s os.Signal) error { return c.cmd.Process.Signal(s) }
 
-// Running returns the child in the form that Stop takes.
+// Running returns a handle on the child's process, which can be passed to Stop.
 func (c *Child) Running() Running {
 	return Running{Name: c.Spec.Name, Pid: c.Pid(), signal: c.cmd.Process.Signal, done: c.done}
 }

@@ -9,12 +9,13 @@ import (
 	"time"
 )
 
-// Rotation bounds the log files of child processes. It copies a log to file.1 and truncates the original in place.
-// Lines written between the copy and the truncation are lost, a few at most.
+// Rotation limits the size of the log files of child processes. It copies a log to file.1 and truncates the original
+// in place. A few lines may be lost between the copy and the truncation.
 //
-// A pipe to a rotating writer would not work, because a child must keep logging after its parent has exited.
+// The loss could be avoided if the parent read the output from a pipe and wrote the files itself. But then a child
+// could not keep logging after its parent has exited.
 type Rotation struct {
-	MaxBytes int64         // default 32 MiB
+	MaxBytes int64         // the size at which a log is rotated, default 32 MiB
 	Keep     int           // old files kept for each log, default 3
 	Every    time.Duration // how often the sizes are checked, default 10 s
 }

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// Running is a process, not necessarily a child. A reused pid is never signalled.
+// Running is a handle on a running process, which need not be a child of this one. If the process has ended and its
+// pid was reused, signals do not reach the new process.
 type Running struct {
 	Name   string
 	Pid    int
@@ -22,8 +23,9 @@ type Running struct {
 
 func (r Running) String() string { return fmt.Sprintf("%s (pid %d)", r.Name, r.Pid) }
 
-// Find searches the process table for the processes of the specs. A process matches if its binary has the same name
-// and its arguments include Spec.Mark. Find uses no pid files, which could be stale or missing.
+// Find returns the running processes that match the given Specs. A process matches a Spec if it runs a binary with
+// the expected file name, and has Spec.Mark among its arguments. Find reads the process table, because pid files
+// could be stale or missing.
 func Find(specs []Spec) []Running {
 	var found []Running
 	for _, pid := range pids() {
@@ -32,8 +34,8 @@ func Find(specs []Spec) []Running {
 			if !s.matches(args) {
 				continue
 			}
-			// FindProcess returns a handle that is safe against pid reuse. Check the arguments again, in case the pid
-			// was reused before the call.
+			// Get a handle on the process, which stays tied to it even if its pid is reused later. Then check the
+			// arguments again, in case the pid was reused just before FindProcess.
 			p, err := os.FindProcess(pid)
 			if err == nil && s.matches(arguments(pid)) {
 				found = append(found, Running{Name: s.Name, Pid: pid, signal: p.Signal})
@@ -43,8 +45,8 @@ func Find(specs []Spec) []Running {
 	return found
 }
 
-// matches reports whether a command line belongs to this Spec. It compares the binary's name without its
-// directory, and looks for the Mark as "--flag=value" or "--flag value".
+// matches reports whether a command line belongs to this Spec. The binary must have the same name, in any directory.
+// The arguments must include the identifying flag s.Mark, as "--flag=value" or "--flag value".
 func (s Spec) matches(args []string) bool {
 	if len(args) == 0 || filepath.Base(args[0]) != filepath.Base(s.Path) {
 		return false
@@ -54,7 +56,7 @@ func (s Spec) matches(args []string) bool {
 	return strings.Contains(line, " "+s.Mark+" ") || strings.Contains(line, " "+flag+" "+value+" ")
 }
 
-// wait reports whether the process ended before ctx did.
+// wait waits for the process to end. It returns false if ctx ends first.
 func (r Running) wait(ctx context.Context) bool {
 	if r.done != nil {
 		select {
@@ -76,7 +78,8 @@ func (r Running) wait(ctx context.Context) bool {
 	return true
 }
 
-// alive reports whether the process still runs. A zombie counts as ended, because only its parent can reap it.
+// alive reports whether the process still runs. Signal 0 alone cannot tell, because it also succeeds for a zombie. A
+// zombie may linger: only its parent can reap it, and the caller may not be the parent.
 func (r Running) alive() bool {
 	return r.signal(syscall.Signal(0)) == nil && !zombie(r.Pid)
 }

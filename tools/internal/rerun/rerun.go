@@ -1,18 +1,17 @@
-// Package rerun lets a test of real processes declare that it failed for a reason that a busy
-// machine can explain. CI runs a failed test again only after such a declaration, and only if
-// tools/lab/ci/testgate lists the test.
+// Package rerun lets a failed test ask CI to run it again. It is for tests whose real processes may start too slowly
+// on a busy machine. CI reruns a test only if the test has asked, and is listed in tools/lab/ci/testgate.
 package rerun
 
 import "testing"
 
-// Attribute is the key of the test attribute that Fatalf sets.
+// Attribute is the name of the test attribute (see testing.T.Attr) with which Fatalf asks CI for a rerun.
 const Attribute = "rerun"
 
-// Fatalf ends a test whose processes did not start, or did not become ready in time. Do not use it for a wait on
-// data: a value that never arrives is a wrong result.
+// Fatalf fails a test, and asks CI to run it again. Use it if the test's processes did not start, or did not become
+// ready in time. Do not use it if expected data never arrives, because that is a wrong result.
 //
-// Any message that the test logs afterwards prevents the rerun, because the output of go test does not tell an error
-// from a log message. Cleanups write their diagnostics to t.Output instead.
+// Any later call of t.Log cancels the rerun, because CI cannot tell its output from that of t.Error. Cleanup
+// functions should therefore write their diagnostics to t.Output.
 func Fatalf(t testing.TB, format string, args ...any) {
 	t.Helper()
 	t.Logf(format, args...)

@@ -33,7 +33,7 @@ func (p Process) readProc(file string) ([]byte, error) {
 // Self is this process.
 func Self() Process { return Process{Kind: "client", PID: os.Getpid()} }
 
-// Named returns the Process of a pid, with the name of its program as the kind.
+// Named returns the Process for a pid. It sets Process.Kind to the program's name, without the prefix "miruvor-".
 func Named(pid int) (Process, error) {
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 	if err != nil {
@@ -42,7 +42,7 @@ func Named(pid int) (Process, error) {
 	return Process{Kind: strings.TrimPrefix(strings.TrimSpace(string(name)), "miruvor-"), PID: pid}, nil
 }
 
-// Sample is what a process had used at one moment.
+// Sample is one measurement of a process: its total CPU time so far, and its current memory.
 type Sample struct {
 	Process
 	CPU      time.Duration // the user and system time of all its threads
@@ -104,8 +104,8 @@ func take(p Process) (Sample, error) {
 // regardless of the kernel's own tick rate.
 const ticksPerSecond = 100
 
-// Fields of /proc/PID/stat, counted from the state, which is the first after
-// the name; see proc(5), where the state is field 3.
+// Indexes into the fields of /proc/PID/stat that follow the program's name. Each index is the field's number in
+// proc(5), minus 3.
 const (
 	fieldState   = 0
 	fieldUser    = 14 - 3
@@ -122,8 +122,8 @@ func parse(line string) (Sample, error) {
 	if end < 0 || len(fields) <= fieldRSS {
 		return Sample{}, fmt.Errorf("not understood: %q", line)
 	}
-	// A zombie state alone does not prove an exit. The daemons re-execute themselves, and the main thread is a
-	// zombie while another thread calls exec.
+	// Treat a zombie as ended only if it has no other thread. The daemons re-execute themselves, and their main
+	// thread shows as a zombie while another thread calls exec.
 	if fields[fieldState] == "Z" && fields[fieldThreads] == "1" {
 		return Sample{}, errors.New("the process has ended")
 	}
@@ -157,8 +157,8 @@ func PeakRSSBytes(p Process) (int64, error) {
 	return kiB << 10, nil
 }
 
-// Busy returns the machine's CPU time since boot, including steal time. Any of that time that the measured processes
-// have not used is noise in a benchmark.
+// Busy returns the total time for which the machine's CPUs have been busy since boot, including steal time. A
+// benchmark can subtract the CPU time of its own processes to see how much other work has disturbed it.
 func Busy() (time.Duration, error) {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -168,7 +168,7 @@ func Busy() (time.Duration, error) {
 }
 
 func parseBusy(text string) (time.Duration, error) {
-	// cpu user nice system idle iowait irq softirq steal guest ...
+	// The first line has these fields: cpu user nice system idle iowait irq softirq steal guest ...
 	const idle, iowait, steal = 4, 5, 8
 	line, _, _ := strings.Cut(text, "\n")
 	fields := strings.Fields(line)

@@ -36,8 +36,8 @@ func (u uniform) Clone() Distribution { return u }
 // cannot be used, because it needs an exponent above 1.
 const zipfianTheta = 0.99
 
-// zipfian asks for key i in proportion to 1/(i+1)^theta, after Gray et al.,
-// "Quickly Generating Billion-Record Synthetic Databases" (SIGMOD 1994).
+// zipfian chooses key i with a probability proportional to 1/(i+1)^theta. The algorithm is from Gray et al., "Quickly
+// Generating Billion-Record Synthetic Databases" (SIGMOD 1994).
 type zipfian struct {
 	n     uint64
 	zetan float64 // the sum of 1/i^theta for i in 1..n
@@ -51,8 +51,8 @@ func newZipfian(n uint64) *zipfian {
 	return z
 }
 
-// Next draws a key. It adapts to a growing number of keys only in steps of 1 %, because adapting takes one
-// exponentiation for each added key.
+// Next chooses the index of one of n keys. Adapting the distribution to a larger n costs one exponentiation for each
+// added key. So Next puts that off until n has grown by 1 %.
 func (z *zipfian) Next(r *rand.Rand, n uint64) uint64 {
 	if n > z.n+z.n/100 {
 		z.grow(n)
@@ -83,7 +83,7 @@ func (z *zipfian) grow(n uint64) {
 	z.eta = (1 - math.Pow(2/float64(n), 1-zipfianTheta)) / (1 - zeta2/z.zetan)
 }
 
-// latest prefers the keys that were inserted last.
+// latest is a zipfian distribution in which the most recently inserted keys are the most popular.
 type latest struct{ *zipfian }
 
 func (l latest) Next(r *rand.Rand, n uint64) uint64 { return n - 1 - l.zipfian.Next(r, n) }

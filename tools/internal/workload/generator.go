@@ -6,17 +6,19 @@ import (
 	"sync/atomic"
 )
 
-// Population counts the keys of a load. All keys with an index below Size have been inserted, and inserts in
-// progress have higher indexes.
+// Population counts the keys that exist while a benchmark inserts more. Keys are numbered from 0, and all keys below
+// Size have been inserted. Later keys may still be in flight.
 type Population struct {
 	size atomic.Uint64
 	next atomic.Uint64
 
-	mu   sync.Mutex
-	done map[uint64]bool // the finished inserts that the field size does not include yet
+	mu sync.Mutex
+	// Inserts can finish out of order. "done" holds the numbers of inserted keys that "size" cannot include yet,
+	// because an earlier insert is still running.
+	done map[uint64]bool
 }
 
-// NewPopulation begins with n keys.
+// NewPopulation returns a Population in which n keys already exist.
 func NewPopulation(n uint64) *Population {
 	p := &Population{done: map[uint64]bool{}}
 	p.size.Store(n)
@@ -24,14 +26,14 @@ func NewPopulation(n uint64) *Population {
 	return p
 }
 
-// Size is how many keys may be asked for.
+// Size returns the number of inserted keys from which reads and updates may choose.
 func (p *Population) Size() uint64 { return p.size.Load() }
 
 // New gives out the index of a key to insert.
 func (p *Population) New() uint64 { return p.next.Add(1) - 1 }
 
-// Inserted records that an insert has finished. Call it also after an unknown outcome, because Size never
-// grows past an unfinished index.
+// Inserted records that the insert of the key with this index has finished. Call it even if the insert's outcome is
+// unknown. Otherwise Population.Size would stay at this index forever.
 func (p *Population) Inserted(index uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -44,7 +46,7 @@ func (p *Population) Inserted(index uint64) {
 	p.size.Store(size)
 }
 
-// Op is one operation.
+// Op is one operation of a benchmark's workload, such as a read or a scan.
 type Op struct {
 	Kind  Kind
 	Index uint64 // the index of the key
@@ -54,7 +56,7 @@ type Op struct {
 // maxScan is YCSB's longest scan.
 const maxScan = 100
 
-// Generator gives out operations for one caller.
+// Generator produces the random operations of one goroutine of a benchmark.
 type Generator struct {
 	mix  Mix
 	keys Distribution
@@ -62,12 +64,13 @@ type Generator struct {
 	rand *rand.Rand
 }
 
-// NewGenerator makes the generator of one caller. The distribution is cloned.
+// NewGenerator returns a Generator with its own clone of d. Give each goroutine a different number in "caller", so
+// that they generate different operations from the same seed.
 func NewGenerator(m Mix, d Distribution, p *Population, seed, caller uint64) *Generator {
 	return &Generator{mix: m, keys: d.Clone(), pop: p, rand: rand.New(rand.NewPCG(seed, caller))}
 }
 
-// Next is the caller's next operation.
+// Next returns the next random operation.
 func (g *Generator) Next() Op {
 	op := Op{Kind: g.mix.pick(g.rand.Float64())}
 	switch op.Kind {

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// maxDigits is the most bytes of a key that encode its index. The rest of the key is padding.
+// maxDigits is the maximum number of hexadecimal digits that encode a key's index. A longer key is padded.
 const maxDigits = 16
 
 // Keys generates the keys of a data set from their indexes. Neighbouring indexes give keys that are far apart.
@@ -19,7 +19,8 @@ type Keys struct {
 	ordered      bool
 }
 
-// NewKeys returns Keys of the given size in bytes. All indexes below the argument count get distinct keys.
+// NewKeys returns a generator of keys with the given size in bytes. It fails if that size is too small for "count"
+// distinct keys.
 func NewKeys(size int, count uint64) (Keys, error) {
 	if size < 1 || size > 4096 {
 		return Keys{}, fmt.Errorf("key size %d: choose 1 to 4096 bytes", size)
@@ -31,7 +32,7 @@ func NewKeys(size int, count uint64) (Keys, error) {
 	return Keys{size: size, digits: digits}, nil
 }
 
-// Ordered returns keys that sort as their indexes do.
+// Ordered returns a copy of k that generates keys in order: a higher index gives a higher key.
 func (k Keys) Ordered() Keys {
 	k.ordered = true
 	return k
@@ -80,7 +81,7 @@ func (k Keys) format(b []byte, x uint64) []byte {
 	return b
 }
 
-// Key returns the key of an index in a new slice.
+// Key returns the key for the given index. Unlike Append, it allocates a new slice.
 func (k Keys) Key(index uint64) []byte { return k.Append(make([]byte, 0, k.size), index) }
 
 // scatter maps a number with the given width in bits to a pseudo-random number of the same width. Each step is
@@ -95,7 +96,7 @@ func scatter(x uint64, width uint) uint64 {
 	return x * 0x9e3779b97f4a7c15 & mask
 }
 
-// Filler fills b with bytes that do not compress, chosen by the seed.
+// Filler fills b with pseudo-random bytes, which do not compress. The same seed gives the same bytes.
 func Filler(b []byte, seed uint64) {
 	x := seed*0x9e3779b97f4a7c15 | 1
 	for len(b) > 0 {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Kind is a kind of operation.
+// Kind is the type of a benchmark's operation, such as a read or an insert.
 type Kind int
 
 // These are the kinds of operation. An Update writes an existing key, and an Insert writes a new key. A
@@ -31,7 +31,8 @@ type Mix struct {
 	Distribution string // the default distribution of keys for this mix
 }
 
-// mixes lists the named mixes, which include the core workloads of YCSB.
+// "mixes" defines the workloads that can be chosen by name, including YCSB's core workloads. Each gives the share of
+// every kind of operation, and the distribution of keys.
 var mixes = map[string]Mix{
 	"get":    {[Kinds]float64{Read: 1}, "uniform"},
 	"put":    {[Kinds]float64{Update: 1}, "uniform"},
@@ -85,7 +86,8 @@ func parseKind(name string) (Kind, error) {
 	return 0, fmt.Errorf("operation %q: choose %s", name, strings.Join(names, ", "))
 }
 
-// pick turns a number from 0 to 1 into a kind.
+// pick chooses a kind of operation, with the probabilities in m.Share. The argument is a uniform random number
+// between 0 and 1.
 func (m Mix) pick(u float64) Kind {
 	last := Read
 	for k, share := range m.Share {
@@ -98,5 +100,5 @@ func (m Mix) pick(u float64) Kind {
 		}
 		u -= share
 	}
-	return last // rounding has made the shares add up to a little less than 1
+	return last // reached only if rounding makes the shares add up to less than 1
 }

@@ -1,3 +1,4 @@
-// Package model holds the specifications of recovery, splits and the commit over shards, in Promela.
-// Its tests check them with Spin: run make model. docs/internals/model.md says what they cover.
+// Package model holds Promela specifications of three protocols: recovery, shard splits, and the commit of
+// cross-shard transactions. Its tests check them with the model checker Spin; run `make model`.
+// docs/internals/model.md says what they cover.
 package model

@@ -20,20 +20,21 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// The check of the clients' histories misses two kinds of loss: a write that is overwritten later, and a write that
-// only a follower lacks. During storage faults, an extra writer therefore writes new keys, once each. Every replica
-// is then searched for all of these keys that were acknowledged.
+// This file finds lost writes that the linearizability check would miss. That check cannot see a loss if the key is
+// overwritten later, or if only a follower lacks the write. So during storage faults, extra clients write keys that
+// are never overwritten. The test then looks for each acknowledged key in every replica of its shard.
 
 const (
 	auditPrefix  = "once/"
 	auditWriters = 4
 )
 
-// audited wraps a fault so that new keys are written, once each, while it lasts. The replicas are searched for
-// these keys at the end of each round.
+// audited wraps a fault with a check for lost writes. While the fault lasts, extra clients write keys that are never
+// overwritten. The acknowledged keys are recorded, so that the test can look for them in the replicas after each
+// fault.
 func audited(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
-		if c.config.Bank { // the bank's own counters already show lost writes
+		if c.config.Bank { // the bank workload has its own check for lost writes
 			return do(ctx, c, r)
 		}
 		writing, stop := context.WithCancel(ctx)
@@ -113,7 +114,8 @@ func owns(route *pdpb.Route, key string) bool {
 
 var errIncomplete = errors.New("a scan ended without an error and lacks acknowledged keys")
 
-// searchReplica scans one replica directly, without the router, for the keys of its shard.
+// searchReplica returns an error if a replica lacks one of the given keys. It ignores keys of other shards, and scans
+// the replica directly, without the router.
 func (c *cluster) searchReplica(ctx context.Context, route *pdpb.Route, store uint64, prefix string, keys []string) error {
 	if store > uint64(len(c.stores)) {
 		return launch.Fatal(fmt.Errorf("a store lost its identity and registered again as store %d", store))

@@ -14,11 +14,11 @@ import (
 	"time"
 )
 
-// BadDisksConfig says which faults RunBadDisks injects.
+// BadDisksConfig configures RunBadDisks, the test that injects disk faults into a store.
 type BadDisksConfig struct {
 	BinDir       string
-	LogDir       string // gets the logs of the faults that fail
-	Only         string // a regular expression for the names of the cases
+	LogDir       string // the directory in which the logs of failed test cases are saved
+	Only         string // a regular expression; only test cases with a matching name are run
 	Passes       int
 	Parallel     int
 	HealthWithin time.Duration
@@ -40,8 +40,9 @@ func (c *BadDisksConfig) Validate() error {
 	return nil
 }
 
-// RunBadDisks gives each case a cluster of its own, harms one store, and prints a table of the
-// results. A case that fails does not end the run, and an interrupted run reports the cases that it has finished.
+// RunBadDisks tests disk faults, and prints a table of the results. Each test case starts a new cluster and injects
+// one fault into one store. A case that fails does not end the run, and an interrupted run reports the cases that it
+// has finished.
 func RunBadDisks(ctx context.Context, c BadDisksConfig) error {
 	cases := c.cases()
 	fmt.Fprintf(c.Out, "seed %d\n", c.Seed)
@@ -76,10 +77,11 @@ func RunBadDisks(ctx context.Context, c BadDisksConfig) error {
 	return errors.Join(errs...)
 }
 
-// diskCase is one fault and its circumstances.
+// diskCase is one test case of RunBadDisks: a disk fault, the kind of file that it hits, and the state of the store
+// at that time.
 type diskCase struct {
 	harm    harm
-	file    fileKind // zero if the harm is to the whole disk
+	file    fileKind // the kind of file to damage; zero if the fault hits the whole disk
 	stopped bool     // the store is down when the fault is injected
 	leader  bool
 	raftLog string
@@ -98,14 +100,15 @@ func (c diskCase) name() string {
 	return strings.Join([]string{c.kind(), state, role, c.raftLog}, ":")
 }
 
-// cases lists every fault once for each pass. Over two passes, a fault hits a leader and a follower, and a
-// Raft log in memory and one on disk. Four passes cover all combinations.
+// cases returns the test cases: every disk fault, repeated c.Passes times in different variants. After two passes,
+// each fault has hit both a leader and a follower, and has run with the Raft log both in memory and on disk. Four
+// passes cover all combinations.
 func (c *BadDisksConfig) cases() (all []diskCase) {
 	only := regexp.MustCompile(c.Only)
 	for pass := range c.Passes {
 		r := rand.New(rand.NewPCG(c.Seed, 0))
 		faults := diskFaults()
-		// spreads the expensive faults over the run
+		// Shuffle the faults, so that the expensive ones are spread over the run.
 		r.Shuffle(len(faults), func(i, j int) { faults[i], faults[j] = faults[j], faults[i] })
 		for _, fault := range faults {
 			variants := slices.DeleteFunc(fault.variants(r), func(v diskCase) bool { return !only.MatchString(v.name()) })
@@ -143,7 +146,9 @@ func (c diskCase) variants(r *rand.Rand) (all []diskCase) {
 	for _, change := range []int{0, leads | onDisk, leads, onDisk} {
 		c.leader = (first^change)&leads != 0
 		c.raftLog = "memory"
-		if (first^change)&onDisk != 0 || c.harm.needsFUSE && c.file.name == raftLogKind { // memory has no I/O errors
+		// Put the Raft log on disk if this variant asks for it. Also do so if the fault injects I/O errors into the
+		// log, which works only on disk.
+		if (first^change)&onDisk != 0 || c.harm.needsFUSE && c.file.name == raftLogKind {
 			c.raftLog = "disk"
 		}
 		all = append(all, c)

@@ -25,12 +25,16 @@ type fileKind struct {
 	pattern string
 	harms   []harm
 	when    timing
-	// fits, if set, chooses among the files by their content.
+	// fits is an optional test of a file's content. If it is set, a file is of this kind only if it matches the
+	// pattern and passes the test.
 	fits func(t *diskTrial, content []byte) bool
-	// provoke, if set, makes the store create a file that it seldom has. The trial calls the returned function after
-	// it has damaged the file.
+	// provoke is set for a kind of file that a store normally does not have. It disturbs the cluster so that such a
+	// file appears, for example by stalling a snapshot. After damaging the file, the test calls "resume" to end the
+	// disturbance.
 	provoke func(ctx context.Context, t *diskTrial) (resume func() error, _ error)
-	// changesAtStart says that the file changes when the store starts, so a copy of it is outdated only after a restart.
+	// changesAtStart says that the store rewrites files of this kind when it starts. One fault replaces a file with
+	// an outdated copy. For these files, the test restarts the store after taking the copy, so that the copy becomes
+	// outdated.
 	changesAtStart bool
 }
 
@@ -62,7 +66,7 @@ func fileKinds() []fileKind {
 		{name: "options", pattern: `db/OPTIONS-\d+`, harms: damage, when: whileStopped},
 		{name: "identity", pattern: `db/IDENTITY`, harms: damage, when: whileStopped},
 		{name: "info-log", pattern: `db/LOG(\.old\.\d+)?`, harms: damage[1:3], when: whileStopped},
-		{name: "lock", pattern: `db/LOCK`, harms: damage[2:3]}, // the file is empty, so it is only deleted
+		{name: "lock", pattern: `db/LOCK`, harms: damage[2:3]}, // deletion is the only way to damage this empty file
 		{name: "store-id", pattern: `STORE`, harms: damage, when: whileStopped},
 		{name: "summary", pattern: `SUMMARY`, harms: damage, when: whileStopped},
 		{name: "journal", pattern: `db/archive/\d+\.log`, harms: damage, when: whileStopped},
@@ -89,8 +93,11 @@ func holdsColdData(t *diskTrial, table []byte) bool {
 	})
 }
 
-// ofFamily returns a test for whether a table file belongs to a column family. It looks for the end of the
-// property name rocksdb.column.family.name, because the file stores these names with prefix compression.
+// ofFamily returns a function that reports whether an SST file belongs to a RocksDB column family.
+//
+// The file records its family in the property rocksdb.column.family.name. But RocksDB omits the prefix that a
+// property's name shares with the previous one, so the file contains only "name". The function therefore searches for
+// "name" followed by the family.
 func ofFamily(family string) func(*diskTrial, []byte) bool {
 	return func(_ *diskTrial, table []byte) bool { return bytes.Contains(table, []byte("name"+family)) }
 }
@@ -135,7 +142,7 @@ func (p *process) checkFileKinds() error {
 	return err
 }
 
-// chooseFile returns the largest file of the case's kind.
+// chooseFile returns the file to damage: the store's largest file of the kind that this test case targets.
 func (t *diskTrial) chooseFile() (chosen string, content []byte, _ error) {
 	paths, err := t.victim.files()
 	if err != nil {
@@ -156,8 +163,8 @@ func (t *diskTrial) chooseFile() (chosen string, content []byte, _ error) {
 	return chosen, content, nil
 }
 
-// provokeSpill makes the victim spill log entries to disk. It keeps a second store down until the entries that the
-// second store lacks have left the victim's memory.
+// provokeSpill makes the store under test spill log entries to disk. It stops a second store, and writes until the
+// entries that the second store has missed no longer fit in memory. The returned function restarts the second store.
 func provokeSpill(ctx context.Context, t *diskTrial) (func() error, error) {
 	away := t.bystander()
 	away.shutDown(ctx)
@@ -174,9 +181,11 @@ func provokeSpill(ctx context.Context, t *diskTrial) (func() error, error) {
 	})
 }
 
-// provokeSnapshot makes the victim receive a snapshot, and blocks the call that opens the staged file for the
-// import. Blocking a sync instead would not work: the kernel would lock the file, and the trial could not
-// damage it.
+// provokeSnapshot makes the store under test receive a snapshot, and stalls the store so that the test can damage the
+// received file.
+//
+// It blocks the store's call that opens the file for import. Blocking the file's sync would not work: the kernel
+// locks a file during a sync, so the test could not change it.
 func provokeSnapshot(ctx context.Context, t *diskTrial) (func() error, error) {
 	d := t.victim.disk
 	if err := d.SetTrouble(disk.Trouble{Calls: disk.Opens, Once: true, Files: t.victim.onDisk(t.victim.dataDir) + "/db/staged/*/*", Hang: true}); err != nil {
@@ -198,5 +207,5 @@ func provokeSnapshot(ctx context.Context, t *diskTrial) (func() error, error) {
 	})
 }
 
-// onDisk returns a path relative to the mount point.
+// onDisk converts a path to one that is relative to the mount point of the process's test disk.
 func (p *process) onDisk(path string) string { return strings.TrimPrefix(path, p.home+"/") }

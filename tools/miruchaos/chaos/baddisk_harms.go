@@ -12,19 +12,21 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
-// harm is what happens to a file or to a whole disk.
+// harm is a kind of disk fault that the test can inject into a file or a whole disk, such as a flipped bit.
 type harm struct {
 	name string
 	when timing
-	// prepare, if set, runs before the trial stops the store and injects the fault.
+	// prepare, if set, runs before the fault is injected, while the store is still running.
 	prepare   func(context.Context, *diskTrial) error
 	do        func(*diskTrial) error
 	needsFUSE bool
-	// lasts says that the fault persists until the trial ends it, so the store cannot repair itself before then.
+	// lasts says that the fault persists until the test ends it, as a full disk does. The store cannot repair itself
+	// before then.
 	lasts bool
 }
 
-// timing says whether a fault is injected while the store runs or while it is stopped. Zero means both.
+// timing says whether a fault is injected while the store runs or while it is stopped. Zero means that both cases are
+// tested.
 type timing int
 
 const (
@@ -69,8 +71,8 @@ func (p *process) dropPageCache() error {
 	return err
 }
 
-// onFile applies a harm to a file of the case's kind, at a random offset. The offset avoids zeros,
-// which are mostly padding.
+// onFile returns a function that picks a file of the kind under test, and calls "do" to damage it at a random offset.
+// The offset is that of a non-zero byte, because zeros are mostly padding.
 func onFile(do func(t *diskTrial, path string, offset int64) error) func(*diskTrial) error {
 	return func(t *diskTrial) error {
 		path, content, err := t.chooseFile()
@@ -119,8 +121,8 @@ func failWrites(t *diskTrial, path string, _ int64) error {
 	return t.victim.disk.SetTrouble(disk.Trouble{Calls: disk.Writes | disk.Syncs, Files: t.victim.onDisk(path), Fail: true})
 }
 
-// garbageIn returns a harm that creates the named file with random content. It is for files that a small,
-// healthy store does not have.
+// garbageIn returns a disk fault that creates the named file with random content. It is for files that a small,
+// healthy store does not have, so that there is no existing file to damage.
 func garbageIn(name string) []harm {
 	return []harm{{name: "garbage", when: whileStopped, do: func(t *diskTrial) error {
 		return createFile(filepath.Join(t.victim.dataDir, name), valueOf(fmt.Sprint(t.random.Uint64())))
@@ -134,8 +136,8 @@ func createFile(path string, content []byte) error {
 	return os.WriteFile(path, content, 0o600)
 }
 
-// agingWrites is the number of writes after which a copy of a store's files is outdated. They take over 3 s,
-// in which the store syncs and reports its progress.
+// agingWrites is how many writes the test waits for after copying a store's files, so that the copy is clearly out of
+// date. These writes take over 3 s, which is long enough for the store to sync and to report its progress.
 const agingWrites = int(3 * time.Second / loadPause)
 
 func copyFile(ctx context.Context, t *diskTrial) (err error) {
@@ -153,7 +155,8 @@ func copyFile(ctx context.Context, t *diskTrial) (err error) {
 
 func putFileBack(t *diskTrial, path string, _ int64) error { return createFile(path, t.oldFile) }
 
-// copyAllFiles takes a snapshot of the running store's volume.
+// copyAllFiles briefly pauses the store, and copies all its files into t.oldFiles. It then waits for more writes, so
+// that the copy is outdated. The test later puts the copy back, to simulate the restore of an old disk image.
 func copyAllFiles(ctx context.Context, t *diskTrial) error {
 	if err := t.supervisor.signal(syscall.SIGSTOP); err != nil {
 		return err
@@ -176,7 +179,9 @@ func putAllFilesBack(t *diskTrial) error {
 	for path, content := range t.oldFiles {
 		err = errors.Join(err, createFile(path, content))
 	}
-	if t.raftLog == "memory" { // a snapshot of the volume does not include a log in memory
+	// If the Raft log is in memory, delete it. This fault simulates restoring an old disk image, which would not
+	// include such a log.
+	if t.raftLog == "memory" {
 		err = errors.Join(err, t.victim.loseLog())
 	}
 	return err

@@ -17,16 +17,18 @@ import (
 )
 
 const (
-	// healTakes bounds the wait for a repair. It includes the minute in which a store that has restarted often
-	// gets no replicas.
+	// healTakes is the timeout for the cluster to repair itself. It is long because, after repeated restarts, a store
+	// gets no new replicas for a minute.
 	healTakes = 2 * time.Minute
-	// crashLoop is the number of restarts on a working disk after which the trial stops waiting and fails.
+	// crashLoop is the number of restarts that count as a crash loop. The test fails if the store restarts this many
+	// times while the test waits for a repair.
 	crashLoop = 10
 )
 
 var errNeedsPerson error = Found{"the cluster asks for an administrator"}
 
-// heal makes the cluster read the damaged data, and waits for three good replicas of each shard.
+// heal makes the cluster notice the damaged data by reading it. It then waits until the cluster has repaired itself,
+// and each shard has three good replicas.
 func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
 	began := time.Now()
 	if err := t.awaitRepair(ctx, t.victimServes); err != nil {
@@ -34,7 +36,9 @@ func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
 	}
 	readers := []func(context.Context) error{t.load.readAll, t.load.createCold, t.verify}
 	for _, i := range t.random.Perm(len(readers)) {
-		_ = readers[i](ctx) // a read of damaged data may fail; wrong data is recorded separately
+		// A read of damaged data is allowed to fail. If it returns wrong data instead, t.load records that as a
+		// violation.
+		_ = readers[i](ctx)
 	}
 	if withStop {
 		if err := t.cluster.stopIfAllowed(ctx, &t.said, t.bystander(), askDuringRepair); err != nil {
@@ -54,8 +58,8 @@ func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
 	return err
 }
 
-// awaitRepair waits for a condition. After a timeout, the error says whether cluster health asks for an
-// administrator's action.
+// awaitRepair polls the given check until it shows that the cluster has repaired itself. After a timeout, the error
+// says whether cluster health asks for an administrator's action.
 func (t *diskTrial) awaitRepair(ctx context.Context, holds func(context.Context) error) error {
 	before := t.supervisor.restarts.Load()
 	err := launch.Await(ctx, healTakes, func(ctx context.Context) error {
@@ -83,8 +87,8 @@ func (t *diskTrial) awaitRepair(ctx context.Context, holds func(context.Context)
 	return Found{"the cluster neither heals nor asks for an administrator: " + err.Error()}
 }
 
-// victimServes succeeds when the harmed store answers a request for its replica. The request reads none of the old
-// data in table files.
+// victimServes returns nil if the store with the disk fault answers requests. It scans a prefix that has no keys, so
+// that it does not read the damaged data.
 func (t *diskTrial) victimServes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -96,7 +100,8 @@ func (t *diskTrial) victimServes(ctx context.Context) error {
 	return err
 }
 
-// verify runs a verification now, because the one in the background takes a day.
+// verify runs "miructl cluster verify", which reads and compares all replicas. The test cannot wait for the cluster's
+// own background comparison, which takes a day.
 func (t *diskTrial) verify(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, mendTakes)
 	defer cancel()
@@ -104,7 +109,8 @@ func (t *diskTrial) verify(ctx context.Context) error {
 	return err
 }
 
-// checkReplicas requires a healthy cluster in which every process has a voter of each shard, with all keys.
+// checkReplicas returns an error unless the cluster is healthy, and every store has a voting replica of each shard.
+// Each replica must hold those of the given keys that belong to its shard.
 func (t *diskTrial) checkReplicas(ctx context.Context, keys []string) error {
 	status, err := t.pd.ClusterStatus(ctx)
 	if err != nil {
@@ -143,7 +149,7 @@ func hasOnlyVoters(route *pdpb.Route) bool {
 
 var (
 	complaint = regexp.MustCompile(`level=(?:WARN|ERROR) msg=("[^"]*"|\S+)`)
-	// usualComplaint matches the warnings that a store with a good disk logs too.
+	// usualComplaint matches warnings that have nothing to do with the disk. Even a healthy store logs them.
 	usualComplaint = regexp.MustCompile(`TLS|reachable`)
 )
 

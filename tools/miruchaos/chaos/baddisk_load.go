@@ -22,18 +22,20 @@ const (
 	loadPrefix     = "load/"
 	loadValueBytes = 1 << 10
 	loadPause      = 100 * time.Millisecond
-	coldKeys       = 256 // about 32 blocks in each shard
+	coldKeys       = 256 // the number of keys written before the fault; they fill about 32 RocksDB blocks per shard
 )
 
-// diskLoad is the light workload that runs while a disk is bad. Each key is written once, with a value that follows
-// from its name, so every answer and every replica can be checked at once. The load also increments a counter, which
-// reveals a return to an older state.
+// diskLoad is the light workload that runs during a disk fault. Each key is written once, with a value derived from
+// the key, so any read can be checked immediately. The workload also increments a counter, which would go backwards
+// if the cluster reverted to older data.
 type diskLoad struct {
 	kv *client.Client
-	// cold lists the keys that are in table files and are not read before the fault.
+	// cold lists keys that were flushed to SST files, and are not read before the fault. Reading them must therefore
+	// go to the disk.
 	cold []string
 
-	// Only the method step uses these fields. The counter's value must lie between the two bounds.
+	// The workload increments a counter key. A failed increment may or may not have taken effect, so the counter's
+	// exact value is unknown. It lies between leastCount and mostCount. Only diskLoad.step uses these fields.
 	steps                 int
 	leastCount, mostCount int64
 
@@ -42,7 +44,8 @@ type diskLoad struct {
 	wrong        error
 }
 
-// valueOf returns incompressible bytes.
+// valueOf returns the value that the workload writes to a key. The bytes are incompressible, and depend only on the
+// key.
 func valueOf(key string) []byte {
 	value := make([]byte, loadValueBytes)
 	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(key))).Read(value) // never fails
@@ -65,7 +68,8 @@ func (l *diskLoad) writeCold(ctx context.Context) error {
 	})
 }
 
-// step writes a key, reads it and increments the counter. Calls may fail.
+// step runs one iteration of the workload: it writes a new key, reads it back and increments the counter key. It
+// tolerates failed calls, but records wrong results.
 func (l *diskLoad) step(ctx context.Context, counter string) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -77,7 +81,7 @@ func (l *diskLoad) step(ctx context.Context, counter string) {
 	l.mu.Lock()
 	l.acknowledged = append(l.acknowledged, key)
 	l.mu.Unlock()
-	_ = l.read(ctx, []string{key}) // l.read itself records a wrong value
+	_ = l.read(ctx, []string{key}) // The read is allowed to fail. If it returns a wrong value, l.read records a violation.
 
 	l.mostCount++
 	count, err := l.kv.Increment(ctx, []byte(counter), 1)
@@ -111,8 +115,8 @@ func (l *diskLoad) keys() []string {
 	return slices.Concat(l.cold, l.acknowledged)
 }
 
-// advanced returns a condition for cluster.expect, which holds once the given number of further writes has been
-// acknowledged.
+// advanced returns a check that passes once the workload has completed the given number of writes, counted from this
+// call.
 func (l *diskLoad) advanced(writes int) func(context.Context) error {
 	target := len(l.keys()) + writes
 	return func(context.Context) error {
@@ -123,7 +127,8 @@ func (l *diskLoad) advanced(writes int) func(context.Context) error {
 	}
 }
 
-// read gets acknowledged keys through the router, and returns the first failure.
+// read fetches the given keys through the router, and returns the first error. The keys' writes must have been
+// acknowledged, so a wrong or missing value is recorded as a violation.
 func (l *diskLoad) read(ctx context.Context, keys []string) (err error) {
 	var raw [][]byte
 	for _, key := range keys {
@@ -144,8 +149,9 @@ func (l *diskLoad) readAll(ctx context.Context) error {
 	return l.read(ctx, l.keys())
 }
 
-// createCold sends a put-if-absent for each cold key. The puts must fail, but every replica has to read the
-// key to apply them.
+// createCold makes every replica read the keys that were written before the fault (l.cold). It sends a put-if-absent
+// for each key, because every replica must read the key to evaluate that condition. The keys exist, so a put that is
+// applied counts as a violation.
 func (l *diskLoad) createCold(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -163,8 +169,8 @@ func (l *diskLoad) createCold(ctx context.Context) error {
 	return err
 }
 
-// checkReplica reads one replica directly, without the router. The replica may still lack keys, but must never
-// have a wrong value.
+// checkReplica reads one replica directly, without the router. A wrong value is recorded, and fails the test. For a
+// missing key it returns an error so that the caller can retry, because the replica may still be catching up.
 func (l *diskLoad) checkReplica(ctx context.Context, addr string, route *pdpb.Route, keys []string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

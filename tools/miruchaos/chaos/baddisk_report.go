@@ -12,18 +12,18 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// diskResult is what became of one case.
+// diskResult is the outcome of testing one disk fault.
 type diskResult struct {
 	diskCase
 	round  int
 	said   string
-	effect string // empty if the store did not meet the fault
+	effect string // the first sign that the fault affected the store; empty if there was none
 	err    error
 
-	// healing is the time until each shard had three good replicas again. A trial measures it after the fault and
-	// after a restart, and keeps the longer time.
+	// healing is how long the cluster took until each shard had three good replicas again. It is the longer of two
+	// measurements: one after the fault, and one after the test has restarted the damaged store.
 	healing                    time.Duration
-	outage                     time.Duration // the longest time for which a probe failed
+	outage                     time.Duration // the longest time for which the test's availability checks kept failing
 	restarts                   int           // how often the supervisor restarted the store
 	newStoreID, needsPerson    bool
 	writes                     int

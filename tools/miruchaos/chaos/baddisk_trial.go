@@ -19,13 +19,16 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
-// diskTrial runs one case on a new cluster of three stores and two shards, so one store leads nothing.
+// diskTrial tests one disk fault on a new cluster. The cluster has three stores and two shards, so that the fault can
+// also hit a store that leads no shard.
 //
-//  1. Cold data is written, and a restart moves it into table files and empties the caches.
-//  2. The victim is harmed under load. If the harm lasts, the cluster must serve all the same.
-//  3. Gets, writes and cluster verify read the damaged data, in random order. The cluster must heal.
-//  4. The victim is killed, and step 3 repeats. This covers the many files that are read only at startup, and checks
-//     that a repair is durable.
+//  1. The test writes some keys. A restart flushes them to SST files and empties the caches.
+//  2. The fault is injected into one store (the victim) under load. If it is a lasting fault, such as a full disk,
+//     the cluster must keep serving meanwhile.
+//  3. Gets, writes and "miructl cluster verify" read the damaged data, in random order. The cluster must repair
+//     itself.
+//  4. The victim is killed and restarted, and step 3 repeats. This covers the many files that are read only at
+//     startup, and checks that the repair is durable.
 type diskTrial struct {
 	diskResult
 	cluster *cluster
@@ -33,8 +36,10 @@ type diskTrial struct {
 	random  *rand.Rand
 	load    *diskLoad
 
-	victim     *process
-	shard      *pdpb.Route // the shard in which the victim is leader or follower, as the case demands
+	victim *process
+	// shard is the shard under test. If diskCase.leader is set, the store with the bad disk leads this shard.
+	// Otherwise that store is a follower.
+	shard      *pdpb.Route
 	supervisor *supervisor
 
 	oldFile  []byte
@@ -48,7 +53,9 @@ func runDiskCase(ctx context.Context, config BadDisksConfig, round int, c diskCa
 		BinDir: config.BinDir, Stores: replicas, Shards: 2, RaftLog: c.raftLog, WALSync: "interval",
 		HealthWithin: config.HealthWithin, Out: config.Out,
 		storeFlags: []string{fmt.Sprint("--log-retain-bytes=", 8<<20), "--memory=1GiB"},
-		// The temporary directory may be a tmpfs, on which a store refuses a durable log.
+		// Use the test's FUSE file system if the fault needs it, or if the Raft log is on disk. Without FUSE the log
+		// would be in the temporary directory, which may be a tmpfs. A store refuses to keep a durable log on a
+		// tmpfs.
 		storesOnFUSE: needsFUSE || c.raftLog == "disk", plainData: !needsFUSE,
 	})
 	if t.err != nil {
@@ -82,7 +89,9 @@ func (t *diskTrial) run(ctx context.Context) (err error) {
 	}
 	defer t.pd.Close()
 	if err := t.prepare(ctx); err != nil {
-		return errors.New("start a cluster: " + err.Error()) // not a violation (type Found): nothing was harmed yet
+		// No fault has been injected yet, so this is only a failure of the setup. Keep just the error's text, because
+		// a wrapped error of type Found would count as a violated guarantee.
+		return errors.New("start a cluster: " + err.Error())
 	}
 	if c.promise, err = startPromise(ctx, c); err != nil {
 		return err
@@ -115,7 +124,8 @@ func (t *diskTrial) prepare(ctx context.Context) error {
 	if err := c.audit(ctx, loadPrefix, t.load.cold); err != nil {
 		return err
 	}
-	// The placement driver restarts too, so that it does not count this restart of the stores as a sign of instability.
+	// Restart the stores, and the placement driver with them. A driver that kept running would see the stores restart
+	// and count that. It gives no new replicas to stores that restart often.
 	if err := errors.Join(killAll(c.stateful()), startAll(c.stateful())); err != nil {
 		return err
 	}
@@ -140,7 +150,9 @@ func (t *diskTrial) chooseVictim(ctx context.Context) error {
 		}
 		leaders = append(leaders, t.cluster.stores[ident.PeerID(route.Leader).Store()-1])
 	}
-	if leaders[0] == leaders[1] { // balancing would soon change the roles
+	// If one store leads both shards, move a leader now. Otherwise the balancer would move one in the middle of the
+	// test.
+	if leaders[0] == leaders[1] {
 		_, err := t.pd.Placement().ChangeShard(ctx, &pdpb.ChangeShardRequest{Shard: routes[0].Shard, Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER})
 		return errors.Join(errors.New("one store leads both shards"), err)
 	}
@@ -180,8 +192,11 @@ func (t *diskTrial) harmAndHeal(ctx context.Context) error {
 			return err
 		}
 	}
-	// Some trials also stop a store, if ok-to-stop allows that. They wait until the harmed store has restarted,
-	// because ok-to-stop cannot know of damage that is found only at startup.
+	// In some trials, also stop a healthy store during the repair, if the placement driver says that this is safe.
+	//
+	// Some damage shows only at startup, so the driver can judge this only after the damaged store has restarted. If
+	// that store was down for the fault (t.stopped), use the first repair below. Otherwise use the second, which
+	// follows a crash.
 	withStop := t.random.IntN(stopOdds) == 0
 	if err := t.heal(ctx, withStop && t.stopped); err != nil {
 		return err
@@ -220,7 +235,7 @@ func (t *diskTrial) inject(ctx context.Context) error {
 // noticeTakes is how long a store may take to report a hung disk.
 const noticeTakes = 4 * time.Second
 
-// endure checks the cluster while the victim's disk does not work.
+// endure checks that the cluster keeps serving while one store has a lasting disk fault, such as a full disk.
 func (t *diskTrial) endure(ctx context.Context) error {
 	c := t.cluster
 	if err := c.expect(ctx, "reads do not resume beside the bad disk", t.load.readAll); err != nil {
@@ -229,9 +244,9 @@ func (t *diskTrial) endure(ctx context.Context) error {
 	if err := c.expect(ctx, "writes do not resume beside the bad disk", t.load.createCold); err != nil {
 		return err
 	}
-	time.Sleep(noticeTakes) // ok-to-stop need not know of the fault before this time
-	// Give cluster health time to report the fault. A missing report is acceptable if the cluster still serves. The
-	// probes, and stopping a store below, check that it does.
+	time.Sleep(noticeTakes) // give the store time to report its bad disk to the placement driver
+	// Give the cluster's status some time to report the fault. Ignore a timeout: the status may stay "healthy" as
+	// long as the cluster really serves requests, which the code below checks.
 	_ = launch.Await(ctx, c.config.HealthWithin, func(ctx context.Context) error {
 		status, err := t.pd.ClusterStatus(ctx)
 		if err == nil && isHealthy(status) {

@@ -17,12 +17,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// bank is the workload for transactions over shards.
+// bank is the workload for cross-shard transactions: clients transfer money between accounts.
 //
-// Its accounts have no tags and last through all rounds. They may go negative, and their sum
-// is always the capital. In each round, tellers move money by every interface of both routers
-// (bank_tellers.go), and backups are taken (bank_backups.go). Every read and every restored backup
-// must have that sum. After the repair, no key may stay locked.
+// The accounts have no hash tags, so they are spread over the shards. They last for the whole run. A balance may go
+// negative, but the sum of all balances never changes. During each fault, clients make transfers through every API of
+// both routers (bank_tellers.go), and backups are taken (bank_backups.go). Every read of all accounts and every
+// restored backup must show the right sum. After the fault is repaired, no key may stay locked.
 type bank struct {
 	cluster *cluster
 	// vault is a second cluster, without faults, into which the backups are restored.
@@ -31,15 +31,18 @@ type bank struct {
 	writes  counts
 	reads   map[string]int // the number of reads through each client interface
 	backups int
-	// routed sums the routers' counters over the rounds in which no router restarted.
+	// "routed" holds the totals of the routers' transaction metrics over all faults so far. A fault is left out if a
+	// router restarted during it, because a restart resets the metrics.
 	routed routerCounts
 }
 
 // capital is the sum of all balances. It is not zero, so that a read or a backup that finds nothing has a wrong sum.
 const capital = 1_000_000
 
-// There are few accounts, so that transactions conflict. MSET and DEL cannot add to a balance, so they overwrite a
-// separate group of accounts.
+// These are the keys of the bank's accounts. There are only a few, so that transactions conflict.
+//
+// Transfers use transferAccounts. MSET and DEL use the separate accounts in "overwritten", whose sum is always zero.
+// These two commands ignore the old balances, so they could not preserve the sum of transferAccounts.
 var (
 	transferAccounts = numbered("bank/account/", 12)
 	overwritten      = numbered("bank/overwritten/", 4)
@@ -53,9 +56,10 @@ func numbered(prefix string, n int) (keys []string) {
 	return keys
 }
 
-// runBank is Run with the bank as the workload.
+// runBank injects the faults while clients transfer money between accounts in different shards.
 func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
-	// No fault can lose this write, because the stores sync it while the second cluster (the vault) starts.
+	// Deposit all of the bank's money. This write must be on disk before the first fault. The stores sync in the
+	// background, and have enough time for that while the second cluster starts below.
 	if err := c.put(ctx, transferAccounts[0], fmt.Append(nil, capital)); err != nil {
 		return err
 	}
@@ -124,7 +128,7 @@ func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (sa
 	return said, err
 }
 
-// checkBackups restores each backup into the second cluster, and checks the sum of the restored accounts.
+// checkBackups restores each backup into a separate cluster (b.vault), and checks the sum of the restored accounts.
 func (b *bank) checkBackups(ctx context.Context, restores []restore) error {
 	for _, from := range restores {
 		balances, err := b.vault.restore(ctx, from)
@@ -144,8 +148,8 @@ func (b *bank) checkBackups(ctx context.Context, restores []restore) error {
 	return nil
 }
 
-// expectNoLocks waits until the routers have finished every transaction, including abandoned transactions that block
-// no request.
+// expectNoLocks waits until no shard has an unfinished transaction. This tests that the routers clean up every
+// abandoned transaction, even if it blocks no other request.
 func (c *cluster) expectNoLocks(ctx context.Context) error {
 	pd, err := c.placement()
 	if err != nil {
@@ -168,11 +172,12 @@ func (c *cluster) expectNoLocks(ctx context.Context) error {
 	})
 }
 
-// routerCounts are counters of the routers, which begin at zero in a new process.
+// routerCounts holds the routers' transaction metrics. It also holds their process IDs, to detect a restart, which
+// resets the metrics.
 type routerCounts struct {
 	pids []int
-	// abortedByOthers counts the transactions that were aborted because a request or a store considered them
-	// abandoned.
+	// abortedByOthers counts the transactions that were aborted because they seemed abandoned. Such an abort is
+	// triggered by a store, or by a request that waits for the transaction's lock.
 	transactions, abortedByOthers float64
 }
 
@@ -211,7 +216,8 @@ func (b *bank) report(ctx context.Context) error {
 	return nil
 }
 
-// addTo adds the round's numbers of reads to the given map, and returns the counts of the round's writes.
+// addTo adds the clients' read counts to the map "reads". It returns a second map, which counts their writes by
+// outcome. Both maps are keyed by the name of the client API.
 func (g *tellerGroup) addTo(reads map[string]int) counts {
 	writes := counts{}
 	for _, t := range g.tellers {

@@ -11,11 +11,12 @@ import (
 	"time"
 )
 
-// backupEvery is the pause between backups. It leaves time for transactions, which each backup holds up.
+// backupEvery is the pause between backups. It lets transactions make progress, because each backup briefly blocks
+// them.
 const backupEvery = 300 * time.Millisecond
 
-// The bank has few accounts. A backup would read them all at nearly the same moment, and so would look consistent
-// even without a snapshot. A padding key after each account and a low rate limit spread its reads over time.
+// These constants slow a backup down, with a large padding key after each account and a low rate limit. Otherwise the
+// backup would read the few accounts at nearly the same moment, and would look consistent even without a snapshot.
 const (
 	paddingBytes = 64 << 10
 	backupRate   = "--rate=2MiB"
@@ -23,7 +24,7 @@ const (
 
 func (c *cluster) padAccounts(ctx context.Context) error {
 	for _, account := range transferAccounts {
-		// The tag puts the padding key into the account's shard.
+		// Use the account's key as the hash tag, so that the padding key is in the same shard as the account.
 		if err := c.put(ctx, account+"/{"+account+"}", make([]byte, paddingBytes)); err != nil {
 			return err
 		}
@@ -31,11 +32,14 @@ func (c *cluster) padAccounts(ctx context.Context) error {
 	return nil
 }
 
-// backups takes the backups of one round: either several separate backups, or one continuous backup.
+// This interface runs the backups during the test of one fault. One implementation takes several separate backups,
+// and the other runs a continuous backup.
 type backups interface {
-	// succeeded returns a check that a backup has succeeded since this call.
+	// succeeded returns a function to poll. That function returns nil once a new backup has completed. Backups that
+	// had completed before the call of succeeded do not count.
 	succeeded() func(context.Context) error
-	// stop kills a running backup, which the cluster must survive. It may be called again.
+	// stop ends the backups, and kills any that is running. The cluster must survive that. Calling stop more than
+	// once is safe.
 	stop()
 	// restores lists the backups to restore and check. Call stop first.
 	restores(ctx context.Context) ([]restore, error)
@@ -107,8 +111,8 @@ func (g *backupGroup) stop() {
 	<-g.done
 }
 
-// restore replaces all keys by those of a backup, and returns the balances. It also accepts a time that falls
-// into a gap of a continuous backup.
+// restore replaces all keys by those of a backup, and returns the accounts' balances. It passes --allow-incomplete,
+// because the requested time may lie in a period that a continuous backup has missed.
 func (c *cluster) restore(ctx context.Context, from restore) ([]int64, error) {
 	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {
 		return nil, err
@@ -128,7 +132,8 @@ func (c *cluster) restore(ctx context.Context, from restore) ([]int64, error) {
 
 func (c *cluster) miructl(ctx context.Context, router *process, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(c.config.BinDir, "miructl"), append(args, "--endpoints="+router.addr)...)
-	cmd.Env = []string{"HOME=" + c.dir, "TMPDIR=" + c.dir} // the user's profile and variables are for other clusters
+	// Hide the user's own miructl profile and environment variables, which may point to another cluster.
+	cmd.Env = []string{"HOME=" + c.dir, "TMPDIR=" + c.dir}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return nil, fmt.Errorf("miructl %s: %w: %s", strings.Join(args, " "), err, out)

@@ -9,11 +9,14 @@ import (
 )
 
 const (
-	// followEvery says that one in this many rounds runs a continuous backup instead of single backups.
+	// For one in followEvery faults, the test runs a continuous backup ("backup follow"). For the other faults it
+	// takes separate backups.
 	followEvery = 3
-	// firstFollowerTime is when a round's first `backup follow` process is killed, which is about when the fault begins.
+	// firstFollowerTime is how long "miructl backup follow" runs before the test kills and restarts it. The fault
+	// begins at about the same time.
 	firstFollowerTime = 600 * time.Millisecond
-	// restoredTimes is the number of points in time that are restored and checked for each backup chain.
+	// restoredTimes is how many points in time the test restores and checks from each chain. A chain is a full backup
+	// and the incremental backups that follow it.
 	restoredTimes = 4
 )
 
@@ -24,7 +27,8 @@ type follower struct {
 	dir     string
 }
 
-// startFollower starts the continuous backup of one round of the bank. Its process is killed once, and restarted.
+// startFollower starts a continuous backup, to run during one fault of the bank workload. The backup process is
+// killed once, and restarted.
 func startFollower(ctx context.Context, c *cluster) *follower {
 	dir := filepath.Join(c.dir, fmt.Sprint("continuous-", c.round))
 	f := &follower{c.startService(ctx, "backup", "follow", "--every=150ms", dir), c, dir}
@@ -32,7 +36,8 @@ func startFollower(ctx context.Context, c *cluster) *follower {
 	return f
 }
 
-// chain describes a base backup and its deltas, as `miructl backup ls` prints them.
+// chain describes a full backup and the unbroken series of incremental backups after it, as "miructl backup ls"
+// prints them.
 type chain struct {
 	From, To time.Time
 	EndedBy  string `json:"ended_by"`

@@ -14,13 +14,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// tellerGroup runs the calls of one round of the bank workload. It has one client (teller) for each interface of each
-// router.
+// tellerGroup runs the clients (tellers) of the bank workload during one fault. For each router, it has one client
+// per API, such as Txn or MULTI.
 type tellerGroup struct {
 	cluster *cluster
 	tellers []*teller
 	found   atomic.Pointer[Found] // the first violation
-	// finishing is set once the fault is repaired.
+	// finishing tells the clients to leave their loop of random calls. It is set once the fault is repaired.
 	finishing atomic.Bool
 
 	cancel  context.CancelFunc
@@ -32,9 +32,9 @@ type tellerGroup struct {
 type teller struct {
 	protocols.Teller
 	router  string
-	counter string // the key that its transfers increment
-	// ledger counts the outcomes of the teller's writes, and the field reads counts its reads. Only the teller's
-	// goroutine may use these fields until the tellerGroup has stopped.
+	counter string // the key that each transfer of this client increments
+	// ledger counts this client's writes by outcome, and "reads" counts its reads. Only the client's own goroutine
+	// may use them until its tellerGroup has stopped.
 	ledger verdict.Ledger
 	reads  int
 
@@ -64,7 +64,7 @@ func startTellers(ctx context.Context, c *cluster, r *rand.Rand) (*tellerGroup, 
 	return g, nil
 }
 
-// stop waits for the calls in flight. It may be called again.
+// stop stops the bank's clients, and waits for their calls in flight. Calling stop more than once is safe.
 func (g *tellerGroup) stop() {
 	g.cancel()
 	g.calling.Wait()
@@ -74,8 +74,9 @@ func (g *tellerGroup) stop() {
 	g.closers = nil
 }
 
-// work runs one teller until the group finishes. A quarter of its calls read all accounts. At the end the
-// teller retries until one read and one write have succeeded, which gets easier as the other tellers stop.
+// work runs one client of the bank workload. A quarter of its calls read all accounts, and the others write. Once the
+// fault is repaired, the client retries until one read and one write have succeeded, and then stops. Even a client
+// that keeps losing conflicts succeeds in the end, because the other clients stop.
 func (g *tellerGroup) work(ctx context.Context, t *teller, r *rand.Rand) {
 	read, write := t.read, func(ctx context.Context) error { return t.write(ctx, r) }
 	for ctx.Err() == nil && !g.finishing.Load() {
@@ -141,10 +142,12 @@ func (t *teller) write(ctx context.Context, r *rand.Rand) (err error) {
 	return err
 }
 
-// drawAmount returns a random amount. The range is so wide that two errors hardly ever cancel out in the sum.
+// drawAmount returns a random amount of money. The range is wide, so that two faulty transfers hardly ever cancel out
+// in the sum of the balances.
 func drawAmount(r *rand.Rand) int64 { return 1 + r.Int64N(100_000) }
 
-// drawBalances returns random balances that add up to zero, or nil, which asks to delete the accounts.
+// drawBalances returns new random balances for the accounts that clients overwrite with MSET. The balances add up to
+// zero. One time in three it returns nil, and the caller then deletes those accounts instead.
 func drawBalances(r *rand.Rand) []int64 {
 	if r.IntN(3) == 0 {
 		return nil
@@ -164,7 +167,8 @@ func (g *tellerGroup) violation() error {
 	return nil
 }
 
-// finish lets the tellers make their last calls, and returns an error until all have succeeded.
+// finish tells the bank's clients to stop after one more successful read and write. It does not wait: poll it until
+// it returns nil.
 func (g *tellerGroup) finish(context.Context) error {
 	g.finishing.Store(true)
 	if err := g.violation(); err != nil {
@@ -182,7 +186,9 @@ func (g *tellerGroup) finish(context.Context) error {
 	return nil
 }
 
-// checkLedgers checks that each teller's counter matches the outcomes of its transfers. Call g.stop first.
+// checkLedgers looks for lost or duplicated transfers. Each client has a counter key in the cluster, and each of its
+// transfers increments that key. The client also counts its transfers and their outcomes in memory, in its ledger.
+// The two counts must agree. Call g.stop first.
 func (g *tellerGroup) checkLedgers(ctx context.Context, mayLose bool) error {
 	for _, t := range g.tellers {
 		if t.Transfer == nil {

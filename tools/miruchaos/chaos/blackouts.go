@@ -22,10 +22,10 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/scrape"
 )
 
-// BlackoutsConfig says how to run the test of blackouts.
+// BlackoutsConfig configures RunBlackouts, the test that cuts the power of all machines at once.
 type BlackoutsConfig struct {
 	BinDir, ReportDir string
-	Words             string // the path of a word list
+	Words             string // the path of a word list, whose words the test uses as keys
 	Rounds            int
 	DataBytes         uint64 // the amount of data in each store
 	Out               io.Writer
@@ -35,7 +35,8 @@ const (
 	blackoutShards = 16
 	// blackoutDiskShare is how full the disks are at each power failure.
 	blackoutDiskShare = 0.8
-	// blackoutSlackBytes is the extra disk space for the ballast, the write-ahead log and the compactions during the fill.
+	// blackoutSlackBytes is the disk space that a store gets in addition to its data. It covers the store's emergency
+	// reserve file, the write-ahead log, and the compactions while the test data is loaded.
 	blackoutSlackBytes = 3 << 30
 	// blackoutLoadTime is how long the load runs before each power failure.
 	blackoutLoadTime = 3 * time.Second
@@ -43,14 +44,16 @@ const (
 	wordWriters      = 256
 )
 
-// blackouts cuts the power of all machines, with the data, the load and the checks of the endurance test.
+// blackouts is the test that cuts the power of all machines at once. It reuses the data, the workload and the checks
+// of the endurance test.
 type blackouts struct {
 	*endurance
 	words []string
 }
 
-// RunBlackouts repeatedly cuts the power of all machines. It returns a Found error if a write is lost, or if a
-// recovery does not finish or needs a snapshot.
+// RunBlackouts repeatedly cuts the power of all machines. It checks that no write is lost, and that each recovery
+// finishes. It also checks that replicas catch up from the journals, without copying a whole shard as a snapshot. If
+// a check fails, it returns an error of type Found.
 func RunBlackouts(ctx context.Context, c BlackoutsConfig) error {
 	text, err := os.ReadFile(c.Words)
 	if err != nil {
@@ -142,7 +145,8 @@ func (b blackouts) round(ctx context.Context, twice bool) error {
 	return b.awaitRepair(ctx)
 }
 
-// fillDisks adds a file to each store's disk that makes it blackoutDiskShare full.
+// fillDisks writes a filler file to each store's disk, so that the used fraction of the disk reaches
+// blackoutDiskShare.
 func (b blackouts) fillDisks() error {
 	for _, p := range b.cluster.stores {
 		f, err := os.Create(filepath.Join(p.home, "filler"))

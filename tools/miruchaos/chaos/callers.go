@@ -13,15 +13,17 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// The size of the workload. Each round has its own keys.
+// These set the size of the default workload. Callers are clients that make random calls on shared keys. Hammers are
+// clients that each increment a key of their own without a pause. Each fault is tested on new keys.
 const (
 	callers     = 12
 	hammers     = 33
 	callTimeout = 3 * time.Second
 )
 
-// callerGroup runs the workload of one round. Callers of all protocols share registers and counters. Further callers,
-// the hammers, each increment a key of their own without a pause, so that a fault always hits writes in flight.
+// callerGroup runs the clients of the default workload during one fault. Clients of all protocols read, overwrite and
+// increment a few shared keys. Other clients, called hammers, each increment a key of their own without a pause, so
+// that a fault always hits writes in flight.
 type callerGroup struct {
 	cluster *cluster
 	round   int
@@ -48,7 +50,8 @@ func startCallers(ctx context.Context, c *cluster, names []string, round int, r 
 		g.calling.Go(func() { g.call(ctx, d, source, caller) })
 	}
 	for i := range hammers {
-		d := g.opened[i%len(names)] // the first clients cover each protocol once
+		// Share the clients that were opened above. The first len(names) of them cover all protocols.
+		d := g.opened[i%len(names)]
 		g.calling.Go(func() { g.hammer(ctx, d, callers+i, hammerKey(g.round, i)) })
 	}
 	if c.config.Combined {
@@ -75,7 +78,7 @@ func (g *callerGroup) stop() {
 	g.cancel()
 	g.calling.Wait()
 	for _, d := range g.opened {
-		_ = d.Close() // the calls have already reported every failure
+		_ = d.Close() // only the errors of requests matter to the test
 	}
 }
 
@@ -99,19 +102,20 @@ func (g *callerGroup) call(ctx context.Context, d protocols.Client, r *rand.Rand
 func (g *callerGroup) hammer(ctx context.Context, d protocols.Client, caller int, key string) {
 	for ctx.Err() == nil {
 		if _, err := g.do(d, caller, history.Input{Call: history.Increment, Key: key, Value: 1}); err != nil {
-			time.Sleep(10 * time.Millisecond) // avoids a busy loop of refusals; the history has recorded the error
+			time.Sleep(10 * time.Millisecond) // avoids a busy loop while calls fail; g.do has recorded the error
 		}
 	}
 }
 
-// do completes a call even if the workload stops meanwhile.
+// do makes one call, and records it for the linearizability check. The call has its own context, so stopping the
+// workload does not cancel it.
 func (g *callerGroup) do(d history.Client, caller int, in history.Input) (history.Output, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
 	return g.history.Do(ctx, d, caller, in)
 }
 
-// readAll reads every key of the round over every protocol, with retries.
+// readAll reads every key that this group's clients use, once over each protocol. It retries failed reads.
 func (g *callerGroup) readAll(ctx context.Context, names []string) error {
 	for i, name := range names {
 		d, err := protocols.Open(ctx, name, g.cluster.router.entry)

@@ -8,14 +8,19 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// These are the numbers of register keys and of counter keys in a round.
+// These are the numbers of shared keys in the default workload. A register is a key that clients overwrite, and a
+// counter is a key that they increment.
 const (
 	registers = 6
 	counters  = 3
 )
 
-// These lists set the frequency of each call. Register values are unique, so a swap by version equals a swap by
-// value. A Take occasionally deletes a counter, which resets it.
+// Clients pick their calls at random from these lists. A call that is listed several times is picked more often.
+//
+// registerCalls is for keys that are overwritten. One entry, history.Swap, covers a compare-and-swap by version and
+// by value. The two have the same effect, because each written value is unique.
+//
+// counterCalls is for keys that are incremented. history.Take deletes such a key, and so resets the count.
 var (
 	registerCalls = []history.Call{
 		history.Read, history.Read, history.Read, history.Put, history.Put, history.Create, history.Create, history.Replace,
@@ -50,7 +55,7 @@ func (g *callerGroup) draw(r *rand.Rand, d protocols.Client, last memory) histor
 	return in
 }
 
-// memory is what a caller saw last of each key.
+// memory maps each key to the last result that one client has seen for it.
 type memory map[string]history.Output
 
 func (m memory) note(in history.Input, out history.Output, err error) {

@@ -16,14 +16,15 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// chainRun is the workload for a continuous backup and its standby.
+// chainRun is the workload that tests a continuous backup, and a standby cluster that is fed from it.
 //
-// One backup lasts through all rounds. Writers move money, and create and remove keys and elements
-// (chain_writers.go). The processes of the backup and of the standby are killed in each round.
+// One backup lasts for the whole run. Clients transfer money, and create and remove keys and collection elements
+// (chain_writers.go). During each fault, the test also kills the processes that write the backup and feed the
+// standby.
 //
-// Afterwards every delta of the round is restored. Its balances must have the right sum, and it must hold exactly the
-// keys and elements that existed at its time. The last delta and the standby must equal the cluster. The chain of
-// deltas must end if, and only if, a recovery may have lost writes.
+// After each fault, every new delta (incremental backup) is restored. Its balances must have the right sum, and it
+// must hold exactly the keys and elements that existed at its time. The last delta and the standby must match the
+// live cluster. The series of deltas, called a chain, must break off if and only if a recovery may have lost writes.
 type chainRun struct {
 	cluster *cluster
 	// vault is a second cluster, into which the backups are restored.
@@ -32,17 +33,19 @@ type chainRun struct {
 	standby  *standby
 	writers  []*itemWriter
 
-	// capital is the expected sum of the balances. It changes if a forced recovery loses one half of a transfer.
+	// capital is the expected sum of the balances. It changes if a forced recovery loses a transfer's write in one
+	// shard but not in the other.
 	capital int64
 	chains  int
-	// roundBegan is the time of the oldest state that the round restores.
+	// roundBegan is when the test of the current fault began. After the fault, the test restores and checks the
+	// backups taken since this time.
 	roundBegan time.Time
 
 	acknowledged atomic.Int64
 	restored     int
 }
 
-// runChain is Run with the continuous backup as the workload.
+// runChain injects the faults while a continuous backup and a standby cluster follow the cluster's writes.
 func runChain(ctx context.Context, c *cluster, r *rand.Rand) (err error) {
 	b := &chainRun{cluster: c, writers: newItemWriters(), capital: capital, chains: 1}
 	if err := b.fill(ctx); err != nil {
@@ -110,7 +113,7 @@ func (b *chainRun) runRound(ctx context.Context, fault namedFault, r *rand.Rand)
 	}
 	sleepRandom(r, 500, 500)
 	stopWriters()
-	time.Sleep(itemTTL + cutMargin) // no check may find a key that is about to expire
+	time.Sleep(itemTTL + cutMargin) // let pending TTLs run out, so that no key expires during the checks
 	if err := cmp.Or(c.expectNoLocks(ctx), c.expect(ctx, "the deltas have stopped", b.follower.succeeded())); err != nil {
 		return said, err
 	}
@@ -124,7 +127,8 @@ func (b *chainRun) runRound(ctx context.Context, fault namedFault, r *rand.Rand)
 	return fmt.Sprintf("%s; %s restored; chain %d", said, plural.Of(b.restored-restored, "delta"), b.chains), nil
 }
 
-// cutMargin is an extra wait after a TTL, so that the key has expired by the clock of every shard.
+// The time of a backup's snapshot (its cut) and the expiry of keys depend on the shards' clocks. Those may differ
+// from the test's clock. cutMargin is the extra time that the test allows for that difference.
 const cutMargin = 300 * time.Millisecond
 
 func (b *chainRun) check(ctx context.Context, faultBegan time.Time, mayHaveLost, forced bool) error {
@@ -163,7 +167,8 @@ func (b *chainRun) check(ctx context.Context, faultBegan time.Time, mayHaveLost,
 	return b.standby.expect(ctx, live)
 }
 
-// checkEnd checks that the end of a backup chain is reported, and that the standby stops at that point.
+// checkEnd runs after a chain (a series of incremental backups) has broken off. It checks that "miructl backup ls"
+// and cluster health report the break, and that the standby cluster stops at the chain's last backup.
 func (b *chainRun) checkEnd(ctx context.Context, ended chain) error {
 	if ended.EndedBy == "" {
 		return Found{"backup ls does not say why the chain has ended"}
@@ -189,7 +194,8 @@ func (b *chainRun) checkEnd(ctx context.Context, ended chain) error {
 	return b.standby.replace(ctx)
 }
 
-// checkDeltas restores and checks each delta of this round, the newest first.
+// checkDeltas restores and checks each delta (incremental backup) taken during the test of the current fault, newest
+// first.
 func (b *chainRun) checkDeltas(ctx context.Context, chains []chain, live state, sumHolds func(time.Time, int64) bool) error {
 	newest := chains[len(chains)-1].To
 	for at := newest; at.After(b.roundBegan); at = at.Add(-time.Millisecond) {

@@ -6,12 +6,14 @@ import (
 	"time"
 )
 
-// service runs a command of miructl through the routers in turn, and starts it again whenever it ends.
+// service keeps a miructl command running, by starting it again whenever it exits. Each start connects to the next
+// router.
 type service struct {
 	cancel  context.CancelFunc
 	done    chan struct{}
 	running atomic.Pointer[context.CancelFunc]
-	failure atomic.Pointer[error] // the error of the last process that exited without being killed
+	// failure is the error from the last time that the miructl command exited by itself, without being killed.
+	failure atomic.Pointer[error]
 }
 
 func (c *cluster) startService(ctx context.Context, args ...string) *service {
@@ -35,7 +37,7 @@ func (c *cluster) startService(ctx context.Context, args ...string) *service {
 	return s
 }
 
-// kill sends SIGKILL to the service's current process.
+// kill sends SIGKILL to the miructl process that the service is running. The service then starts a new one.
 func (s *service) kill() {
 	if kill := s.running.Load(); kill != nil {
 		(*kill)()
@@ -49,7 +51,8 @@ func (s *service) lastFailure() error {
 	return nil
 }
 
-// stop ends the service and waits until it has exited. Calling stop more than once is safe.
+// stop ends the miructl command that s keeps running, and waits until it has exited. Calling stop more than once is
+// safe.
 func (s *service) stop() {
 	s.cancel()
 	<-s.done

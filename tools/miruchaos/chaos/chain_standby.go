@@ -14,7 +14,7 @@ type standby struct {
 	config   Config // the primary cluster's configuration
 	location string
 
-	cluster *cluster // nil until the method replace is called
+	cluster *cluster // nil until standby.replace has started a cluster
 	service *service
 }
 
@@ -59,7 +59,8 @@ func (s *standby) expectStop(ctx context.Context) error {
 	})
 }
 
-// promote promotes the standby. It then checks that the standby has the given state, and accepts a write.
+// promote turns the standby into an ordinary cluster. It then checks that this cluster holds the expected data, and
+// that a write to it succeeds.
 func (s *standby) promote(ctx context.Context, want state, flags ...string) error {
 	c := s.cluster
 	if _, err := c.miructl(ctx, c.router, append([]string{"standby", "promote", s.location}, flags...)...); err != nil {

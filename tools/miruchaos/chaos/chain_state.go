@@ -21,7 +21,8 @@ func (c *cluster) state(ctx context.Context) (state, error) {
 	s, items := state{}, protocols.OpenItems(c.router.entry)
 	defer items.Close()
 	for record, err := range c.kv.Scan(ctx, client.Range{WithTypes: true}) {
-		if err == nil && keyspace.InNamespace(record.Key) { // writeCounted writes these keys, and they have a check of their own
+		// Skip keys in namespaces. They belong to the separate test of the namespaces' usage counters.
+		if err == nil && keyspace.InNamespace(record.Key) {
 			continue
 		}
 		if err == nil && record.Type != client.TypeString {
@@ -40,8 +41,8 @@ func (c *cluster) state(ctx context.Context) (state, error) {
 	return s, nil
 }
 
-// restoreState replaces all keys by the backup's state at its last delta up to the given time. It returns that state
-// and the delta's time.
+// restoreState empties the cluster, and restores the last incremental backup taken at or before the given time. It
+// returns the restored keys and values, and the time of that backup.
 func (c *cluster) restoreState(ctx context.Context, dir string, at time.Time) (state, time.Time, error) {
 	var restored struct{ At time.Time }
 	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {

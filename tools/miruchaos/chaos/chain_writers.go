@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	// itemTTL is the TTL that a writer sets to remove a key by expiry.
+	// itemTTL is the TTL of the keys that the workload lets expire instead of deleting them.
 	itemTTL = 700 * time.Millisecond
-	// paddingElements makes a collection so large that a delta stores its changes instead of the whole collection (B10).
+	// paddingElements is the initial number of elements in each collection. At this size, an incremental backup
+	// stores only a collection's changes, instead of the whole collection (B10).
 	paddingElements = 1100
-	// itemsPerRange is the number of items that one range deletion removes.
+	// itemsPerRange is the number of keys that the workload removes with one range deletion.
 	itemsPerRange = 10
 )
 
 // itemWriter creates and removes the items "key/1", "key/2" and so on. The items are either keys or elements of one
-// collection. While a round runs, only the writer's own goroutine uses this state.
+// collection. While the writer's goroutine runs, no other goroutine may use this struct.
 type itemWriter struct {
 	key string
-	// create and remove return the Redis command that creates or removes item n. If remove is nil, a range deletion
-	// removes the oldest items.
+	// create and remove return the Redis command that creates or removes item n, which is a key or a collection
+	// element. If "remove" is nil, the writer removes its oldest keys with range deletions instead.
 	create, remove func(key string, n int) []any
 	isCollection   bool
 
@@ -52,12 +53,14 @@ func newItemWriters() []*itemWriter {
 	}
 }
 
-// itemNumber returns a number with a fixed count of digits, so that keys sort in the order of n.
+// itemNumber returns the number to use in the name of item n. The added offset gives all numbers eight digits.
+// Without it, "key/10" would sort before "key/9".
 func itemNumber(n int) int { return 10_000_000 + n }
 
 func itemName(key string, n int) string { return fmt.Sprint(key, "/", itemNumber(n)) }
 
-// pad creates the first elements of a collection in one transaction.
+// pad fills the writer's collection with its initial elements, in one transaction. It does nothing for a writer of
+// plain keys.
 func (w *itemWriter) pad(ctx context.Context, to protocols.Items) error {
 	if !w.isCollection {
 		return nil
@@ -71,7 +74,8 @@ func (w *itemWriter) pad(ctx context.Context, to protocols.Items) error {
 	return to.Do(ctx, commands...)
 }
 
-// write creates or removes items with one call. It never retries, so after a failure the item may or may not exist.
+// write makes one call that creates or removes items, which are keys or elements of a collection. It never retries,
+// so after a failure those items may or may not exist.
 func (w *itemWriter) write(ctx context.Context, to protocols.Items, kv *client.Client, r *rand.Rand) error {
 	if len(w.live) < 2*itemsPerRange || r.IntN(2) == 0 {
 		n := len(w.items) + 1
@@ -103,7 +107,8 @@ func (w *itemWriter) write(ctx context.Context, to protocols.Items, kv *client.C
 	return err
 }
 
-// doubt records that the cluster may have lost the writes of all items so far, from the given time on.
+// doubt marks all keys and elements written so far as uncertain, because the cluster may have lost writes. A backup
+// taken after the given time passes the check whether or not it contains them.
 func (w *itemWriter) doubt(from time.Time) {
 	for i := range w.items {
 		if item := &w.items[i]; item.DoubtedFrom.IsZero() {
@@ -112,8 +117,8 @@ func (w *itemWriter) doubt(from time.Time) {
 	}
 }
 
-// startWriters starts the item writers, and two writers of transfers. They run until the returned function is called.
-// Calling that function again is safe.
+// startWriters starts the clients that create and remove keys and collection elements, and two clients that transfer
+// money. They run until the returned function is called. Calling that function again is safe.
 func (b *chainRun) startWriters(ctx context.Context, r *rand.Rand) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var writing sync.WaitGroup

@@ -31,7 +31,7 @@ var changeCycle = []struct{ name, value string }{
 }
 
 // runChanges cuts the power of all machines while the settings for durability and leases change. A write may be lost
-// only if the cluster's status showed a mode that allows losses. The cluster must then report the loss.
+// only if the cluster's status showed durability settings that allow losses. The cluster must then report the loss.
 func runChanges(ctx context.Context, c *cluster, r *rand.Rand) error {
 	err := c.runRounds(ctx, r, func(ctx context.Context, _ namedFault, r *rand.Rand) (string, error) {
 		next := changeCycle[(c.round-1)%len(changeCycle)]
@@ -46,11 +46,11 @@ func runChanges(ctx context.Context, c *cluster, r *rand.Rand) error {
 	return err
 }
 
-// durabilityChange holds the state of one round, which changes one setting.
+// durabilityChange is one test of a power failure during the change of a cluster setting, such as wal.sync.
 type durabilityChange struct {
 	*cluster
 	request *pdpb.SetConfigRequest
-	// shown is the durability in the status just before the power failed.
+	// shown holds the durability settings that the cluster's status reported just before the power failed.
 	shown *metapb.Durability
 }
 
@@ -84,7 +84,8 @@ func (d *durabilityChange) run(ctx context.Context, r *rand.Rand) (string, error
 func (d *durabilityChange) interrupt(ctx context.Context, _ *cluster, r *rand.Rand) (string, error) {
 	said := fmt.Sprintf("set %s to %s", d.request.Name, d.request.Value)
 	late, _ := oneOf(r, d.stores)
-	if r.IntN(2) == 0 { // a hung store cannot confirm the change, which therefore stays in progress
+	// Half of the time, freeze one store. It cannot confirm the change, so the change stays in progress.
+	if r.IntN(2) == 0 {
 		said += " while " + late.name + " hung"
 		if err := late.signal(syscall.SIGSTOP); err != nil {
 			return said, err

@@ -16,11 +16,13 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
-// Run injects one fault per round. It returns Found if the cluster violated a guarantee, and
-// another error if the test could not run.
+// Run starts a cluster, and injects c.Rounds faults one after another while a workload runs. It returns an error of
+// type Found if the cluster violated a guarantee, and another error if the test could not run.
 func Run(ctx context.Context, c Config) error {
 	fmt.Fprintf(c.Out, "seed %d\n", c.Seed)
-	if c.Changes { // a store moves its log to the data disk only from a tmpfs
+	// If the test changes durability settings, put the Raft logs on a real tmpfs. When raft.log changes to "disk", a
+	// store moves its log to the data disk only if the log is really in memory.
+	if c.Changes {
 		var err error
 		if c.logRoot, err = os.MkdirTemp("/dev/shm", "miruchaos-"); err != nil {
 			return err
@@ -97,7 +99,8 @@ func runWorkload(ctx context.Context, cluster *cluster, r *rand.Rand) error {
 	return nil
 }
 
-// runRounds runs the rounds of a workload, and prints the description that each round returns.
+// runRounds calls the given function Config.Rounds times, each time with the next fault to test. It prints the
+// description that each call returns, and stops at the first error.
 func (c *cluster) runRounds(ctx context.Context, r *rand.Rand, run func(context.Context, namedFault, *rand.Rand) (said string, _ error)) error {
 	for n := range c.config.Rounds {
 		c.round = n + 1
@@ -114,7 +117,8 @@ func (c *cluster) runRounds(ctx context.Context, r *rand.Rand, run func(context.
 	return nil
 }
 
-// nextFault chooses the fault of round n, counted from 0.
+// nextFault chooses the run's n-th fault, counted from 0. It adds the activities that accompany every fault, such as
+// writes that test the namespaces' usage counters. Sometimes the fault is also followed by stopping a store.
 func (c *Config) nextFault(n int, r *rand.Rand) namedFault {
 	i := r.IntN(len(c.Faults))
 	if c.InOrder {
@@ -143,7 +147,7 @@ func (c counts) add(more counts) {
 	}
 }
 
-// all formats the sum over all protocols.
+// all adds up the call outcomes of all protocols, and returns the totals as text.
 func (c counts) all() string {
 	var sum history.Counts
 	for _, n := range c {
@@ -154,7 +158,7 @@ func (c counts) all() string {
 	return fmt.Sprintf("%s acknowledged, %d unknown, %s refused", plural.Of(sum.Acknowledged, "write"), sum.Unknown, plural.Of(sum.Refused, "call"))
 }
 
-// round is one fault and its result.
+// round is one iteration of the test: it injects and repairs one fault under load, and holds the results.
 type round struct {
 	cluster   *cluster
 	protocols []string
@@ -184,7 +188,7 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 	n.said, err = n.fault(ctx, n.cluster, r)
 	began := time.Now()
 	if err == nil {
-		err = group.readAll(ctx, n.protocols) // the workload's callers are still running
+		err = group.readAll(ctx, n.protocols) // read once under load, and again below after the clients have stopped
 	}
 	group.stop()
 	if err == nil {
@@ -207,7 +211,8 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 	return err
 }
 
-// found describes the histories that failed the check.
+// found returns an error that describes the keys whose calls failed the linearizability check. The error has the type
+// Found, which marks a violated guarantee. If the checks only timed out, it is a plain error.
 func found(findings []history.Finding) error {
 	var b strings.Builder
 	broken := false

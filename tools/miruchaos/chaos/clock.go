@@ -9,12 +9,16 @@ import (
 	"time"
 )
 
-// skewedStore is miruvor-kvnode with the build tag skewclock, which adds --clock-offset-file.
+// skewedStore names the store binary whose clock the test can shift. It is miruvor-kvnode with the build tag
+// skewclock, which adds the flag --clock-offset-file.
 const skewedStore = "miruvor-kvnode-skewclock"
 
-// skew sets the wall clocks of some stores forward or back, by less or more than a transaction's
-// time limit. If it hits all stores, it is the routers' clocks that look wrong. A leader reads its
-// wall clock only when it is elected, so leaders are transferred meanwhile.
+// skew shifts the wall clock of one store, or of all stores, forward or back. Some shifts are larger than a
+// transaction's time limit. It then transfers leaderships, because a leader reads its wall clock only when it is
+// elected.
+//
+// If all stores are shifted alike, only the routers disagree with them. That has the same effect as wrong clocks on
+// the routers.
 func skew(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victims := c.stores
 	if r.IntN(2) == 0 {

@@ -26,21 +26,24 @@ type cluster struct {
 	router  *process
 	routers []*process
 
-	kv *client.Client // the client that faults use for their own writes
+	kv *client.Client // kv is the client for the test's own requests, such as writes that are part of a fault.
 
 	namespaces []keyspace.Namespace // the namespaces that the test has created
 
-	// These fields list the acknowledged keys that the functions audited and writeBallast have written.
+	// These are acknowledged keys that must be found in every replica of their shard. writtenOnce has the keys
+	// written during faults (audit.go). ballast has the keys whose large values fill SST files (tables.go).
 	writtenOnce, ballast []string
 
-	round   int          // the number of the current round
-	lock    verdict.Lock // the grants of the mutex, over all rounds
+	round   int          // the number of the fault that is being tested, counted from 1
+	lock    verdict.Lock // checks every acquisition of the workload's distributed mutex, over the whole run
 	watched watchCounts
 
-	localReads map[int]int // each store's count of local reads, by pid
+	localReads map[int]int // for each store's pid, how many reads it has served directly to its built-in router
 
-	promise                    *promise // nil in a cluster that gets no faults
-	stopsAllowed, stopsRefused int      // how often ok-to-stop gave each answer
+	// promise checks that the cluster serves requests whenever it claims to be healthy. It is nil in a cluster that
+	// gets no faults.
+	promise                    *promise
+	stopsAllowed, stopsRefused int // how often the placement driver said that a store may, or may not, be stopped
 }
 
 // These timeouts bound the start of a cluster, and its repair after a fault.
@@ -60,8 +63,9 @@ func (c *cluster) placement() (*pdclient.Client, error) {
 	return pdclient.Open([]string{c.pd.addr}, pdclient.Options{})
 }
 
-// expect waits until a check succeeds. After a timeout, or if a process exits, it returns a violation that begins
-// with the given text.
+// expect calls the given check repeatedly, until the check returns nil. It gives up after a timeout, or if a process
+// of the cluster exits. It then returns an error of type Found, which marks a violated guarantee. The string argument
+// begins that error's message.
 func (c *cluster) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	err := launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		if err := c.running(); err != nil {

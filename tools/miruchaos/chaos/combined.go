@@ -13,10 +13,12 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/scrape"
 )
 
-// In a combined cluster, each store also runs a router, and leases are on. The separate routers run too: both kinds
-// must work together, and the checks need a router that survives a store's crash.
+// With Config.Combined, each store process also runs a router, and leases are on. The test still starts separate
+// router processes, for two reasons. Both kinds of router must work together, and the checks need a router that
+// survives a store's crash.
 
-// planRouterIn gives a store its router, and returns the path of that router's configuration.
+// planRouterIn configures the router that runs inside a store's process. It returns the path of the router's
+// configuration file.
 func (c *cluster) planRouterIn(store *process) (string, error) {
 	router, args, err := c.planRouter(int(store.storeID) - 1)
 	if err != nil {
@@ -27,7 +29,7 @@ func (c *cluster) planRouterIn(store *process) (string, error) {
 	return path, launch.WriteRouterConfig(path, args)
 }
 
-// entries lists the processes that the workload connects to.
+// entries lists the cluster's entry points, the processes that the workload's clients connect to.
 func (c *cluster) entries() []*process {
 	if c.config.Combined {
 		return c.stores
@@ -42,9 +44,9 @@ func (c *cluster) routerCount() int {
 	return len(c.routers)
 }
 
-// startReaders starts clients that only read, for each register at each store's router. An ordinary caller
-// would soon block on a write or on another store, and so miss the time in which an isolated leader could
-// serve an old value.
+// startReaders starts clients that try to catch an isolated leader serving an old value. Each client keeps reading
+// one shared key, through the router in one store. Ordinary clients would miss the short time before that leader
+// steps down, because they soon block on a write or on an unreachable store.
 func (g *callerGroup) startReaders(ctx context.Context, names []string) error {
 	for i := range registers * len(g.cluster.stores) {
 		d, err := g.open(ctx, names[i%len(names)], g.cluster.stores[i/registers])
@@ -61,8 +63,8 @@ func (g *callerGroup) startReaders(ctx context.Context, names []string) error {
 	return nil
 }
 
-// countingLocalReads wraps a fault so that the stores' counters of local reads are recorded before and after it. A
-// fault may restart a store, which resets its counter.
+// countingLocalReads wraps a fault to record how many reads each store has served directly to its built-in router.
+// The counts are read both before and after the fault, because a restart resets a store's count.
 func countingLocalReads(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		c.countLocalReads(ctx)
@@ -71,7 +73,8 @@ func countingLocalReads(do fault) fault {
 	}
 }
 
-// countLocalReads records each store's counter of local reads. It skips a store that does not answer.
+// countLocalReads records how many reads each store has served directly to the router in its own process. It skips a
+// store that does not answer.
 func (c *cluster) countLocalReads(ctx context.Context) {
 	for _, p := range c.stores {
 		page, err := scrape.Read(ctx, p.metricsAddr)
@@ -84,8 +87,8 @@ func (c *cluster) countLocalReads(ctx context.Context) {
 	}
 }
 
-// reportLocalReads prints the number of local reads. It fails if there was none, because the run has then not
-// tested them.
+// reportLocalReads prints how many reads the stores have served directly to their built-in routers. It fails if there
+// were none, because the run has then not tested that path.
 func (c *cluster) reportLocalReads(ctx context.Context) error {
 	c.countLocalReads(ctx)
 	sum := 0

@@ -12,38 +12,43 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// Config says what to run.
+// Config describes a chaos test: its cluster, its workload and the faults to inject.
 type Config struct {
 	BinDir         string // the directory with the binaries of the daemons and miruchaos
 	Stores, Shards int
 	Rounds         int
 	Faults         []string
-	InOrder        bool          // the faults run in the listed order instead of at random
-	Splits         bool          // shards split during every fault
-	Combined       bool          // each store also runs a router, and leases are on
-	Bank           bool          // the workload is the bank
-	Queues         bool          // the workload is the queues
-	InNamespace    bool          // the queues' keys are in a namespace of one shard
-	Pipelines      bool          // the workload is the ordered pipelines
-	Backups        bool          // the workload is that of a continuous backup
-	Changes        bool          // the durability changes in each round, and the power fails; Faults are not used
-	TxnSyncOff     bool          // the setting txn.sync is off
-	RaftLog        string        // the value of miruvor-pd's --raft-log
-	WALSync        string        // the value of miruvor-pd's --wal-sync
-	Protocols      []string      // the protocols that the workload's clients use
-	HealthWithin   time.Duration // how soon cluster health must name a fault or an outage
-	Seed           uint64
-	Out            io.Writer // receives a line for each round
+	InOrder        bool // the faults run in the listed order instead of at random
+	Splits         bool // the test also splits shards during every fault
+	Combined       bool // each store process also runs a router, and read leases are on
+	Bank           bool // the workload is money transfers across shards
+	Queues         bool // the workload is Redis queues and a large hash
+	InNamespace    bool // the queues' keys are in a namespace of one shard
+	Pipelines      bool // the workload checks the order of pipelined Redis commands
+	Backups        bool // the workload tests a continuous backup and a standby cluster
+	// Changes selects a test that cuts the power while the durability settings change. That test does not use Faults.
+	Changes bool
+	// TxnSyncOff turns the setting txn.sync off. A power failure can then leave a transaction partly applied.
+	TxnSyncOff   bool
+	RaftLog      string        // where stores keep their Raft logs: "memory" or "disk"
+	WALSync      string        // when stores sync applied writes: "always", "interval" or "never"
+	Protocols    []string      // the protocols that the workload's clients use
+	HealthWithin time.Duration // how soon the cluster's status must report a fault or an outage
+	Seed         uint64
+	Out          io.Writer // receives a line of progress for each fault
 
-	// storeFlags, if set, replace the stores' default flags, which set a small log and a random number of workers.
+	// storeFlags, if set, are command-line flags for the stores. Without them, the stores get a small Raft log and a
+	// random number of workers.
 	storeFlags []string
-	// logRoot, if set, holds the Raft logs that are in memory.
+	// logRoot, if set, is the directory for the stores' in-memory Raft logs.
 	logRoot string
-	// storesOnFUSE gives the stores FUSE disks even if no fault in Faults needs them.
+	// The test can inject disk faults through a FUSE file system. Normally the stores use it only if one of the
+	// Faults needs it. storesOnFUSE makes them use it in any case.
 	storesOnFUSE bool
-	// loopBytes, if set, gives the stores and the placement driver ext4 disks of that size.
+	// loopBytes, if set, gives each store and the placement driver an ext4 disk of that size, on a loop device.
 	loopBytes uint64
-	// plainData keeps the data directories off the FUSE disks, which saves CPU.
+	// plainData keeps the stores' data directories on the ordinary file system, even if their Raft logs are on the
+	// test's FUSE file system. That saves CPU.
 	plainData bool
 }
 
@@ -130,7 +135,7 @@ func among(flag string, named, all []string) error {
 	return nil
 }
 
-// Found is a violation of a guarantee.
+// Found is the error that a test returns when the cluster has violated a guarantee.
 type Found struct{ what string }
 
 func (f Found) Error() string { return f.what }

@@ -21,17 +21,20 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// Every run writes to a namespace of each layout during its faults. In the end, the counters of all
-// namespaces must equal a scan (R54).
+// This file tests the namespaces' usage counters (R54). During its faults, every run writes to a namespace in one
+// shard, and to a namespace that is spread over all shards. At the end, each namespace's counts of keys and bytes
+// must match what a scan finds.
 
 var countedNamespaces = []keyspace.Namespace{{Name: "counted"}, {Name: "counted-spread", Spread: true}}
 
 const (
-	// countedKeys is the number of keys in each of a namespace's two databases. countedLastWrites is the number of
-	// writes after the last fault.
+	// countedKeys is the number of keys in each Redis database of a namespace whose usage counters are tested. Each
+	// such namespace uses two databases.
+	// countedLastWrites is the number of extra writes to these namespaces after the last fault.
 	countedKeys, countedLastWrites = 32, 20
-	// countedElements is enough elements, of up to 400 bytes, for a list to be stored as a tree. In a tree, each
-	// element adds its length plus elementBytes to the namespace's size.
+	// countedElements is the length of a long test list. With elements of up to 400 bytes, such a list is too large
+	// for one record, and is stored as a B+tree.
+	// elementBytes is the overhead that a namespace's usage counter adds for each element of such a list.
 	countedElements, elementBytes = 100, 2
 )
 
@@ -53,8 +56,8 @@ func (c *cluster) createNamespaces(ctx context.Context, namespaces ...keyspace.N
 	})
 }
 
-// besideCountedWrites wraps a fault so that the keys in countedNamespaces are written and deleted while the fault
-// lasts.
+// besideCountedWrites wraps a fault with load for the test of the namespaces' usage counters. While the fault lasts,
+// a client writes and deletes keys in countedNamespaces.
 func besideCountedWrites(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		writing, stop := context.WithCancel(ctx)
@@ -73,7 +76,8 @@ func besideCountedWrites(do fault) fault {
 	}
 }
 
-// writeCounted writes a string or a list to a random key in countedNamespaces, or deletes keys there.
+// writeCounted makes one random write, to test the namespaces' counters of keys and bytes. It writes a string or a
+// list in one of countedNamespaces, or deletes keys there.
 func (c *cluster) writeCounted(ctx context.Context, r *rand.Rand) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -137,8 +141,8 @@ func (c *cluster) checkCounters(ctx context.Context, r *rand.Rand) error {
 	return nil
 }
 
-// scanNamespace counts the keys and bytes of a namespace. It can size only strings and the lists that
-// writeCounted writes, and sets Unsized for any other key.
+// scanNamespace counts the keys and bytes of a namespace. It can compute the size only of strings, and of the lists
+// that writeCounted writes. If it finds any other key, it sets Unsized in the result.
 func (c *cluster) scanNamespace(ctx context.Context, n keyspace.Namespace) (*verdict.NamespaceScan, error) {
 	scan := &verdict.NamespaceScan{Namespace: n}
 	for record, err := range c.kv.Scan(ctx, client.Range{Prefix: n.Prefix(), WithTypes: true}) {

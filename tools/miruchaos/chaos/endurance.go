@@ -19,10 +19,11 @@ import (
 
 // endurance is one run of the endurance test.
 //
-// It fills three stores, and takes them through phases under a paced load (endurance_phases.go). The main load comes
-// from miruload, which checks every read against its ledger of writes. Queues and expiring keys add to that load.
-// After the last phase, every value of every replica is checked against the ledger. Then the cluster is deleted, and
-// its continuous backup is restored and checked likewise.
+// It fills three stores with data. It then runs phases such as a split and a restart, under a load of fixed rate
+// (endurance_phases.go). The main load comes from miruload, which records its writes and checks every read against
+// them. Queues and expiring keys add to that load. After the last phase, every value of every replica is checked
+// against the recorded writes. Then the cluster is deleted, and its continuous backup is restored and checked in the
+// same way.
 //
 // A run is expensive, so it goes on after a failure as far as it can, and always writes its report. One goroutine
 // owns this state. The monitor and the report's progress lines are safe for concurrent use.
@@ -37,7 +38,8 @@ type endurance struct {
 	logRoot   string // the directory of the Raft logs, on a tmpfs
 	backupDir string
 	backup    *process // the process of `miructl backup follow`; nil until it is started
-	markers   int      // the number of the last marker that writeMarkers wrote
+	// markers is a counter for naming marker keys, which the test writes to see whether replicas have caught up.
+	markers int
 
 	kv        target.KV
 	load      *load.Load
@@ -47,8 +49,8 @@ type endurance struct {
 	queues    *pacedQueues
 }
 
-// RunEndurance returns Found for wrong data, an unfinished repair or steady growth, and another error if the
-// test could not run.
+// RunEndurance runs a long test on stores that hold a lot of data. It returns an error of type Found for wrong data,
+// a repair that does not finish, or a resource leak. Any other error means that the test could not run.
 func RunEndurance(ctx context.Context, c EnduranceConfig) error {
 	disk, err := diskspace.Of(os.TempDir())
 	if err != nil {
@@ -78,7 +80,7 @@ func newEndurance(c EnduranceConfig, scale enduranceScale) *endurance {
 	}
 }
 
-// open starts the cluster and connects the loads. The caller must call close, also after an error.
+// open starts the cluster, and connects the workloads' clients to it. The caller must call close even if open fails.
 func (e *endurance) open(ctx context.Context, c EnduranceConfig) (err error) {
 	if e.backupDir, err = os.MkdirTemp("", "miruchaos-backup-"); err != nil {
 		return err
@@ -195,10 +197,12 @@ func (e *endurance) step(ctx context.Context, name string, do func(context.Conte
 	return in(fmt.Sprintf("the step %q", name), err)
 }
 
-// pollPause is the pause between two polls. It keeps a wait of minutes from taking CPU time from the cluster.
+// pollPause is the pause between two checks of an awaited condition. Without it, polling for minutes would take CPU
+// time away from the cluster.
 const pollPause = 250 * time.Millisecond
 
-// expect waits for a condition that the cluster guarantees. The timeout grows with the size of the data.
+// expect calls the given check repeatedly, until the check returns nil. A timeout counts as a violated guarantee, and
+// the string argument then begins the error's message. The timeout grows with the size of the data.
 func (e *endurance) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	defer e.report.setStatus("")
 	err := launch.Await(ctx, e.stepTimeout, func(ctx context.Context) error {

@@ -14,14 +14,15 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// startBackup starts the continuous backup, and waits for its base backup. The same backup process must last for the
-// whole run.
+// startBackup starts the continuous backup, and waits for its initial full backup. The same backup process must last
+// for the whole run.
 func (e *endurance) startBackup(ctx context.Context) error {
 	c := e.cluster
 	e.backup = &process{name: "backup", home: e.backupDir, spec: proc.Spec{
 		Name: "backup", Path: "/usr/bin/env", Log: filepath.Join(c.dir, "backup.log"),
 		Args: []string{
-			"-i", "HOME=" + c.dir, "TMPDIR=" + c.dir, // the user's profile and variables are for other clusters
+			// Hide the user's own miructl profile and environment variables, which may point to another cluster.
+			"-i", "HOME=" + c.dir, "TMPDIR=" + c.dir,
 			filepath.Join(c.config.BinDir, "miructl"), "backup", "follow", e.backupDir,
 			fmt.Sprint("--every=", e.scale.deltaEvery), "--endpoints=" + c.router.addr,
 		},
@@ -32,7 +33,7 @@ func (e *endurance) startBackup(ctx context.Context) error {
 	return e.awaitBackup(ctx)
 }
 
-// awaitBackup waits until the continuous backup covers the time of this call.
+// awaitBackup waits until the continuous backup contains all writes made before this call.
 func (e *endurance) awaitBackup(ctx context.Context) error {
 	nowMs := uint64(time.Now().Add(cutMargin).UnixMilli())
 	return e.expect(ctx, "the backup does not reach the present", func(ctx context.Context) error {
@@ -60,7 +61,8 @@ func (e *endurance) awaitBackup(ctx context.Context) error {
 	})
 }
 
-// replaceCluster waits for the last delta, deletes the cluster, and starts an empty one with one store.
+// replaceCluster waits until the continuous backup has all writes. It then deletes the cluster, and starts an empty
+// cluster of one store to restore into.
 func (e *endurance) replaceCluster(ctx context.Context) error {
 	if err := e.awaitBackup(ctx); err != nil {
 		return err

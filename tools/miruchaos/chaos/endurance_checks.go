@@ -15,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// maxLag is how soon every replica must have a write for the cluster to count as caught up.
+// maxLag is the longest replication lag at which the cluster counts as caught up. A new write must reach every
+// replica within this time.
 const maxLag = 10 * time.Second
 
 // awaitRepair waits until every shard has all its replicas, and each replica has caught up. It writes a marker key to
@@ -49,7 +50,8 @@ func (e *endurance) awaitRepair(ctx context.Context) error {
 	})
 }
 
-// stableRoutes returns an error while a shard lacks a replica or is being changed.
+// stableRoutes returns the routes of all shards. It fails if a shard lacks a replica, or has an operation such as a
+// move in progress.
 func (e *endurance) stableRoutes(ctx context.Context) ([]*pdpb.Route, error) {
 	operations, err := e.pd.Placement().ListOperators(ctx, 0)
 	if err != nil {
@@ -68,7 +70,8 @@ func (e *endurance) stableRoutes(ctx context.Context) ([]*pdpb.Route, error) {
 	}
 	routes, err := e.cluster.routes(ctx)
 	for _, route := range routes {
-		if len(route.Peers) != e.cluster.config.Stores { // a shard has as many replicas as the cluster had stores at first
+		// In this test, the replication factor equals the initial number of stores.
+		if len(route.Peers) != e.cluster.config.Stores {
 			return nil, fmt.Errorf("shard %d has %s", route.Shard, plural.Of(len(route.Peers), "replica"))
 		}
 	}
@@ -93,7 +96,8 @@ func (e *endurance) writeMarkers(ctx context.Context, routes []*pdpb.Route) (key
 	return keys, nil
 }
 
-// checkData checks the queues, and every value in every replica. The load must have ended.
+// checkData checks the workload's Redis queues, and every value in every replica. Call it only after the workload has
+// stopped.
 func (e *endurance) checkData(ctx context.Context) error {
 	var routes []*pdpb.Route
 	err := e.expect(ctx, "the replicas do not stay in place", func(ctx context.Context) error {
@@ -120,8 +124,8 @@ func (e *endurance) checkData(ctx context.Context) error {
 	return failures
 }
 
-// checkReplica checks every value of one replica. It compares a scan with the load's keys in order, so it
-// holds only one page in memory.
+// checkReplica checks that one replica has exactly the keys and values that the workload wrote to its shard. It walks
+// the scanned and the expected keys together in order, so it holds only one page of the scan in memory.
 func (e *endurance) checkReplica(ctx context.Context, route *pdpb.Route, store *process) error {
 	name := fmt.Sprintf("shard %d on %s", route.Shard, store.name)
 	e.report.setStatus("reading " + name)
@@ -151,7 +155,8 @@ func (e *endurance) checkReplica(ctx context.Context, route *pdpb.Route, store *
 	return errors.Join(err, stray, e.newWrongValues(name))
 }
 
-// newWrongValues returns Found if the ledger has seen wrong values since the last call.
+// newWrongValues returns an error of type Found if the workload has read a wrong value since newWrongValues was last
+// called. A value is wrong if it disagrees with the recorded writes.
 func (e *endurance) newWrongValues(where string) error {
 	v, known := e.load.Verdict(), e.wrong
 	if v.Wrong == known {

@@ -19,31 +19,36 @@ type EnduranceConfig struct {
 }
 
 const (
-	// Large values fill the stores in minutes. They also need few keys, which keeps the load's ledger of writes at
-	// about 50 MB.
+	// enduranceValueBytes is the size of each value. Large values fill the stores in minutes. They also keep the
+	// number of keys low, so that the test needs only about 50 MB to remember its writes.
 	enduranceValueBytes = 32 << 10
 	// endurancePutRate is the number of puts per second, which amounts to 1.25 MiB/s. Gets run at the same rate.
 	endurancePutRate = 40
-	// enduranceShards is so small that the one shard that the test splits holds half of the data.
+	// enduranceShards is the initial number of shards. One phase of the test splits a shard. The number is low so
+	// that this shard is large, with half of all data.
 	enduranceShards = 2
-	// enduranceDiskStop is the largest allowed value of the setting placement.disk-stop. The test uses it because all
-	// stores share one disk.
+	// enduranceDiskStop is the disk usage above which a store gets no new replicas (placement.disk-stop). The test
+	// sets the highest allowed value, because all stores share one disk and may nearly fill it.
 	enduranceDiskStop = 0.98
-	// slowCallTimeout bounds one call on a starved machine.
+	// slowCallTimeout is the timeout for one call. It is long enough for an overloaded machine.
 	slowCallTimeout = time.Minute
 )
 
 // enduranceScale holds the parameters that differ between the full and the short form of the endurance test.
 type enduranceScale struct {
 	keys uint64
-	// Only the test of blackouts sets the fields shards and loopBytes.
+	// These are the number of shards and the size of each ext4 disk image. Only RunBlackouts sets them.
 	shards    int
 	loopBytes uint64
-	// storeFlags must make the log in memory too small for the writes that a stopped store misses.
+	// storeFlags are the stores' command-line flags. One phase stops a store, to test how it catches up on entries
+	// that the others no longer have in memory. The flags must keep the in-memory Raft log small enough for that.
 	storeFlags []string
 
-	// total is how long the load runs in all phases together. The steady phase fills the remaining time. The field
-	// minSteady is the shortest duration of that phase.
+	// total is the duration of all phases of the test together. The other fields on this line are for single phases:
+	//   - quiet is the duration of the early phase without faults.
+	//   - absence is how long a store is kept down.
+	//   - minSteady is the minimum for the last phase, which looks for leaks and normally takes the rest of the
+	//     total.
 	total, quiet, absence, minSteady time.Duration
 	ttl, deltaEvery, sampleEvery     time.Duration
 }
@@ -66,20 +71,25 @@ func (c EnduranceConfig) scale() enduranceScale {
 // dataBytes is the size of one copy of all values.
 func (s enduranceScale) dataBytes() uint64 { return s.keys * enduranceValueBytes }
 
-// stepTimeout bounds a step that may copy all data. It allows 4 MiB/s: on two cores with a load
-// average of 25, a base backup reached 5 MiB/s.
+// stepTimeout returns the timeout for a step of the test that may copy all data. It assumes at least 4 MiB/s. For
+// comparison, a full backup reached 5 MiB/s on two cores with a load average of 25.
 func (s enduranceScale) stepTimeout() time.Duration {
 	return 3*time.Minute + time.Duration(s.dataBytes()/(4<<20))*time.Second
 }
 
-// peakCopies counts the copies of the data on disk during the split: the replicas with a quarter more for
-// compactions, the children of one shard, and the base backup. The moves need less. So does the restore,
-// which begins after the cluster is deleted.
+// peakCopies is the test's peak disk use, as a multiple of the data's size. The peak comes while a shard splits, and
+// is the sum of:
+//   - the replicas, with 25% extra for compactions
+//   - the new shards from the split
+//   - the full backup
+//
+// Moving replicas needs less space. So does the restore, which begins after the cluster is deleted.
 const peakCopies = replicas*1.25 + replicas*1.0/enduranceShards + 1
 
 // fit reduces the number of keys if the disk is too small for them.
 func (s *enduranceScale) fit(disk diskspace.Space, out io.Writer) error {
-	// the split happens in the first half of the run
+	// Estimate the size of the deltas (incremental backups) at the peak of disk use. The peak comes with the shard
+	// split, in the first half of the run, so count only half of the run's writes.
 	deltas := s.total.Seconds() / 2 * endurancePutRate * enduranceValueBytes
 	fixed := deltas + (1-enduranceDiskStop)*float64(disk.CapacityBytes)
 	needed := uint64(fixed + peakCopies*float64(s.dataBytes()))

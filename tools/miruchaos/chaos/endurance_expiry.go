@@ -22,7 +22,7 @@ type expiringKeys struct {
 	ttl time.Duration
 
 	written, expired int
-	pending          []verdict.Lifetime // the keys that are still tracked, oldest first
+	pending          []verdict.Lifetime // the keys whose expiry has yet to be checked, oldest first
 	violation        error              // the first violation found
 }
 
@@ -48,7 +48,8 @@ func (k *expiringKeys) write(ctx context.Context) {
 	k.pending = append(k.pending, life)
 }
 
-// read checks whether a key exists. It accepts a result that was right at the start or at the end of the call.
+// read gets a key, and records a violation if the key has expired too early or too late. The key may expire during
+// the call, so the result only has to be correct for either the call's start or its end.
 func (k *expiringKeys) read(ctx context.Context, life verdict.Lifetime) (answered bool) {
 	began := time.Now()
 	_, found, err := k.kv.Get(ctx, []byte(life.Name))

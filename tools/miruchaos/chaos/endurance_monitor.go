@@ -21,7 +21,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// resource is what one chart shows.
+// resource names something whose use the test samples, such as memory or open files. The report has one chart for
+// each.
 type resource struct{ title, unit string }
 
 var (
@@ -38,14 +39,15 @@ var (
 
 const mib = 1 << 20
 
-// growthLimits says how much each resource may grow. It omits the resources that may grow for longer than a run
-// without a leak: caches, the number of table files, and the backup.
+// growthLimits says how much each resource may grow before that counts as a leak. There is no limit for caches, the
+// number of SST files and the backup, because these can keep growing for a whole run without any leak.
 func growthLimits(dataBytes uint64) map[resource]verdict.Growth {
-	// Overwritten values stay until a compaction, and each of four stores has a write-ahead log.
+	// Allow 40% extra for overwritten values that await compaction, and 512 MiB of write-ahead log for each of the
+	// four stores.
 	diskMiB := 1.4*replicas*float64(dataBytes)/mib + 4*512
 	return map[resource]verdict.Growth{
 		uncachedMemory: {Noise: 32},
-		nonTableFiles:  {Noise: 4, Budget: 128}, // a new store reaches about 100
+		nonTableFiles:  {Noise: 4, Budget: 128}, // A new store normally grows to about 100 open files besides its SST files.
 		goroutines:     {Noise: 16},
 		storesDiskUse:  {Noise: 32, Budget: diskMiB},
 	}
@@ -56,8 +58,10 @@ type monitor struct {
 	began  time.Time
 	rounds atomic.Int64 // how often all processes have been sampled
 
-	mu        sync.Mutex
-	processes []process // copies, because the run changes the originals
+	mu sync.Mutex
+	// processes lists the processes to sample. Each element is a copy, because the test changes its own process
+	// values concurrently.
+	processes []process
 	samples   map[resource]*result.Chart
 	diskBytes uint64 // the disk use of all processes at the last sample
 }
@@ -135,7 +139,8 @@ func (m *monitor) sampleProcess(ctx context.Context, p *process) {
 	}
 }
 
-// cacheBytes sums a store's caches and memtables from its metrics. It fails for the metrics of another daemon.
+// cacheBytes returns the total size of a store's caches and memtables, from its metrics page. It fails if the page is
+// not from a store.
 func cacheBytes(page scrape.Page) (float64, error) {
 	blocks, blocksErr := page.Count("miruvor_rocksdb_block_cache_bytes")
 	memtables, memtablesErr := page.Count("miruvor_rocksdb_memtable_bytes")
@@ -143,8 +148,9 @@ func cacheBytes(page scrape.Page) (float64, error) {
 	return blocks + memtables + hot, errors.Join(blocksErr, memtablesErr, hotErr)
 }
 
-// countFiles counts the open files of a process. A deleted table file does not count as a table, so that
-// keeping such files open shows as a leak.
+// countFiles returns how many files a process has open, and how many of them are SST files. The check for leaked
+// files looks at the difference of the two. A deleted file does not count as an SST file, so that check notices if a
+// store keeps it open.
 func countFiles(pid int) (files, tables int) {
 	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
 	for _, link := range links {
@@ -155,7 +161,7 @@ func countFiles(pid int) (files, tables int) {
 	return len(links), tables
 }
 
-// diskBytes sums the files below a directory, and skips those that vanish meanwhile.
+// diskBytes returns the total size of the files below a directory. It skips files that are deleted meanwhile.
 func diskBytes(dir string) (sum uint64) {
 	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
 		if err == nil {
@@ -178,7 +184,8 @@ func (m *monitor) summary() string {
 	return humanize.Bytes(m.diskBytes) + " on disk"
 }
 
-// checkGrowth looks for leaks in the samples taken after the given time. No process may have started after that time.
+// checkGrowth looks for leaks in the samples taken after the given time. It assumes that no process has started or
+// restarted since then.
 func (m *monitor) checkGrowth(since time.Time, dataBytes uint64) (failures error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

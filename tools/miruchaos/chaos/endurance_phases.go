@@ -17,22 +17,22 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Each of the initial stores gets only one fault. A second repair of the same store could overwrite, and so hide,
-// damage from the first.
+// These are the indexes of the stores that the test restarts, replaces, and keeps down for a while. Each store gets
+// only one fault, because a second repair could overwrite, and so hide, wrong data from the first.
 const (
 	restartedStore = iota
 	replacedStore
 	absentStore
 )
 
-// The report refers to these phases.
+// These phases have named constants, because the report looks up their results by name.
 const (
 	quietPhase   = "quiet"
 	absencePhase = "a store is away"
 )
 
-// runPhases runs the phases in order, and stops at the first that does not finish. The split needs the most disk
-// space, so it runs early, while the backup's deltas are still small.
+// runPhases runs the test's phases in order, and stops at the first that fails to finish. The shard split needs the
+// most disk space, so it runs early, before incremental backups have piled up.
 func (e *endurance) runPhases(ctx context.Context) (failures error) {
 	e.loadBegan = time.Now()
 	expiring := &expiringKeys{kv: e.cluster.kv, ttl: e.scale.ttl}
@@ -71,8 +71,8 @@ func (e *endurance) runPhases(ctx context.Context) (failures error) {
 	return failures
 }
 
-// loadTail is how long the load goes on after a phase, so that calls delayed by the phase's last step count
-// for that phase.
+// loadTail is how long the load keeps running after a phase of the test has ended. Requests that the phase has slowed
+// down can finish in this time, so their latency is included in its results.
 const loadTail = time.Second
 
 func (e *endurance) stepUnderLoad(ctx context.Context, name string, do func(context.Context) error) error {
@@ -139,7 +139,8 @@ func (e *endurance) restartStore(ctx context.Context) error {
 	return e.awaitRepair(ctx)
 }
 
-// stopStore begins a slow reboot, in which the store loses its log in memory.
+// stopStore simulates the start of a slow reboot. It stops a store, deletes its in-memory Raft log, and leaves it
+// down for e.scale.absence.
 func (e *endurance) stopStore(ctx context.Context) error {
 	p := e.cluster.stores[absentStore]
 	if killed := proc.Stop(ctx, slowCallTimeout, p.child.Running()); len(killed) > 0 {
@@ -242,7 +243,8 @@ func shareOf(store uint64, routes []*pdpb.Route) (share float64) {
 	return share
 }
 
-// minSteadySamples is the fewest samples that the steady phase must collect. A busy machine makes the phase longer.
+// minSteadySamples is how many samples of resource use the last phase needs to look for leaks. If a busy machine
+// delays the sampling, the phase is extended.
 const minSteadySamples = 16
 
 func (e *endurance) holdSteady(ctx context.Context) error {

@@ -12,24 +12,25 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// queuesEvery is the pause between two steps of the queue load. It also bounds the checkers' memory, to 18,000
-// elements an hour.
+// queuesEvery is the pause between two steps of the queue workload. The test remembers every element in order to
+// check it, so this pause also limits the growth of its memory, to 18,000 elements an hour.
 const queuesEvery = 200 * time.Millisecond
 
-// pacedQueues passes elements through one queue of each kind in turn. Each queue keeps a backlog too large for one
-// record, so that repairs and the backup must copy collections that are stored as trees.
+// pacedQueues is the endurance test's queue workload. It pushes to and pops from each kind of Redis queue in turn.
+// Each queue is kept so large that it needs several records in the store. This tests that repairs and backups copy
+// such collections correctly.
 type pacedQueues struct {
 	router    protocols.Redis
 	queues    []*pacedQueue
 	steps     int
 	elements  int64
-	malformed error // the first reply that no fault explains
+	malformed error // the first reply that a correct cluster could not give, even during a fault
 }
 
 type pacedQueue struct {
 	queue
 	consumer protocols.Consumer
-	final    *protocols.Contents // the contents that the first check found; nil until then
+	final    *protocols.Contents // the queue's contents after the workload has ended; nil until they are checked
 }
 
 func newPacedQueues(addr string) *pacedQueues {
@@ -64,7 +65,7 @@ func (p *pacedQueues) step(ctx context.Context) {
 	}
 }
 
-// push adds one element to a queue, or as many as it takes to fill its backlog.
+// push adds enough elements to bring a queue's length up to burstElements, and always at least one.
 func (p *pacedQueues) push(ctx context.Context, q *pacedQueue) error {
 	var elements []protocols.Element
 	var texts []string
@@ -106,10 +107,11 @@ func (p *pacedQueues) close() {
 	for _, q := range p.queues {
 		q.consumer.Close()
 	}
-	_ = p.router.Close() // the calls have reported every failure
+	_ = p.router.Close() // Ignore the error, because the test checks only requests.
 }
 
-// check reads the queues at a router after the last step. Violations are fatal errors.
+// check reads all queues through the given router, after the workload has ended. It marks wrong contents with
+// launch.Fatal, so that the caller retries only failed reads.
 func (p *pacedQueues) check(ctx context.Context, addr string) error {
 	if p.malformed != nil {
 		return launch.Fatal(p.malformed)
@@ -130,8 +132,8 @@ func (p *pacedQueues) check(ctx context.Context, addr string) error {
 	return nil
 }
 
-// check verifies the contents of a queue. The first time, it compares them with the recorded pushes and takes.
-// Later contents must equal the first.
+// check verifies the contents of a queue. The first call compares them with the recorded pushes and pops. Later
+// calls, such as after a restore, must see the same contents as the first.
 func (q *pacedQueue) check(c protocols.Contents) error {
 	slices.Sort(c.Held)
 	if q.final == nil {

@@ -18,15 +18,16 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// enduranceReport prints each result when it is known, and writes all of them at the end.
+// enduranceReport collects the results of the endurance test. It prints each result as soon as it is known, and saves
+// a complete report at the end.
 type enduranceReport struct {
 	dir      string
 	began    time.Time
 	steps    []enduranceStep
 	figures  [][]string
-	clusters int // the number of clusters whose logs have been saved
+	clusters int // counts the calls of saveLogs, to give each cluster's log files distinct names
 
-	mu              sync.Mutex // guards the fields below, which the progress lines use
+	mu              sync.Mutex // guards the fields below, which are used to print the test's progress
 	out             io.Writer
 	current, status string
 }
@@ -44,7 +45,7 @@ func (r *enduranceReport) printf(format string, args ...any) {
 	fmt.Fprintf(r.out, "%8v  %s\n", time.Since(r.began).Round(time.Second), fmt.Sprintf(format, args...))
 }
 
-// setStatus says in the next progress lines what the step is waiting for.
+// setStatus sets the text in the progress output that says what the test is waiting for.
 func (r *enduranceReport) setStatus(status string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,7 +77,7 @@ func (r *enduranceReport) end(err error) {
 	r.printf("%s: done in %.1f s", s.name, s.took.Seconds())
 }
 
-// addLoad attaches the result of a load to the latest step.
+// addLoad records the latencies and errors that clients saw during the latest step of the test, and prints a summary.
 func (r *enduranceReport) addLoad(run *result.Run) {
 	s := &r.steps[len(r.steps)-1]
 	s.load = run
@@ -103,7 +104,7 @@ func (r *enduranceReport) figure(name string, value any) {
 
 func (r *enduranceReport) saveLogs(clusterDir string) {
 	r.clusters++
-	logs, _ := filepath.Glob(filepath.Join(clusterDir, "*.log")) // the pattern is valid
+	logs, _ := filepath.Glob(filepath.Join(clusterDir, "*.log")) // Glob fails only for a malformed pattern.
 	for _, log := range logs {
 		text, err := os.ReadFile(log)
 		if err == nil {

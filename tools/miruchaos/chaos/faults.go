@@ -18,20 +18,22 @@ import (
 // A fault injects a failure, repairs it and returns a description.
 type fault func(ctx context.Context, c *cluster, r *rand.Rand) (said string, err error)
 
-// class says what a fault needs.
+// class groups faults by the test setup that they need, such as FUSE disks or firewalls.
 type class int
 
 const (
-	ofProcesses class = iota // needs nothing, and runs by default
-	ofTime                   // runs only if it is named, because it takes longer
-	// ofLinks needs a firewall proxy in front of each store. Peers then cannot see that a dead store refuses
-	// connections.
+	ofProcesses class = iota // faults that need no special setup, and run by default
+	ofTime                   // slow faults, which run only if --faults lists them
+	// ofLinks faults break network links, and need a firewall proxy in front of each store. As a side effect,
+	// connections to a dead store are no longer refused, because its proxy still accepts them.
 	ofLinks
-	ofSpace // needs FUSE
-	ofPower // needs FUSE, and settings or enough stores to survive a power cut
-	ofLoss  // needs FUSE, and the bank or backup workload, because it may lose acknowledged writes
-	// ofClocks needs a special build of the store. It also needs the bank or queue workload, because the mutex in the
-	// default workload relies on correct clocks.
+	ofSpace // ofSpace faults fill a store's disk, and need FUSE
+	// ofPower faults cut the power, and must lose no acknowledged write. They need FUSE, and either three stores or
+	// settings that sync every write.
+	ofPower
+	ofLoss // ofLoss faults need FUSE. They may lose acknowledged writes, which only the bank and backup workloads tolerate.
+	// ofClocks faults skew the clocks, which needs a special build of the store. They cannot run with the default
+	// workload, because its mutex relies on correct clocks.
 	ofClocks
 )
 
@@ -85,7 +87,8 @@ func faultsUpTo(last class) []string {
 	return names
 }
 
-// faultNamed returns the fault with a name that Config.Validate has accepted.
+// faultNamed returns the fault with the given name. It panics for an unknown name, so Config.Validate must have
+// checked the name.
 func faultNamed(name string) namedFault {
 	return faults[slices.IndexFunc(faults, func(f namedFault) bool { return f.name == name })]
 }
@@ -99,8 +102,8 @@ func kill(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return "killed " + names(victims), startLater(r, victims)
 }
 
-// pause stops some processes for a while without their knowledge, as a busy or
-// migrating machine does: a leader that wakes up may have been deposed.
+// pause freezes some processes with SIGSTOP for a while, as an overloaded or migrating machine would. A frozen leader
+// may wake up without knowing that it has been replaced.
 func pause(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victims := some(r, c.all())
 	err := signalAll(syscall.SIGSTOP, victims)
@@ -108,9 +111,9 @@ func pause(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return fmt.Sprintf("stopped %s for %v", names(victims), length), errors.Join(err, signalAll(syscall.SIGCONT, victims))
 }
 
-// alone kills all stores but one for longer than the callers' timeout. The remaining leaders step down with writes in
-// their logs. These writes must not be reported as refused, because they can take effect when the other stores
-// return.
+// The fault "alone" leaves only one store running until the clients' calls have timed out. The leaders on that store
+// step down with uncommitted writes in their logs. These writes must not be reported as refused, because they can
+// take effect when the other stores return.
 func alone(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	lonely, others := oneOf(r, c.stores)
 	if err := killAll(others); err != nil {
@@ -147,7 +150,7 @@ func startAll(processes []*process) error {
 // sleepRandom sleeps for a random time.
 func sleepRandom(r *rand.Rand, leastMs, moreMs int) time.Duration {
 	length := time.Duration(leastMs+r.IntN(moreMs)) * time.Millisecond
-	time.Sleep(length) // the pause itself is the purpose
+	time.Sleep(length) // a deliberate delay, not a wait for a condition
 	return length
 }
 
@@ -200,7 +203,9 @@ func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		_, err := pd.Placement().ChangeShard(ctx, &pdpb.ChangeShardRequest{
 			Shard: routes[r.IntN(len(routes))].Shard, Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER,
 		})
-		if err == nil { // an error means that the shard is already moving, or has no eligible target
+		// Count only the accepted transfers. Errors are expected, because a shard may already be moving or have no
+		// eligible target.
+		if err == nil {
 			handed++
 		}
 		sleepRandom(r, 5, 30)
@@ -208,9 +213,9 @@ func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return fmt.Sprintf("had %s hand over", plural.Of(handed, "leader")), nil
 }
 
-// lastWord kills all stores but one. It kills the last store later, and restarts it after the others have resumed
-// without it. Writes that only the last store had must not have been acknowledged. Pausing the other stores would not
-// work, because the kernel would buffer the messages to them.
+// lastWord checks that a store acknowledges no write without a majority. It kills all stores but one, and a little
+// later that one too. It then restarts the others first, so that they continue without the writes that only the last
+// store had. Merely pausing the others would not work: the kernel would buffer those writes and deliver them later.
 func lastWord(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	lonely, others := oneOf(r, c.stores)
 	if err := killAll(others); err != nil {
@@ -239,8 +244,8 @@ func amnesia(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return fmt.Sprintf("deleted the log of %s while %s was down", forgetful.name, witness.name), errors.Join(err, witness.start())
 }
 
-// blackout lets all stores lose their logs at once. What they had applied is on
-// their disks.
+// blackout kills all stores at once, deletes their Raft logs, and restarts them. The writes that they had already
+// applied to their databases survive.
 func blackout(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := killAll(c.stores); err != nil {
 		return "", err

@@ -15,7 +15,7 @@ import (
 // replicas is the default of the setting placement.replicas, which the test does not change.
 const replicas = 3
 
-// issue identifies an entry of cluster health that blames a process or a link.
+// issue identifies an entry of "miructl cluster health" about a failed process or network link.
 type issue struct {
 	kind             string
 	store, fromStore uint64
@@ -68,8 +68,8 @@ func (c *cluster) expectIssueAbout(ctx context.Context, words string) error {
 	})
 }
 
-// awaitRecovery waits until every store is up, every shard is fully replicated, and health blames
-// no process or link.
+// awaitRecovery waits until every store is up, every shard is fully replicated, and cluster health reports no failed
+// process or network link.
 func (c *cluster) awaitRecovery(ctx context.Context) error {
 	return c.expectStatus(ctx, "the cluster has not recovered", func(s *pdpb.ClusterStatusResponse) error {
 		shards := max(c.config.Shards, int(s.ShardsTotal))
@@ -97,7 +97,8 @@ func (c *cluster) expectStatus(ctx context.Context, broken string, check func(*p
 	})
 }
 
-// expectStopRefused checks that ok-to-stop refuses to stop a store without which there is no majority.
+// expectStopRefused checks that the placement driver refuses permission to stop the given store. Call it when
+// stopping that store would leave a shard without a majority.
 func (c *cluster) expectStopRefused(ctx context.Context, store *process) error {
 	pd, err := c.placement()
 	if err != nil {

@@ -12,10 +12,11 @@ import (
 
 const (
 	holders = 3
-	// lockKey is the key of the mutex. It is the same in all rounds, so the mutex's fencing numbers must rise over
-	// the whole run.
+	// lockKey is the key of the workload's mutex. The same key is used during all faults, so the mutex's fencing
+	// numbers must keep rising throughout the test.
 	lockKey = "mutex"
-	// lockTTL is shorter than most faults. lockMargin can be small, because all processes share a clock.
+	// lockTTL is the TTL of the workload's mutex. It is shorter than most faults, so the lock can expire during a
+	// fault. lockMargin, the allowance for clock skew, can be small because all processes run on one machine.
 	lockTTL    = 1500 * time.Millisecond
 	lockMargin = 300 * time.Millisecond
 )
@@ -40,14 +41,14 @@ func (o *observers) hold(ctx context.Context, r *rand.Rand) error {
 		case <-ctx.Done():
 		}
 		releasing, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
-		_ = claim.Release(releasing) // if the release fails, the key expires
+		_ = claim.Release(releasing) // If the release fails, the mutex becomes free when its TTL ends.
 		cancel()
-		sleepRandom(r, 5, 20) // lets a waiter win
+		sleepRandom(r, 5, 20) // Pause, so that a waiting client gets the mutex next.
 	}
 }
 
-// checkHolders waits until the mutex's count of grants exceeds the given number. It fails if a grant has broken a
-// guarantee.
+// checkHolders waits until the workload's mutex has been acquired more than the given number of times, which shows
+// that it still works. It fails at once if an acquisition has violated the mutex's guarantees.
 func (o *observers) checkHolders(ctx context.Context, grants int) error {
 	lock := &o.cluster.lock
 	return o.expect(ctx, "the mutex is broken", func(context.Context) error {

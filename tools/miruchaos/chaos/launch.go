@@ -141,7 +141,8 @@ func (c *cluster) planStore() (*process, error) {
 func (c *cluster) process(name, binary, addr, metricsAddr string) *process {
 	home := filepath.Join(c.dir, strings.ReplaceAll(name, " ", "-"))
 	return &process{
-		// The process has to create, and persist, more than one level of directories.
+		// The data directory is two levels deep, to test that the process creates and syncs missing parent
+		// directories too.
 		name: name, addr: addr, metricsAddr: metricsAddr, home: home, dataDir: filepath.Join(home, "lib", "data"),
 		spec: proc.Spec{
 			Name: name, Path: filepath.Join(c.config.BinDir, binary), Log: home + ".log",
@@ -181,7 +182,9 @@ func (c *cluster) startProcesses(ctx context.Context) (err error) {
 		return err
 	}
 	if err := c.awaitRecovery(ctx); err != nil {
-		return errors.New(err.Error()) // a failed start is an error of the test, and not a violation (Found)
+		// Return a plain error with the same text. The original error has the type Found, which means that the
+		// cluster has violated a guarantee. A failed start only means that the test could not run.
+		return errors.New(err.Error())
 	}
 	if err := c.configure(ctx); err != nil {
 		return err
@@ -248,7 +251,7 @@ func (c *cluster) logged(words string) bool {
 	})
 }
 
-// stop ends all processes and removes what they leave.
+// stop kills all processes of the test cluster, and removes their disks and files.
 func (c *cluster) stop() {
 	if c.kv != nil {
 		_ = c.kv.Close()

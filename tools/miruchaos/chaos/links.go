@@ -13,8 +13,8 @@ import (
 )
 
 // cutStore keeps some or all other stores from reaching one store, while all stores still reach the placement driver.
-// Cluster health must name exactly the broken links. ok-to-stop must refuse any stop after which a shard would depend
-// on a broken link.
+// Cluster health must report exactly the broken links. The driver must not allow a store to stop if a shard's
+// majority would then depend on a broken link.
 func cutStore(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, others := oneOf(r, c.stores)
 	sources := some(r, slices.Clone(others))
@@ -35,10 +35,10 @@ func cutStore(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	}
 	for _, p := range others {
 		if len(c.stores) != replicas {
-			break // the stores need not share a shard
+			break // Skip the check below, which is valid only if every store has a replica of every shard.
 		}
 		if len(sources) == 1 && p == sources[0] {
-			continue // the two stores that would stay reach each other
+			continue // stopping p is safe, because the link between the other two stores works
 		}
 		if err := c.expectStopRefused(ctx, p); err != nil {
 			return said, err
@@ -49,8 +49,8 @@ func cutStore(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return said, err
 }
 
-// cutRouter keeps the router from reaching one store. Health must name the link, and the router
-// must serve every shard through the other stores.
+// cutRouter keeps the router from reaching one store. Cluster health must report the broken link, and the router must
+// still serve every shard through the other stores.
 func cutRouter(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, _ := oneOf(r, c.stores)
 	action := drawAction(r)

@@ -14,8 +14,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// forcedRecovery deletes the logs of all stores, and keeps one store down. The shards that this store led wait for it
-// until the test forces their recovery. The forced recovery loses the writes that only this store had applied.
+// forcedRecovery deletes the Raft logs of all stores, and restarts all stores but one. The shards that the missing
+// store led do not recover by themselves, so the test forces their recovery. This loses the writes that only the
+// missing store had applied.
 func forcedRecovery(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	before, err := c.shards(ctx)
 	if err != nil {
@@ -82,7 +83,8 @@ func shardAt(shards []*metapb.Shard, hash uint32) *metapb.Shard {
 	return nil
 }
 
-// hasNewLoss reports whether a recovery between two listings may have lost acknowledged writes.
+// hasNewLoss compares the shards' metadata from two points in time. It reports whether a recovery in between may have
+// lost acknowledged writes.
 func hasNewLoss(before, after []*metapb.Shard) bool {
 	return slices.ContainsFunc(after, func(s *metapb.Shard) bool {
 		return s.Formation.NewestLoss() > shardAt(before, s.Range.GetFirst()).GetFormation().NewestLoss()
@@ -95,7 +97,8 @@ func (c *Config) showsReboots() bool {
 	return c.Changes || c.Backups && slices.Contains(c.Faults, "power-failure")
 }
 
-// reboot gives the store's machine another boot ID.
+// reboot makes the store believe that its machine has rebooted, by changing the file from which it reads the
+// machine's boot ID.
 func (p *process) reboot(id uint64) error {
 	return os.WriteFile(p.bootFile(), fmt.Append(nil, id), 0o600)
 }

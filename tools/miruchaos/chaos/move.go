@@ -17,8 +17,8 @@ func move(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if len(c.stores) == 1 {
 		return "moved nothing, because there is one store", nil
 	}
-	// A store gets no new replica for a minute after frequent restarts, which earlier faults may have caused. Restart
-	// the placement driver, so that it forgets those restarts.
+	// Restart the placement driver, so that it forgets how often each store has restarted in earlier faults.
+	// Otherwise the move could be delayed: a store that restarts frequently gets no new replica for a minute.
 	if err := errors.Join(c.pd.kill(), c.pd.start()); err != nil {
 		return "", err
 	}

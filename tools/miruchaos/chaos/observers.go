@@ -10,21 +10,22 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// observers are the clients of a round that depend on watches: watchers of the callers' keys
-// (watchers.go), and holders of a mutex (holders.go).
+// observers tests the watch feature during one fault. It runs two kinds of clients. The first kind watches the keys
+// that the workload writes (watchers.go). The second kind competes for a distributed mutex, and uses watches to wait
+// for it (holders.go).
 type observers struct {
 	cluster  *cluster
-	prefix   string // the prefix of the keys that the round's workload writes
+	prefix   string // the prefix of the keys that the workload writes during this fault
 	before   histories
 	watchers []*watcher
 
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	failed  chan error // receives the error of the first watcher or holder that gave up
+	failed  chan error // receives the first error that made a watch client or mutex client give up
 }
 
-// startObservers starts the watchers and the holders of the mutex. It returns once the first watchers have received
-// the initial state, so that the fault hits established watches.
+// startObservers starts the clients that watch keys, and those that compete for a distributed mutex. It returns once
+// one watch per protocol has received the existing keys, so that the fault hits established watches.
 func startObservers(ctx context.Context, c *cluster, names []string, round int, r *rand.Rand) (*observers, error) {
 	c.round = round
 	o := &observers{cluster: c, prefix: fmt.Sprintf("round/%d/", round), failed: make(chan error, 1)}
@@ -44,7 +45,8 @@ func startObservers(ctx context.Context, c *cluster, names []string, round int, 
 	return o, nil
 }
 
-// start runs a client that must last until ctx ends.
+// start runs a test client on its own goroutine. If the client returns before ctx ends, that is reported as a
+// failure.
 func (o *observers) start(ctx context.Context, name string, run func() error) {
 	o.running.Go(func() {
 		if err := run(); ctx.Err() == nil {
@@ -61,8 +63,8 @@ func (o *observers) stop() {
 	o.running.Wait()
 }
 
-// check verifies what the watchers and the holders of the mutex have seen. Call it after the fault is repaired and
-// the callers have stopped.
+// check verifies that the watches and the distributed mutex have behaved correctly. Call it after the fault is
+// repaired and the workload has stopped writing.
 func (o *observers) check(ctx context.Context) error {
 	grants := o.cluster.lock.Grants()
 	if err := o.checkWatchers(ctx); err != nil {
@@ -71,7 +73,8 @@ func (o *observers) check(ctx context.Context) error {
 	return o.checkHolders(ctx, grants)
 }
 
-// expect is like cluster.expect, but fails at once if a watcher or a holder of the mutex has given up.
+// expect polls a check until it passes, and returns a violation after a timeout. It fails at once if a watch client
+// or mutex client has given up.
 func (o *observers) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	return o.cluster.expect(ctx, broken, func(ctx context.Context) error {
 		select {

@@ -26,7 +26,8 @@ type PairsConfig struct {
 	LogDir string // gets the logs of the cases that fail
 }
 
-// RunPairs gives each case of package pairs a cluster of real processes.
+// RunPairs tests faults two at a time. Package pairs defines the combinations, and each one runs on a new cluster of
+// real processes.
 func RunPairs(ctx context.Context, c PairsConfig) error {
 	err := c.Run(ctx, func(next pairs.Case) (pairs.Outcome, error) { return runPair(ctx, c, next) })
 	if errors.As(err, new(pairs.Violation)) {
@@ -61,13 +62,14 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 	return outcome, err
 }
 
-// pairSite implements pairs.Site.
+// pairSite provides real processes for one test of two combined faults. It implements pairs.Site.
 type pairSite struct {
 	binDir, logDir string
 	machines       []*pairMachine
 }
 
-// slowSnapshots is the lowest rate limit for snapshots that a store accepts, in bytes per second.
+// slowSnapshots is the value of --snapshot-bytes-per-second with which this test slows down snapshots. A store
+// accepts no lower value.
 const slowSnapshots = 1 << 20
 
 func (s *pairSite) BallastBytes() int { return 4 * slowSnapshots }
@@ -110,13 +112,14 @@ func (s *pairSite) newMachine(name, binary, addr, dataDir string) *pairMachine {
 
 func (s *pairSite) Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	cmd := exec.CommandContext(ctx, filepath.Join(s.binDir, "miructl"), args...)
-	cmd.Env = []string{"HOME=" + s.logDir} // the user's profile and variables are for other clusters
+	// Hide the user's own miructl profile and environment variables, which may point to another cluster.
+	cmd.Env = []string{"HOME=" + s.logDir}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, out
 	return cmd.Run()
 }
 
-// Search passes the content of each table file and write-ahead log to the callback. The writes of a dropped replica
-// are included until RocksDB deletes the log that holds them.
+// Search passes the content of each SST file and write-ahead log under a directory to the callback. The callback may
+// see data of a removed replica, because that data stays in a write-ahead log until RocksDB deletes the file.
 func (s *pairSite) Search(dir string, visit func([]byte)) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		if ext := filepath.Ext(path); err == nil && (ext == ".sst" || ext == ".log") {
@@ -128,7 +131,8 @@ func (s *pairSite) Search(dir string, visit func([]byte)) error {
 	})
 }
 
-// pairMachine implements pairs.Machine.
+// pairMachine lets a test of two combined faults control one real process and its data directory. It implements
+// pairs.Machine.
 type pairMachine struct{ process }
 
 func (m *pairMachine) Addr() string { return m.addr }
@@ -155,19 +159,21 @@ func (m *pairMachine) Terminate() { m.signalIfRunning(syscall.SIGTERM) }
 
 func (m *pairMachine) signalIfRunning(s syscall.Signal) { _ = m.signal(s) }
 
-// Reboot loses only the Raft log. The simulator and power.go lose unsynced data too.
+// Reboot simulates a reboot by deleting the Raft log, which by default is kept in memory. Unlike a real reboot, it
+// keeps unsynced data on disk. The loss of such data is tested in power.go and in the simulator.
 func (m *pairMachine) Reboot() error { return m.loseLog() }
 
 func (m *pairMachine) Snapshot(to string) error {
 	m.signalIfRunning(syscall.SIGSTOP)
 	defer m.signalIfRunning(syscall.SIGCONT)
-	// The first attempt can fail if the process was renaming a file when it got the signal.
+	// Copy the data directory, with retries. The first attempt can fail if the process was renaming a file when it
+	// got the signal.
 	return launch.Await(context.Background(), startTakes, func(context.Context) error {
 		return errors.Join(os.RemoveAll(to), os.CopyFS(to, os.DirFS(m.dataDir)))
 	})
 }
 
-// DamageCopies overwrites a few bytes in each table that is large enough to hold cold data.
+// DamageCopies corrupts the store's replicas on disk. It overwrites a few bytes in each SST file of at least 256 KiB.
 func (m *pairMachine) DamageCopies() error {
 	const coldTableBytes = slowSnapshots / 4
 	tables, err := filepath.Glob(filepath.Join(m.dataDir, "db", "*.sst"))

@@ -25,17 +25,19 @@ const (
 	readersPerSender  = 2
 )
 
-// pipelineRouterFlags give each router one of the two ways to keep the order of a pipeline.
+// pipelineRouterFlags has one flag for each of the two routers. Both flags make pipelined commands run in order: the
+// first explicitly, and the second by putting all keys into a namespace with one shard.
 var pipelineRouterFlags = []string{"--redis-pipelines=ordered", "--redis-namespace=" + pipelineNamespace}
 
-// pipelines is the workload for the order of Redis pipelines. Senders create keys in pipelines, while
-// other connections wait for a later key and then read the earlier ones.
+// pipelines is a workload for checking that pipelined Redis commands take effect in order. Each command of a pipeline
+// creates a key. Other connections wait until one of those keys appears, and then read the keys of the earlier
+// commands. If an earlier key is missing but appears later, the commands ran out of order.
 type pipelines struct {
 	cluster      *cluster
-	acknowledged []int // the number of acknowledged commands for each of pipelineRouterFlags
+	acknowledged []int // the number of acknowledged commands at each of the two routers
 }
 
-// runPipelines is Run with the pipelines as the workload.
+// runPipelines injects the faults while clients check that pipelined Redis commands take effect in order.
 func runPipelines(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if err := c.createNamespaces(ctx, keyspace.Namespace{Name: pipelineNamespace}); err != nil {
 		return fmt.Errorf("create a namespace: %w", err)
@@ -141,10 +143,11 @@ func (s *sender) send(ctx context.Context, r *rand.Rand) *verdict.Pipeline {
 	return p
 }
 
-// readBefore waits until the key of one command exists, and then immediately reads the keys of all earlier commands.
+// readBefore looks for pipelined commands that ran out of order. It waits until the key p.Keys[later] exists. It then
+// reads the keys of all earlier commands, and records in p those that are missing.
 func (s *sender) readBefore(ctx context.Context, p *verdict.Pipeline, later int, answered *atomic.Bool) {
 	for pause := time.Duration(0); ; pause = min(2*pause+100*time.Microsecond, launch.PollInterval) {
-		if exists, _ := s.redis.Exists(ctx, p.Keys[later]); exists { // a failed read shows nothing
+		if exists, _ := s.redis.Exists(ctx, p.Keys[later]); exists { // after an error, just poll again
 			break
 		}
 		if answered.Load() {
@@ -163,7 +166,8 @@ func (s *sender) readBefore(ctx context.Context, p *verdict.Pipeline, later int,
 	reading.Wait()
 }
 
-// check reads every key once more, and counts the commands that were acknowledged.
+// check reads the keys of all sent pipelines at the end of a fault. It fails if a command ran out of order, or if an
+// acknowledged command is lost. It returns the number of acknowledged commands.
 func (s *sender) check(ctx context.Context, c *cluster) (acknowledged int, _ error) {
 	for _, p := range s.sent {
 		for nth, key := range p.Keys {

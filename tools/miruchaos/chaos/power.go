@@ -12,14 +12,14 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
-// powerCut cuts the power of as many machines as the settings promise to survive.
-// They lose everything unsynced.
+// powerCut cuts the power of as many machines as the cluster's durability settings can tolerate without losing an
+// acknowledged write. Those machines lose all unsynced data.
 func powerCut(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return c.cutPower(r, c.expendable(r), disk.LoseAll)
 }
 
-// tornWrites cuts the power of some machines, whose disks keep a random part of
-// what was unsynced. It may do so again while they start.
+// tornWrites cuts the power of some machines, whose disks keep a random part of their unsynced data. Half of the
+// time, it cuts the power again while the machines are restarting.
 func tornWrites(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victims := some(r, c.expendable(r))
 	said, err := c.cutPower(r, victims, disk.LoseSome)
@@ -31,16 +31,17 @@ func tornWrites(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return fmt.Sprintf("%s, and again after %v", said, length), err
 }
 
-// powerFailure cuts the power of all machines. With wal.sync=interval this loses the latest
-// writes, but no part of a transaction.
+// powerFailure cuts the power of all machines. With wal.sync=interval this loses the latest writes, but each
+// transaction must survive or be lost as a whole.
 func powerFailure(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	loss := disk.LoseAll
 	if r.IntN(3) == 0 {
 		loss = disk.LoseSome
 	}
-	// Some routers may survive, and so remember writes that the stores have lost.
+	// Pick a random number of routers to kill. The others keep running, to test routers that still remember writes
+	// which the stores have lost.
 	routers := c.routers[r.IntN(len(c.routers)+1):]
-	// SIGSTOP halts all stores at the same moment.
+	// Freeze the stores with SIGSTOP before their power is cut, so that they all stop working at the same moment.
 	if err := errors.Join(signalAll(syscall.SIGSTOP, c.stores), killAll(routers)); err != nil {
 		return "", err
 	}
@@ -48,8 +49,8 @@ func powerFailure(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return said + ", and killed " + plural.Of(len(routers), "router"), errors.Join(err, startAll(routers))
 }
 
-// expendable draws machines that may lose power together without a loss of
-// acknowledged writes.
+// expendable picks machines that can lose power together without losing acknowledged writes. Unless the settings make
+// every power cut safe, these are the placement driver and one random store.
 func (c *cluster) expendable(r *rand.Rand) []*process {
 	if c.config.survivesAnyPowerCut() {
 		return c.stateful()
@@ -74,9 +75,10 @@ func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		value := make([]byte, 512<<10) // 64 such values fill a memtable, which starts a new log
+		value := make([]byte, 512<<10) // 64 of these fill a memtable, and RocksDB then starts a new write-ahead log
 		for filling.Err() == nil {
-			_ = c.put(filling, key, value) // the wait below fails if too few puts succeed
+			// Ignore errors. If too few puts succeed, RocksDB starts no new log, and launch.Await below times out.
+			_ = c.put(filling, key, value)
 		}
 	}()
 	err = launch.Await(ctx, 3*mendTakes, func(context.Context) error {
@@ -91,7 +93,7 @@ func logGap(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	sleepRandom(r, 200, 100) // lets every shard write to the new log
+	sleepRandom(r, 200, 100) // lets every shard write to RocksDB's new write-ahead log
 	return c.cutPower(r, []*process{victim}, disk.LoseLogTail)
 }
 

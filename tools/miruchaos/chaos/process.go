@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// process is a member of the cluster and the machine that it stands for.
+// process is one process of the test cluster, together with its simulated machine, such as its disk and firewall.
 type process struct {
 	name        string
 	addr        string
@@ -23,22 +23,27 @@ type process struct {
 	child       *proc.Child // nil until the process is started
 
 	home    string     // the directory that stands for the machine's disk
-	disk    *disk.Disk // a FUSE disk, mounted on the home directory if a fault needs it
+	disk    *disk.Disk // a FUSE disk that is mounted at p.home; nil unless the test needs one
 	loop    *disk.Loop // an ext4 disk, mounted instead of the FUSE disk if the data is large
 	dataDir string
 
 	entry protocols.Addrs // the addresses for clients, if the process runs a router
 
 	// The following fields are set only for a store.
-	storeID      uint64
-	logDir       string             // the directory of the Raft log
-	firewallAddr string             // the address that the store advertises, if a fault breaks links
+	storeID uint64
+	logDir  string // the directory of the Raft log
+	// firewallAddr is the address of the proxy in front of the store. In a test with network faults, the store
+	// advertises this address instead of its own.
+	firewallAddr string
 	firewall     *firewall.Firewall // listens at firewallAddr
-	workers      *rand.Rand         // if set, draws --workers for each start
-	supervised   bool               // the process may exit, and a supervisor owns the field child
+	workers      *rand.Rand         // if set, picks a random --workers value for each start
+	// supervised is set while a supervisor restarts this process whenever it exits. An exit is then no error, and
+	// only the supervisor may use process.child.
+	supervised bool
 }
 
-// maxWorkers is the default number of workers for a store with 32 cores.
+// maxWorkers is the highest value of --workers that the test picks for a store. It equals a store's default on a
+// machine with 32 cores.
 const maxWorkers = 16
 
 func (p *process) flags(flags ...string) { p.spec.Args = append(p.spec.Args, flags...) }
@@ -80,7 +85,7 @@ func (p *process) powerOff() (err error) {
 	if p.child == nil {
 		return nil
 	}
-	_ = p.child.Signal(syscall.SIGKILL) // fails if the process has already exited
+	_ = p.child.Signal(syscall.SIGKILL) // Ignore the error, because the process may already have exited.
 	if p.disk != nil {
 		err = p.disk.PowerOff()
 	}
@@ -100,5 +105,5 @@ func (p *process) ended() string {
 	return fmt.Sprintf("%s ended by itself (%s); its last lines:\n%s", p.name, how, proc.Tail(p.spec.Log, 10))
 }
 
-// loseLog deletes a store's Raft log, as a reboot does.
+// loseLog deletes a store's Raft log. This imitates a reboot, because by default the log is kept in memory.
 func (p *process) loseLog() error { return os.RemoveAll(p.logDir) }

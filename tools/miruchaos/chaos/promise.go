@@ -20,11 +20,13 @@ const (
 	probePrefix  = "probe/"
 	probeEvery   = 300 * time.Millisecond
 	probeTimeout = 4 * time.Second
-	// transactionProbe is the name of the probe that locks keys.
+	// A probe is a request that the test repeats to check availability. transactionProbe is the name of the probe
+	// that runs a transaction over all shards. It is the only probe that locks keys.
 	transactionProbe = "transactions"
 )
 
-// probes are requests to all shards. No workload checks their keys.
+// probes are the requests that the test repeats to see whether all shards are available. Only their success matters:
+// no workload checks the keys that they write.
 var probes = map[string]func(context.Context, *client.Client, [][]byte) error{
 	"reads": func(ctx context.Context, kv *client.Client, keys [][]byte) (err error) {
 		for _, answer := range kv.BatchGet(ctx, keys) {
@@ -52,8 +54,9 @@ func puts(keys [][]byte) (ops []client.Op) {
 	return ops
 }
 
-// promise checks that the cluster serves requests whenever cluster health says "healthy". It runs beside every
-// workload and fault: it repeats the probes, polls the health, and lets verdict.Outage compare the two.
+// promise checks that the cluster serves requests whenever `cluster health` says "healthy". Throughout the test it
+// sends requests (probes) to all shards, and polls the health. A verdict.Outage detects when probes keep failing
+// although the cluster is reported as healthy.
 type promise struct {
 	kv      *client.Client
 	pd      *pdclient.Client
@@ -64,7 +67,7 @@ type promise struct {
 	routes  []*pdpb.Route
 	outages map[string]*verdict.Outage // keyed by the probe's name
 	broken  error
-	// transactionsPaused is set while pauseTransactions has stopped the probe of transactions.
+	// transactionsPaused is set while the availability check must send no transactions (see pauseTransactions).
 	transactionsPaused bool
 }
 
@@ -104,8 +107,9 @@ func (p *promise) stop() {
 	_ = p.pd.Close()
 }
 
-// pauseTransactions stops the probe of transactions until the returned function is called. While that probe runs,
-// some shard nearly always holds the commit record of an unfinished transaction.
+// pauseTransactions stops the transactions with which the test checks availability, until the returned function is
+// called. Use it before waiting for all transactions in the cluster to finish. Otherwise new ones would keep
+// arriving, and the wait might never end.
 func (p *promise) pauseTransactions() (resume func()) {
 	set := func(paused bool) {
 		p.mu.Lock()
@@ -116,8 +120,11 @@ func (p *promise) pauseTransactions() (resume func()) {
 	return func() { set(false) }
 }
 
-// isPaused reports whether a probe must skip its next attempt. A failing probe is not paused until it has succeeded,
-// because the pause would otherwise count as part of its outage.
+// isPaused reports whether the named probe must be skipped for now. A probe is a request that tests availability, and
+// pauseTransactions pauses the one that runs a transaction.
+//
+// If this probe is currently failing, its pause begins only after its next success. Without that success, the whole
+// pause would count as an outage.
 func (p *promise) isPaused(name string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -186,15 +193,17 @@ func isHealthy(s *pdpb.ClusterStatusResponse) bool {
 	return adminview.HealthOf(s).Health == adminview.Healthy
 }
 
-// violation returns Found if cluster health has said "healthy" during an outage.
+// violation returns an error of type Found if `cluster health` has wrongly said "healthy" while requests were
+// failing.
 func (p *promise) violation() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.broken
 }
 
-// servedSince returns a condition for cluster.expect, which holds once every probe has succeeded after the given
-// time. The condition returns a fatal error if a probe has kept failing for Config.HealthWithin.
+// servedSince returns a function that the caller polls to wait until the cluster serves requests. The poll returns
+// nil once a read, a write and a transaction have all succeeded after the given time. It returns a fatal error if one
+// of the three has kept failing for Config.HealthWithin.
 func (p *promise) servedSince(moment time.Time) func(context.Context) error {
 	return func(context.Context) (waiting error) {
 		p.mu.Lock()

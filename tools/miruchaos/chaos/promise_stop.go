@@ -11,15 +11,17 @@ import (
 )
 
 const (
-	// stopOdds says how often the test also stops a store during a repair: in one of this many repairs. The other
-	// repairs run undisturbed, to show that a repair finishes without a restart.
+	// stopOdds sets how often the test stops a store while the cluster repairs itself: on average in one of every
+	// stopOdds repairs. The other repairs run undisturbed, to show that a repair finishes without a restart.
 	stopOdds = 3
-	// These say for how long the test keeps asking ok-to-stop: during a repair, and while a fault lasts.
+	// askDuringRepair is how long the test keeps asking the placement driver for permission to stop a store, while
+	// the cluster repairs itself. askDuringFault is the same limit while a fault lasts.
 	askDuringRepair = 5 * time.Second
 	askDuringFault  = time.Second
 )
 
-// thenStop wraps a fault so that sometimes a store is stopped afterwards, as soon as ok-to-stop allows it.
+// thenStop returns a fault that first runs the given fault. Sometimes it then stops a random store, as soon as the
+// placement driver says that stopping is safe.
 func thenStop(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 		said, err := do(ctx, c, r)
@@ -32,18 +34,19 @@ func thenStop(do fault) fault {
 	}
 }
 
-// stopIfAllowed asks ok-to-stop whether a store may stop. If so, it keeps the store stopped until every probe
-// has succeeded without it, and adds that to the fault's description.
+// stopIfAllowed asks the placement driver whether a store can be stopped safely. If so, it stops the store, checks
+// that reads, writes and transactions still succeed, and restarts the store. It appends a note to "said", which is
+// the fault's description.
 //
-// No new fault may begin meanwhile, because ok-to-stop cannot foresee one.
+// The caller must not inject another fault meanwhile, because that could make the stop unsafe after all.
 func (c *cluster) stopIfAllowed(ctx context.Context, said *string, store *process, askFor time.Duration) error {
 	pd, err := c.placement()
 	if err != nil {
 		return err
 	}
 	defer pd.Close()
-	// The calls ignore Await's deadline. A call that was cut short could leave the store with a permission to stop
-	// that the test does not know of.
+	// Give GrantStop its own timeout instead of Await's deadline. If the call were canceled midway, the driver might
+	// grant the stop without the test learning of it.
 	refusal := launch.Await(ctx, askFor, func(context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, mendTakes)
 		defer cancel()

@@ -17,18 +17,18 @@ import (
 // queueNamespace is the name of the workload's namespace, which has one shard.
 const queueNamespace = "queues"
 
-// queues is the workload for collections.
+// queues is the workload that tests Redis collections.
 //
-// Each round has new queues of five kinds and a large hash, which workers use through both routers
-// (queues_workers.go). After the repair, the producers push once more, and the consumers that wait
-// without a timeout must empty the queues. Then each element must have come out once.
+// For each fault, it creates five kinds of queue and a large hash, which clients use through both routers
+// (queues_workers.go). After the fault is repaired, each producer makes a final push. The consumers that are blocked
+// without a timeout must then wake up and empty the queues. Each element must have been delivered once.
 type queues struct {
 	cluster *cluster
 	counts  map[string]verdict.QueueCounts // the counts for each kind of queue
-	reads   int                            // the number of reads of the large hashes
+	reads   int                            // how often clients have read the workload's large Redis hash, summed over all faults
 }
 
-// runQueues is Run with the queues as the workload.
+// runQueues injects the faults while clients use Redis queues and a large hash.
 func runQueues(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if c.config.InNamespace {
 		if err := c.createNamespaces(ctx, keyspace.Namespace{Name: queueNamespace}); err != nil {
@@ -76,7 +76,8 @@ func (q *queues) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (
 	return fmt.Sprintf("%s; %v; recovered after %v", said, q.add(workers), mended), nil
 }
 
-// add adds the counts of a round, and returns their sum.
+// add is called after the clients in g have run during one fault. It adds their counts of pushes, pops and reads to
+// the test's totals. It returns g's counts, summed over all queues.
 func (q *queues) add(g *workerGroup) (round verdict.QueueCounts) {
 	for _, each := range g.queues {
 		sum := q.counts[each.Name]
@@ -84,7 +85,7 @@ func (q *queues) add(g *workerGroup) (round verdict.QueueCounts) {
 		q.counts[each.Name] = sum
 		round.Add(each.verdict.Counts())
 	}
-	reads, _ := g.hashVerdict.Result() // the round has already checked the error
+	reads, _ := g.hashVerdict.Result() // Ignore the error, which g.violation has already checked.
 	q.reads += reads
 	return round
 }

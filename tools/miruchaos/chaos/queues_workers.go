@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// workerGroup runs the calls of one round of the queue workload. At each router, each queue has a producer, and one
-// consumer for each way of waiting (type habit). The large hash has a reader at each router, and one writer that uses
-// both routers.
+// workerGroup runs the clients of the queue workload during one fault. At each router, each queue has a producer and
+// one consumer for each way of waiting: forever, with a timeout, or until it disconnects. The workload's large hash
+// has a reader at each router, and one writer that uses both routers.
 type workerGroup struct {
 	cluster     *cluster
 	routers     []protocols.Redis
@@ -25,11 +25,12 @@ type workerGroup struct {
 	hash        protocols.Hash
 	hashVerdict verdict.Hash
 
-	elements atomic.Int64 // the number of the latest element
+	elements atomic.Int64 // gives each pushed element a unique number
 	found    atomic.Pointer[Found]
 	failure  atomic.Pointer[error] // the error of the latest failed call
-	// finishing is set once the fault is repaired, and asks the workers to stop. The field unfinished counts the
-	// workers that have not stopped yet.
+	// finishing is set once the fault is repaired, and asks the clients to stop. Only the consumers that block
+	// without a timeout keep running. "unfinished" is the number of clients that are still running, not counting any
+	// consumers.
 	finishing  atomic.Bool
 	unfinished atomic.Int64
 
@@ -46,20 +47,23 @@ type queue struct {
 type habit int
 
 const (
-	patient habit = iota // waits without a timeout, until the round ends
+	patient habit = iota // the consumer blocks without a timeout, until the test stops it
 	hasty                // waits with a short timeout, which often ends while a pop is in flight
-	leaving              // disconnects instead of timing out
+	leaving              // the consumer ends its wait by disconnecting
 )
 
 const (
-	// burstElements is more elements than fit into one record, so the queue is then stored as a tree.
+	// burstElements is the number of elements in a large push. They do not fit into one record, so the queue is then
+	// stored as a tree of records.
 	burstElements = 30
-	// mostPadding is the largest padding of an element. It exceeds the size from which a collection stores a value
-	// in a node of its own.
+	// mostPadding is the most filler bytes that are added to a queue element. It makes some elements so large that a
+	// collection stores each of them in a separate record.
 	mostPadding = 400
-	// shortWaitMs bounds the wait of the consumers that time out or disconnect.
+	// Some consumers wait only briefly for an element, and then time out or disconnect. shortWaitMs is their longest
+	// wait.
 	shortWaitMs = 60
-	// readsUntilTrusted is more reads of an unchanged key than a router needs to trust its cache (X29).
+	// readsUntilTrusted is how many times the test reads an unchanged key, so that a router begins to rely on its
+	// cached copy. A router needs fewer reads than this (X29).
 	readsUntilTrusted = 40
 )
 
@@ -93,7 +97,7 @@ func startWorkers(ctx context.Context, c *cluster, r *rand.Rand) (*workerGroup, 
 	return g, nil
 }
 
-// stopCalls waits for the calls in flight.
+// stopCalls tells the workers to stop, and waits for their calls in flight.
 func (g *workerGroup) stopCalls() {
 	g.cancel()
 	g.calling.Wait()
@@ -102,12 +106,13 @@ func (g *workerGroup) stopCalls() {
 func (g *workerGroup) stop() {
 	g.stopCalls()
 	for _, router := range g.routers {
-		_ = router.Close() // the calls have reported every failure
+		_ = router.Close() // Ignore the error, because the test checks only requests.
 	}
 }
 
-// repeat starts a worker that makes one call after another. The worker stops once a call that began after the fault's
-// repair has succeeded. The pause after a call grows with the call's duration, so that a slow machine is not flooded.
+// repeat starts a goroutine that calls the given function in a loop. The loop ends with the first successful call
+// that began after the fault was repaired. The pause between calls grows with their duration, so that a slow machine
+// is not overloaded.
 func (g *workerGroup) repeat(ctx context.Context, source *rand.Rand, call func(context.Context, *rand.Rand) error) {
 	r := rand.New(rand.NewPCG(source.Uint64(), 0))
 	g.unfinished.Add(1)
@@ -127,7 +132,8 @@ func (g *workerGroup) repeat(ctx context.Context, source *rand.Rand, call func(c
 	})
 }
 
-// note handles the error of a call.
+// note records a call's error, if any, and then pauses briefly. A reply that no correct cluster could give is
+// recorded as a violation.
 func (g *workerGroup) note(r *rand.Rand, err error) {
 	if err == nil {
 		return
@@ -139,7 +145,8 @@ func (g *workerGroup) note(r *rand.Rand, err error) {
 	sleepRandom(r, 20, 20) // avoids a busy loop while a router is down
 }
 
-// produce pushes one element, or now and then a burst unless the consumers lag.
+// produce pushes one element to a queue. Now and then it pushes burstElements at once instead, but only if the queue
+// is short.
 func (g *workerGroup) produce(ctx context.Context, r *rand.Rand, q *queue, router int) error {
 	count := 1
 	if r.IntN(12) == 0 && q.verdict.Backlog() < burstElements {
@@ -156,7 +163,8 @@ func (g *workerGroup) produce(ctx context.Context, r *rand.Rand, q *queue, route
 	return in("a push for "+q.Name, err)
 }
 
-// in adds the name of a call to its error.
+// The function "in" prefixes an error with the name of the failed call, such as BRPOP. It returns nil for a nil
+// error.
 func in(call string, err error) error {
 	if err == nil {
 		return nil
@@ -164,8 +172,10 @@ func in(call string, err error) error {
 	return fmt.Errorf("in %s: %w", call, err)
 }
 
-// startConsumer starts a worker that takes and finishes elements. Only consumers without a timeout go on after the
-// fault's repair. The other consumers would empty the queue, and so hide a blocked consumer that is never woken.
+// startConsumer starts a consumer that takes elements from a queue and acknowledges them.
+//
+// A "patient" consumer blocks without a timeout, and the test checks that it is woken. All other consumers stop once
+// the fault is repaired. If they kept running, they would empty the queue and hide a missed wake-up.
 func (g *workerGroup) startConsumer(ctx context.Context, source *rand.Rand, q *queue, router int, h habit) {
 	r, number := rand.New(rand.NewPCG(source.Uint64(), 0)), len(g.routers)*int(h)+router
 	c := &protocols.Consumer{
@@ -204,8 +214,8 @@ func (h habit) take(ctx context.Context, r *rand.Rand, c *protocols.Consumer) (p
 	}
 }
 
-// finishElement acknowledges a delivered element of a reliable queue. It skips some elements, which the queue must
-// then hold until the round ends.
+// finishElement acknowledges a delivered element, if the queue is of a kind that needs acknowledgements. It skips one
+// element in eight, to check that the queue keeps unacknowledged elements.
 func (g *workerGroup) finishElement(ctx context.Context, r *rand.Rand, q *queue, router int, d protocols.Delivery) {
 	if !q.Reliable || r.IntN(8) == 0 {
 		return
@@ -242,10 +252,12 @@ func (g *workerGroup) sampleHash(ctx context.Context, router protocols.Redis) er
 	return in("a read of the hash", g.hashVerdict.Read(protocols.SampledFields, func() ([]string, error) { return g.hash.Sample(ctx, router) }))
 }
 
-// outdateCache tests a router's cache. It reads the hash at one router until that router trusts its cache, writes the
-// hash through another router, and reads at the first router again. g.violation reports a stale read.
+// outdateCache checks that a router does not serve stale data from its cache. It reads the workload's Redis hash at
+// one router until that router trusts its cache. It then writes the hash through another router, and reads at the
+// first router again. If this read is stale, g.violation returns an error afterwards.
 //
-// Call it after stopCalls, because the workers change the hash too often for a router to trust its cache.
+// Call outdateCache after stopCalls. While the workers run, the hash changes too often for a router to trust its
+// cache.
 func (g *workerGroup) outdateCache(ctx context.Context, r *rand.Rand) error {
 	reader := r.IntN(len(g.routers))
 	writer := (reader + 1) % len(g.routers)
@@ -263,7 +275,8 @@ func (g *workerGroup) outdateCache(ctx context.Context, r *rand.Rand) error {
 	return nil
 }
 
-// violation returns the first violation that a call has shown, or nil.
+// violation returns an error if any client has seen the cluster behave incorrectly, for example by delivering an
+// element twice.
 func (g *workerGroup) violation() error {
 	if found := g.found.Load(); found != nil {
 		return *found
@@ -283,8 +296,8 @@ func (q *queue) found(err error) Found {
 	return Found{fmt.Sprintf("safety violation in the queue of %s: %v", q.Name, err)}
 }
 
-// finish lets the producers and the users of the hash make their last calls, and returns an error
-// until all have succeeded.
+// finish tells the workload's clients to stop after one more successful call. It does not wait, so the caller must
+// poll it. It returns nil once all clients other than the queue consumers have stopped.
 func (g *workerGroup) finish(context.Context) error {
 	g.finishing.Store(true)
 	if err := g.violation(); err != nil {
@@ -300,8 +313,8 @@ func (g *workerGroup) finish(context.Context) error {
 	return fmt.Errorf("%d workers have not succeeded", left)
 }
 
-// awaitDrained waits until the consumers have taken all elements. Each taken element extends the timeout,
-// which allows for a slow machine.
+// awaitDrained waits until the consumers have taken all elements. The timeout starts again whenever an element is
+// taken, so that a slow machine does not fail the test.
 func (g *workerGroup) awaitDrained(ctx context.Context) error {
 	for _, q := range g.queues {
 		for empty := false; !empty; {

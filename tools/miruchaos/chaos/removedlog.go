@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// logVanishes removes the log directory of a running store. The store must write its log again, so
-// that a start after a crash finds every file.
+// logVanishes deletes the Raft log directory of a running store. The store must notice that and rewrite the log. The
+// test then crashes and restarts the store, which must find no log file missing.
 func logVanishes(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, _ := oneOf(r, c.stores)
 	said := "removed the log directory under " + victim.name
@@ -68,7 +68,8 @@ func (p *process) logFromNow() func() string {
 	}
 }
 
-// awaitLines waits until a log contains the words a number of times.
+// awaitLines waits until the given text appears at least "want" times in a store's log. The callback returns the
+// log's current contents.
 func awaitLines(ctx context.Context, logged func() string, words string, want int) error {
 	return launch.Await(ctx, mendTakes, func(context.Context) error {
 		if got := strings.Count(logged(), words); got < want {

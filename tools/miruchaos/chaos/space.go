@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// diskFills fills a store's disk in two steps. After the first step, cluster health must name the directory. After
-// the second, the store must exit and say why, before any write to the disk fails.
+// diskFills fills a store's disk in two steps. After the first step, `cluster health` must warn about the store's
+// data directory. After the second, the store must exit with "disk is full", before any write to the disk fails.
 func diskFills(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, _ := oneOf(r, c.stores)
 	said := "filled the disk of " + victim.name + " step by step"
@@ -28,8 +28,8 @@ func diskFills(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return said, err
 }
 
-// diskFull fails a store's writes without a warning. The store may end in any way,
-// and must start again with all its data when there is room.
+// diskFull fills a store's disk in one step, so that its writes suddenly fail. The store may exit with any error, but
+// must start again with all its data once space is free.
 func diskFull(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victim, _ := oneOf(r, c.stores)
 	_, err := fillUntilExit(ctx, victim, 0)

@@ -20,7 +20,8 @@ const (
 	mostShards = 64
 	// splitsPerRound bounds the splits that begin during one fault.
 	splitsPerRound = 3
-	// cancelEvery says how often a split is cancelled at a random moment: one in this many splits is.
+	// cancelEvery sets how often the test cancels a split: on average one of every cancelEvery splits, at a random
+	// moment.
 	cancelEvery = 5
 )
 
@@ -51,8 +52,8 @@ func split(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	})
 }
 
-// beginSplit asks for the split of a shard with the widest range, which has most of the callers'
-// keys. It returns that shard, or zero if there are enough shards.
+// beginSplit asks the placement driver to split the shard with the widest hash range, which is likely to hold the
+// most keys of the workload. It returns that shard's ID, or zero if the cluster already has mostShards shards.
 func (c *cluster) beginSplit(ctx context.Context, pd *pdclient.Client, r *rand.Rand) (uint64, error) {
 	routes, err := c.routes(ctx)
 	if err != nil || len(routes) >= mostShards {
@@ -108,10 +109,10 @@ func (c *cluster) keepSplitting(ctx context.Context, pd *pdclient.Client, r *ran
 		}
 		begun++
 		if r.IntN(cancelEvery) == 0 {
-			// The cancellation fails if the split has already ended.
+			// Cancel the split. Ignore an error, because the split may already have ended.
 			_ = pd.Placement().CancelOperator(ctx, &pdpb.CancelOperatorRequest{Shard: parent})
 		}
-		// A timeout is no error here, because the fault may delay the split.
+		// Wait for the split to end. Ignore a timeout, because the fault may delay the split.
 		_ = launch.Await(ctx, 5*time.Second, func(ctx context.Context) error { return noSplitRuns(ctx, pd) })
 	}
 	return begun
@@ -130,8 +131,8 @@ func noSplitRuns(ctx context.Context, pd *pdclient.Client) error {
 	return nil
 }
 
-// reportSplits prints how many splits have finished during the faults. It fails if none has, because the run
-// has then not tested them.
+// reportSplits prints how many splits have finished during the faults. If the number is zero, it fails, because the
+// run was meant to test splits.
 func (c *cluster) reportSplits(ctx context.Context) error {
 	if !c.config.Splits {
 		return nil

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// restartEvery is how often the supervisor looks for an exit.
+// restartEvery is how often the supervisor checks whether the store has exited and must be restarted.
 const restartEvery = time.Second
 
-// supervisor restarts a store that exits, as systemd or Kubernetes does. It owns process.child until its method stop
-// is called.
+// supervisor restarts a store whenever it exits, as systemd or Kubernetes does. No other code may use the store's
+// process.child until supervisor.stop is called.
 type supervisor struct {
 	store    *process
 	restarts atomic.Int64
@@ -62,7 +62,8 @@ func (s *supervisor) whileDown(signal syscall.Signal, do func() error) error {
 	if s.err != nil {
 		return s.err
 	}
-	if s.store.child.Signal(signal) != nil { // the store has just exited by itself
+	// If the signal cannot be sent, the store has just exited by itself. Count that exit in s.restarts.
+	if s.store.child.Signal(signal) != nil {
 		s.restarts.Add(1)
 	}
 	select {

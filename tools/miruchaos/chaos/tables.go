@@ -14,23 +14,25 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// The ballast is incompressible data of one shard. It exceeds a table file (32
-// MiB), so that a compaction has to begin a new file within it.
+// The ballast is incompressible filler data that the test writes to one shard. It is larger than one SST file (32
+// MiB), so a compaction must divide it between several files.
 const (
 	ballastPrefix     = "{ballast}/"
 	ballastKeys       = 144
 	ballastValueBytes = 256 << 10
 
-	// damagedOffset is in the first block of a table, behind its first key.
+	// damagedOffset is the position of the byte that the test flips in an SST file. It lies in the first block, after
+	// the first key.
 	damagedOffset = 100
-	// tableMagic ends a complete table file.
+	// tableMagic is the magic number at the end of a complete SST file.
 	tableMagic = "\xf7\xcf\xf4\x85\xb7\x41\xe2\x88"
 )
 
 func ballastKey(i int) string { return fmt.Sprintf("%s%03d", ballastPrefix, i) }
 
-// damagedTable flips a byte in the first block of a RocksDB table file that is not the first file of its level. A
-// scan that crosses into that file must fail until the replica is rebuilt.
+// damagedTable checks that a scan does not silently miss keys when it moves from a good SST file to a corrupt one. It
+// flips a byte in the first block of a file that is not the first of its RocksDB level. A scan that reaches that file
+// must fail until the replica is rebuilt.
 func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := c.writeBallast(ctx); err != nil {
 		return "", err
@@ -41,8 +43,9 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 	}
 	victim := c.stores[store-1]
 	said := "damaged a table of " + victim.name + " at a border"
-	// Each restart flushes a table, and eight of them start a compaction. A compaction
-	// may also replace the damaged table, so there are several attempts.
+	// Repeat until the store has read a corrupted SST file. Many attempts are needed, because the file must come from
+	// a compaction. A compaction starts only after eight flushes, and each attempt causes one flush by restarting the
+	// store. A later compaction may also replace the corrupted file before a scan reads it.
 	for range 24 {
 		if err := errors.Join(c.put(ctx, ballastKey(0), nil), c.audit(ctx, ballastPrefix, c.ballast)); err != nil {
 			return said, err
@@ -57,7 +60,9 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 		if len(tables) == 0 {
 			continue
 		}
-		supervisor := supervise(ctx, victim) // the store exits if a compaction is the first to read the damage
+		// Restart the store automatically during the scan. The store exits if a compaction reads the corrupt block
+		// before the scan does.
+		supervisor := supervise(ctx, victim)
 		err = c.expect(ctx, "the replica is not rebuilt", func(ctx context.Context) error {
 			err := c.searchReplica(ctx, route, store, ballastPrefix, c.ballast)
 			if errors.Is(err, errIncomplete) {
@@ -75,9 +80,11 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 	return said, errors.New("no scan met a damaged table, so nothing is known")
 }
 
-// writeBallast writes the large values that fill several table files (the ballast), once in a run. After each value
-// it rewrites the ballast's lowest key, so that every flushed table file begins with that key. Only a compaction can
-// then make a file that begins within the ballast.
+// writeBallast writes enough filler data to span several SST files, unless it has already done so.
+//
+// The test later corrupts files that a compaction has written, and must recognize them. So writeBallast rewrites the
+// lowest filler key after each value. Every file from a memtable flush then begins with that key, and a file that
+// begins with another filler key must come from a compaction.
 func (c *cluster) writeBallast(ctx context.Context) error {
 	source := rand.NewChaCha8([32]byte{})
 	for len(c.ballast) < ballastKeys {
@@ -91,10 +98,11 @@ func (c *cluster) writeBallast(ctx context.Context) error {
 	return nil
 }
 
-// killAfterCompaction kills a store at a moment when it is writing no table file. It returns the store's table files
-// that begin in the middle of the ballast keys.
+// killAfterCompaction waits until a store has finished writing SST files, and kills the store. It returns the files
+// that are suitable for corrupting: those that begin in the middle of the ballast (the test's filler data). A scan of
+// the ballast must cross a file border to reach them.
 func killAfterCompaction(ctx context.Context, store *process) (borders []string, err error) {
-	time.Sleep(200 * time.Millisecond) // nothing shows a compaction that is about to begin; missing it costs an attempt
+	time.Sleep(200 * time.Millisecond) // let a pending compaction start; if it starts later, the caller retries
 	err = launch.Await(ctx, mendTakes, func(context.Context) error {
 		borders = nil
 		tables, err := filepath.Glob(filepath.Join(store.dataDir, "db", "*.sst"))
@@ -112,7 +120,7 @@ func killAfterCompaction(ctx context.Context, store *process) (borders []string,
 	return borders, errors.Join(err, store.kill())
 }
 
-// readTableHead returns the first bytes of a table, and an error if it is incomplete.
+// readTableHead returns the first bytes of an SST file. It fails if RocksDB is still writing the file.
 func readTableHead(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -131,7 +139,7 @@ func readTableHead(path string) ([]byte, error) {
 	return head, err
 }
 
-// flipBytes damages the tables that still exist.
+// flipBytes corrupts one byte in each of the given SST files. It skips files that no longer exist.
 func flipBytes(tables []string) error {
 	for _, path := range tables {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)

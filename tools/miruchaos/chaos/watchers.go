@@ -12,16 +12,18 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// lateWatchers bounds the delay of the watchers that begin during a fault.
+// lateWatchers is the maximum random delay before the test starts its second watch on each protocol. The first watch
+// starts before the fault, and the delay makes the second start during the fault.
 const lateWatchers = 800 * time.Millisecond
 
-// watcher watches the keys of a round over one protocol. It receives their current state first, and then the changes.
+// watcher watches the workload's keys over one protocol, during one fault. It receives their current state first, and
+// then the changes.
 type watcher struct {
 	name   string
 	mirror *verdict.Mirror
 }
 
-// watchCounts sums up the watchers of all rounds.
+// watchCounts holds the statistics of all watches in the run.
 type watchCounts struct {
 	watchers int
 	verdict.Counts
@@ -37,7 +39,7 @@ func (o *observers) startWatchers(ctx context.Context, names []string, r *rand.R
 		}
 		o.running.Go(func() {
 			<-ctx.Done()
-			_ = d.Close() // the round is over
+			_ = d.Close() // Ignore the error, because the watches are no longer needed.
 		})
 		if by, ok := d.(protocols.Watcher); ok {
 			first = append(first, o.watch(ctx, by, "the watcher by "+name, 0))
@@ -63,8 +65,8 @@ func (o *observers) watch(ctx context.Context, by protocols.Watcher, name string
 	return w
 }
 
-// each returns a violation that any watcher has seen. If there is none, it returns the first error that the callback
-// finds in a watcher's state.
+// The function "each" runs the given check on every watcher's copy of the keys, and returns the first error. If a
+// watcher has already received a wrong event, the function returns a fatal error instead.
 func each(watchers []*watcher, check func(*verdict.Mirror) error) error {
 	var first error
 	for _, w := range watchers {
@@ -113,10 +115,14 @@ func (o *observers) checkWatchers(ctx context.Context) error {
 	return nil
 }
 
-// histories records which shards have had a recovery that may have lost writes. Only such a recovery allows a
-// watch to lose its history, because a round is too short and too small for a history to be trimmed.
+// histories records which shards have had a recovery that may have lost writes. The test accepts a watch's failure to
+// resume only after such a recovery.
+//
+// In production, a watch also fails to resume if the stores have trimmed old changes. That cannot happen here,
+// because the test of one fault is short and writes little.
 type histories struct {
-	// newestLoss has each shard's newest generation that may have lost writes, or zero.
+	// A recovery starts a new generation of a shard, and may lose writes. newestLoss maps each shard to the
+	// generation started by its latest such recovery, or to zero if there was none.
 	newestLoss map[uint64]uint32
 	parents    map[uint64]uint64 // the parent of each shard that a split has made
 }
@@ -131,7 +137,7 @@ func (c *cluster) histories(ctx context.Context) (histories, error) {
 	return h, launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		list, err := pd.ListShards(ctx)
 		for _, s := range list.GetShards() {
-			if s.Shard.GetGeneration() > 0 { // skips the children of an unfinished split
+			if s.Shard.GetGeneration() > 0 { // Skip the children of an unfinished split, which still have generation 0.
 				h.newestLoss[s.Shard.Id] = s.Shard.GetFormation().NewestLoss()
 				h.parents[s.Shard.Id] = s.Shard.Parent
 			}
@@ -140,13 +146,15 @@ func (c *cluster) histories(ctx context.Context) (histories, error) {
 	})
 }
 
-// lostSince reports whether any recovery has reported a possible loss of writes since the given earlier record was
-// taken.
+// lostSince compares h with an earlier record of the shards' recoveries. It reports whether any shard has since had a
+// recovery that may have lost writes.
 func (h histories) lostSince(before histories) (lost bool) {
 	for shard, loss := range h.newestLoss {
 		_, existed := before.newestLoss[shard]
 		for ; !existed && shard != 0; _, existed = before.newestLoss[shard] {
-			shard = h.parents[shard] // a new child has inherited its parent's newest loss
+			// This shard is new, so a split has created it. It has inherited its parent's record of lost writes.
+			// Compare it with the parent's earlier record, so that an old loss does not count as a new one.
+			shard = h.parents[shard]
 		}
 		lost = lost || loss > before.newestLoss[shard]
 	}

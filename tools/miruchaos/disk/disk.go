@@ -18,17 +18,19 @@ type Loss string
 const (
 	LoseAll  Loss = "everything unsynced"
 	LoseSome Loss = "random unsynced pages and names"
-	// LoseLogTail loses only the unsynced end of the older write-ahead log. The newest log and all other files survive.
+	// LoseLogTail loses only the unsynced end of RocksDB's second-newest write-ahead log. The newest log and all
+	// other files survive.
 	LoseLogTail Loss = "the unsynced end of the older write-ahead log"
 )
 
 // ErrNoFUSE means that this machine does not let the user mount.
 var ErrNoFUSE = errors.New("cannot mount a FUSE file system, which needs /dev/fuse, and root or fusermount3")
 
-// answerTimeout bounds each request to the server, and its exit.
+// answerTimeout is how long a Disk waits for its FUSE server process to answer a request, or to exit.
 const answerTimeout = time.Minute
 
-// Disk controls a mounted file system, from one goroutine at a time.
+// Disk controls an in-memory FUSE file system into which a test injects faults. Only one goroutine at a time may use
+// it.
 type Disk struct {
 	dir       string
 	server    *exec.Cmd
@@ -42,7 +44,8 @@ func Mount(dir string, server *exec.Cmd) (*Disk, error) {
 		return nil, err
 	}
 	server.Stderr = os.Stderr
-	server.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must not leave a dead mount
+	// Give the FUSE server its own process group. Otherwise Ctrl-C would kill it before it could unmount the disk.
+	server.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	requests, err := server.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -65,7 +68,8 @@ func Mount(dir string, server *exec.Cmd) (*Disk, error) {
 	return d, nil
 }
 
-// PowerOff makes all syncs fail from now on, including the syncs that are blocked.
+// PowerOff begins a power cut: all syncs fail from now on, including those that are blocked. The unsynced data is
+// discarded later, by PowerOn.
 func (d *Disk) PowerOff() error { return d.do(request{Op: opPowerOff}) }
 
 // PowerOn discards the unsynced changes that the given Loss selects, and mounts the disk again. No file may be open.
@@ -73,12 +77,13 @@ func (d *Disk) PowerOn(loss Loss, seed uint64) error {
 	return d.do(request{Op: opPowerOn, Loss: loss, Seed: seed})
 }
 
-// StallAtLogSwitch sets a trap that fires when a new *.log file is written while the previous *.log file is unsynced.
-// From then on, syncs of both files block until PowerOff.
+// StallAtLogSwitch makes the disk watch for RocksDB's switch to a new write-ahead log. Once a new *.log file is
+// written while the previous one is still unsynced, all syncs of both files block until PowerOff.
 func (d *Disk) StallAtLogSwitch() error { return d.do(request{Op: opArm}) }
 
-// Stalled reports whether the syncs are blocked as StallAtLogSwitch describes. LoseLogTail then leaves a gap
-// between the two logs.
+// Stalled reports whether the disk has begun to block the syncs of RocksDB's two newest write-ahead logs, as
+// StallAtLogSwitch has requested. A power cut with LoseLogTail then loses the end of the older log, but keeps the
+// newer log.
 func (d *Disk) Stalled() (bool, error) {
 	answer, err := d.ask(request{Op: opStatus})
 	return answer.Stalled, err
@@ -90,7 +95,8 @@ func (d *Disk) Fill(freeBytes int64) error { return d.do(request{Op: opFill, Fre
 // MakeRoom undoes Fill.
 func (d *Disk) MakeRoom() error { return d.Fill(capacityBytes) }
 
-// SetTrouble replaces the fault that the disk injects. Calls that the previous fault has blocked continue.
+// SetTrouble replaces the fault that the disk injects. It also wakes the I/O calls that hang because of the previous
+// fault.
 func (d *Disk) SetTrouble(t Trouble) error { return d.do(request{Op: opTrouble, Trouble: t}) }
 
 // Spoil makes the page at an offset unreadable until it is written, like a bad sector. The file's
@@ -111,7 +117,9 @@ func (d *Disk) Close() error {
 	d.requests.Close()
 	err := d.server.Wait()
 	if err != nil {
-		_ = syscall.Unmount(d.dir, syscall.MNT_DETACH) // fails if the server has already unmounted the disk
+		// The FUSE server has failed, and may have left the disk mounted. Unmount it, and ignore the error in case it
+		// was not mounted.
+		_ = syscall.Unmount(d.dir, syscall.MNT_DETACH)
 	}
 	return err
 }

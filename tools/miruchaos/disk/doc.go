@@ -1,13 +1,12 @@
-// Package disk is a FUSE file system in memory that can lose power, fill up, hang or fail.
+// Package disk is an in-memory FUSE file system that can lose power, fill up, hang or fail.
 //
-// It promises no more than POSIX does. A sync of a file persists its data and not
-// its name; a sync of a directory persists its entries and not its own name. A
-// power cut keeps any unsynced pages of a file, and any prefix of the unsynced
-// changes to a directory.
+// It guarantees no more than POSIX does. Syncing a file or directory persists its contents, but not its entry in the
+// parent directory. A power cut may keep an arbitrary subset of a file's unsynced pages. It keeps a directory's
+// unsynced changes in order, up to an arbitrary point.
 //
-// Serve runs in a process of its own, which Disk controls over standard input and
-// output. A Go process that serves a mount can deadlock if it also uses the mount
-// or forks: the thread that waits for the answer may block the one that gives it.
+// Serve runs in a process of its own, which Disk controls over standard input and output. The reason is that a Go
+// process that serves a mount can deadlock if it also uses the mount or forks. The thread that waits for the file
+// system may block the thread that must answer it.
 //
-// Loop is a real file system that can lose power, for gigabytes of data.
+// For gigabytes of data, use Loop, which is a real file system that can lose power.
 package disk

@@ -17,15 +17,18 @@ type inode struct {
 	mode   uint32
 
 	size, syncedSize int64
-	pages            map[int64]*page // nil is a page of zeros
+	pages            map[int64]*page // the file's content by page number; a missing or nil page reads as zeros
 	syncedPages      map[int64]*page // former content of the pages changed since the last sync
 	badPages         []int64         // the pages that are unreadable until they are written
 
 	entries names
-	undo    []names // the former entries, for each change of the directory since the last sync
+	// undo lets a power cut roll back the directory's unsynced changes. It has one element per change, which maps the
+	// changed names to their previous inodes.
+	undo []names
 }
 
-// names maps the entries of a directory to their inodes. Passed to inode.change, a nil inode removes the entry.
+// names maps the file names in a directory to their inodes. In the argument of inode.change, a nil inode means that
+// the name is to be removed.
 type names map[string]*inode
 
 func newInode(number uint64, mode uint32) *inode {
@@ -64,7 +67,8 @@ func (n *inode) truncate(size int64) {
 	n.size = size
 }
 
-// dirty returns a page that may be changed.
+// dirty returns page i of the file for writing. It first saves the page's synced content, so that a power cut can
+// restore it.
 func (n *inode) dirty(i int64) *page {
 	n.badPages = slices.DeleteFunc(n.badPages, func(bad int64) bool { return bad == i })
 	if _, changed := n.syncedPages[i]; !changed {
@@ -96,8 +100,8 @@ func (n *inode) sync() {
 	n.syncedSize, n.syncedPages, n.undo = n.size, map[int64]*page{}, nil
 }
 
-// cut simulates a power cut. It calls the given function for this inode, and then recursively for the directory
-// entries that have survived.
+// cut simulates a power cut for this inode, and then recursively for its surviving directory entries. The callback
+// "lose" discards what an inode loses in the power cut.
 func (n *inode) cut(lose func(*inode)) {
 	lose(n)
 	n.truncate(n.size)

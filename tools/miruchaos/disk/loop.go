@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Loop is an ext4 file system in a sparse file, for more data than fits into memory. It can only lose
-// power, and needs root.
+// Loop is an ext4 file system in a sparse file, for tests whose data does not fit into memory. The only fault that it
+// can simulate is a power cut. Mounting it needs root.
 type Loop struct{ dir string }
 
 // These are EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH: the file system stops at once, and
@@ -44,13 +44,14 @@ func (l *Loop) PowerOff() error {
 	if err := errors.Join(unix.Fstat(int(dir.Fd()), &own), unix.Stat(filepath.Dir(l.dir), &parent)); err != nil {
 		return err
 	}
-	if own.Dev == parent.Dev { // the request would stop the machine's own file system
+	if own.Dev == parent.Dev { // If nothing is mounted here, the ioctl below would shut down the host's own file system.
 		return fmt.Errorf("%s is not mounted", l.dir)
 	}
 	return unix.IoctlSetPointerInt(int(dir.Fd()), shutdownRequest, withoutFlush)
 }
 
-// PowerOn mounts what has survived. No file may be open.
+// PowerOn mounts the file system again after PowerOff, with only the data that had reached the device. No file may be
+// open.
 func (l *Loop) PowerOn() error {
 	if err := execute("umount", l.dir); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
-// node presents an inode to the kernel for one mount. Before the kernel asks for a change, it has already checked
-// whether the names involved exist. The kernel also handles file locks.
+// node implements the FUSE operations on an inode, for the duration of one mount. It need not check whether a name
+// exists before changing it, nor implement file locks, because the kernel does both.
 type node struct {
 	fs.Inode
 	volume *volume
@@ -116,7 +116,9 @@ func (n *node) Rename(_ context.Context, name string, parent fs.InodeEmbedder, n
 	default:
 		to.change(names{newName: child})
 		n.inode.change(names{name: nil})
-		if child.isDir() { // persist both directories, because a power cut that undoes only one could leave a cycle
+		// When a directory moves, sync its old and its new parent at once. A power cut that undid only half of the
+		// move could leave a directory inside itself.
+		if child.isDir() {
 			to.sync()
 			n.inode.sync()
 		}
@@ -147,7 +149,7 @@ func (n *node) Read(_ context.Context, _ fs.FileHandle, into []byte, offset int6
 	}
 	data, errno := n.volume.read(n.inode, into, offset)
 	if errno != 0 {
-		return nil, errno // go-fuse would ignore the error if the result were not nil
+		return nil, errno // The result must be nil, because go-fuse ignores an error that comes with a result.
 	}
 	return fuse.ReadResultData(data), 0
 }

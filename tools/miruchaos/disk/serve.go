@@ -65,7 +65,7 @@ func (s *server) handle(r request) response {
 	if r.Op != opPowerOn {
 		return s.apply(r)
 	}
-	err := s.unmount() // the kernel must forget its caches too
+	err := s.unmount() // Remount the disk, so that the kernel cannot serve lost data from its caches.
 	if err == nil {
 		s.apply(r)
 		err = s.mount()
@@ -100,9 +100,12 @@ func (s *server) apply(r request) response {
 	return response{Stalled: v.stalled, Hits: v.hits}
 }
 
-// mount mounts the volume. It avoids fs.Mount, which opens a file of the new mount and could so deadlock this process.
+// mount mounts the volume with fuse.NewServer. The usual helper, fs.Mount, also opens a file in the new mount. This
+// process serves the mount itself, so opening a file there could deadlock.
 func (s *server) mount() error {
-	cached := time.Hour // the kernel sees every change, so its caches stay valid
+	// Let the kernel cache metadata for a long time. The cache cannot become stale, because the kernel sees every
+	// change to the disk.
+	cached := time.Hour
 	options := &fs.Options{
 		EntryTimeout: &cached, AttrTimeout: &cached,
 		MountOptions: fuse.MountOptions{Name: "miruchaos", DirectMount: true, DisableXAttrs: true, DisableSplice: true, MaxWrite: 1 << 20},

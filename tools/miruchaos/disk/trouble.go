@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Calls is a set of kinds of I/O.
+// Calls is a bit set that selects kinds of I/O calls, such as reads and syncs.
 type Calls int
 
 // The kinds of I/O. Reads that the kernel serves from its cache do not reach the disk.
@@ -24,7 +24,8 @@ type Trouble struct {
 	Calls Calls
 	// Files is a pattern for path.Match, relative to the mount point. Empty means all files.
 	Files string
-	// Once limits the fault to the first call that the disk counts in Hits.
+	// Once makes the fault hit only the first matching I/O call. It works only on a disk where no fault has hit yet,
+	// because the fault is skipped whenever Disk.Hits is above zero.
 	Once bool
 
 	Hang  bool // calls block until the next SetTrouble or PowerOff
@@ -53,7 +54,7 @@ func (v *volume) suffer(call Calls, n *node) syscall.Errno {
 	}
 	if t.Delay > 0 {
 		v.mu.Unlock()
-		time.Sleep(t.Delay) // the fault itself
+		time.Sleep(t.Delay) // simulates a slow disk
 		v.mu.Lock()
 	}
 	if t.Fail {

@@ -12,20 +12,22 @@ import (
 // unless Disk.Fill says otherwise.
 const capacityBytes = 16 << 30
 
-// volume is the state that outlives a mount. One lock guards it and all inodes.
+// volume holds the files and injected faults of a simulated disk. It survives the remount after a power cut. Its
+// mutex also guards all its inodes.
 type volume struct {
 	mu     sync.Mutex
 	root   *inode
 	inodes uint64
 	off    bool
-	wake   sync.Cond // wakes hung calls when the power goes off or the trouble changes
+	wake   sync.Cond // wakes hung calls when the power goes off or the injected fault changes
 
 	free    int64
 	trouble Trouble
-	hits    int // calls that met the trouble, a bad page or a full disk
+	hits    int // the number of I/O calls affected by an injected fault, a bad page or a full disk
 
-	// olderLog and newerLog are the two newest write-ahead logs of RocksDB. If the field armed is set, and newerLog
-	// is written while olderLog is unsynced, the syncs of both files stall.
+	// olderLog and newerLog are RocksDB's two newest write-ahead logs. Disk.StallAtLogSwitch sets "armed". If
+	// newerLog is then written while olderLog is unsynced, the disk sets "stalled", which blocks the syncs of both
+	// files.
 	olderLog, newerLog *inode
 	armed, stalled     bool
 }
@@ -65,9 +67,11 @@ func (v *volume) write(n *inode, data []byte, offset int64) syscall.Errno {
 }
 
 func (v *volume) sync(n *inode) syscall.Errno {
-	if v.armed && n == v.olderLog { // Delay this sync, so that the first write to the new log can come before it ends.
+	// StallAtLogSwitch waits for RocksDB to write to its new write-ahead log while the older one is unsynced. Delay
+	// the older log's sync to make that likely.
+	if v.armed && n == v.olderLog {
 		v.mu.Unlock()
-		time.Sleep(200 * time.Millisecond) // that write may never come before the sync ends
+		time.Sleep(200 * time.Millisecond) // Do not wait until RocksDB writes to the new log, because RocksDB may be waiting for this sync.
 		v.mu.Lock()
 	}
 	for v.stalled && !v.off && (n == v.olderLog || n == v.newerLog) {

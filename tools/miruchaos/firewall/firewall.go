@@ -19,17 +19,18 @@ const (
 	Drop Action = "drop"
 )
 
-// Firewall forwards connections to a server.
+// Firewall is a TCP proxy in front of one server. It can block the connections of chosen processes.
 type Firewall struct {
 	listener net.Listener
 	server   string
 	running  sync.WaitGroup
 
-	// mu is held while a connection's owner is looked up, so that no connection misses a rule.
+	// mu guards the fields below. It stays locked while the firewall looks up which process opened a connection, so
+	// that a concurrent call of Block cannot miss that connection.
 	mu      sync.Mutex
 	conns   map[*conn]struct{}
 	action  Action
-	blocked []int // process IDs
+	blocked []int // the IDs of the processes whose connections are blocked
 	closed  bool
 }
 
@@ -53,7 +54,8 @@ func Listen(ctx context.Context, addr, server string) (*Firewall, error) {
 // Addr is the address that clients connect to.
 func (f *Firewall) Addr() string { return f.listener.Addr().String() }
 
-// Block applies an action to the present and future connections of some processes, until Unblock.
+// Block cuts the given processes off from the server until Unblock is called. It affects both their open connections
+// and new ones. The action says whether to reset the connections, or to drop their bytes silently.
 func (f *Firewall) Block(action Action, pids ...int) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,7 +68,7 @@ func (f *Firewall) Block(action Action, pids ...int) error {
 	return nil
 }
 
-// Unblock lets all processes connect again. It resets the connections that have lost bytes.
+// Unblock lets all processes connect again. It resets the connections whose bytes the firewall has been dropping.
 func (f *Firewall) Unblock() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -124,8 +126,9 @@ func (f *Firewall) remove(c *conn) {
 	delete(f.conns, c)
 }
 
-// applyRule resets or drops a connection if its process is blocked. While any process is blocked, it also resets a
-// connection that the client has closed, because the owner of a closed socket cannot be found.
+// applyRule enforces the firewall on one connection. If a blocked process has opened the connection, applyRule resets
+// it or starts to discard its bytes. If the client has already closed its socket, there is no way to tell which
+// process it was, so the connection is reset to be safe.
 func (f *Firewall) applyRule(c *conn) error {
 	if len(f.blocked) == 0 {
 		return nil
@@ -154,7 +157,9 @@ func (c *conn) forward(addr string) {
 	var responses sync.WaitGroup
 	responses.Go(func() {
 		_, _ = io.Copy(filter{c, c.client}, server)
-		if !c.dropped.Load() { // a client whose bytes are dropped must not see the server close
+		// The server's side has ended, so close the client's side too. Leave it open if the firewall is dropping this
+		// connection's bytes. On such a broken link, a client would not learn of the close.
+		if !c.dropped.Load() {
 			_ = c.client.Close()
 		}
 	})
@@ -164,11 +169,13 @@ func (c *conn) forward(addr string) {
 }
 
 func (c *conn) reset() {
-	_ = c.client.SetLinger(0) // fails if the connection is closed already
+	// Make Close send a TCP reset. Ignore the error, because the connection may already be closed.
+	_ = c.client.SetLinger(0)
 	_ = c.client.Close()
 }
 
-// filter discards what is written once the connection is dropped.
+// filter is a writer that forwards a connection's bytes. Once the action Drop applies to the connection, it silently
+// discards them instead.
 type filter struct {
 	conn *conn
 	to   io.Writer

@@ -46,11 +46,11 @@ type socketReply struct {
 	Inode uint32
 }
 
-// clientInode returns the inode of the socket at the other end of an accepted connection.
+// clientInode returns the inode of the client's socket for an accepted connection.
 //
-// It asks the kernel for that one socket. /proc/net/tcp has the same answer, but clients that are
-// reset connect again at once and leave tens of thousands of closed sockets in it. On a busy machine,
-// reading them all for each connection would hold up the processes that are not blocked.
+// It asks the kernel for that one socket, because searching /proc/net/tcp is too slow. When the firewall resets a
+// connection, the client reconnects at once. The file then soon lists tens of thousands of closed sockets. Reading
+// them for each new connection would delay even the clients that the firewall lets through.
 func clientInode(accepted net.Conn) (uint32, error) {
 	request, err := binary.Append(nil, binary.NativeEndian, socketRequest{
 		Family: syscall.AF_INET, Protocol: syscall.IPPROTO_TCP, States: anyState, ID: clientID(accepted),
@@ -69,13 +69,14 @@ func clientInode(accepted net.Conn) (uint32, error) {
 	if _, err := binary.Decode(data, binary.NativeEndian, &reply); err != nil {
 		return 0, fmt.Errorf("decode the reply of sock_diag: %w", err)
 	}
-	if reply.Inode == 0 { // only the kernel still holds the socket, to end the connection
+	if reply.Inode == 0 { // the client has closed the socket, and the kernel is still shutting it down
 		return 0, errClientClosed
 	}
 	return reply.Inode, nil
 }
 
-// clientID names an accepted IPv4 connection as its client sees it.
+// clientID returns the ID with which to look up the client's socket for an accepted IPv4 connection. In this ID, the
+// client's address is the local one, and the firewall's address is the remote one.
 func clientID(accepted net.Conn) socketID {
 	client := accepted.RemoteAddr().(*net.TCPAddr).AddrPort()
 	server := accepted.LocalAddr().(*net.TCPAddr).AddrPort()

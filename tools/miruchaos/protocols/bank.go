@@ -12,8 +12,8 @@ import (
 type Transfer struct {
 	From, To, Counter string
 	Amount            int64
-	// Close asks to move the whole balance instead of Amount, and to delete the account From. A Teller that does not
-	// read the balance ignores this field.
+	// Close asks to move the whole balance instead of Amount, and to delete the paying account. Clients that transfer
+	// without reading the balance ignore this field.
 	Close bool
 }
 
@@ -23,19 +23,19 @@ type Teller struct {
 	Name string
 	// Read returns the balances that the keys had at one moment.
 	Read func(ctx context.Context, keys []string) ([]int64, error)
-	// A teller has either Transfer or Overwrite. Overwrite sets the balances of all keys, or deletes the keys if
-	// it gets no balances.
+	// Only one of these two functions is set. Transfer moves money between two accounts. Overwrite sets the balances
+	// of the given keys, or deletes the keys if no balances are given.
 	Transfer  func(context.Context, Transfer) error
 	Overwrite func(ctx context.Context, keys []string, balances []int64) error
 }
 
-// OpenTellers returns a teller for each interface of the named protocols, and a function that
-// closes their connections.
+// OpenTellers connects the clients of the bank workload. It returns one for each transaction API of the named
+// protocols, such as MULTI or scripts for Redis. The returned function closes their connections.
 func OpenTellers(ctx context.Context, names []string, at Addrs) (tellers []Teller, closeAll func(), _ error) {
 	var closers []func() error
 	closeAll = func() {
 		for _, closer := range closers {
-			_ = closer() // the calls have reported every failure
+			_ = closer() // Ignore the error, because the test checks only requests.
 		}
 	}
 	for _, name := range names {
@@ -66,7 +66,7 @@ func OpenTellers(ctx context.Context, names []string, at Addrs) (tellers []Telle
 // ErrMalformed marks a response that no correct cluster gives.
 var ErrMalformed = errors.New("the response is malformed")
 
-// errConflict means that the balances changed between a teller's read and its write.
+// errConflict means that a transfer had no effect, because the balances changed after its client had read them.
 var errConflict = refused{errors.New("the balances have changed")}
 
 // amount returns how much to move, given the balance of the paying account.
@@ -89,7 +89,8 @@ func Balance(value string) (int64, error) {
 	return n, nil
 }
 
-// balancesOf parses the answers to a read of keys.
+// balancesOf converts the answers to a read of bank accounts into one balance per key. The callback extracts the
+// stored text from an answer.
 func balancesOf[T any](keys []string, answers []T, value func(T) string) ([]int64, error) {
 	if len(answers) != len(keys) {
 		return nil, fmt.Errorf("%w: %d answers for %d keys", ErrMalformed, len(answers), len(keys))
@@ -104,7 +105,8 @@ func balancesOf[T any](keys []string, answers []T, value func(T) string) ([]int6
 	return balances, nil
 }
 
-// checkApplied checks the result of a transfer, none of whose writes can fail.
+// checkApplied returns ErrMalformed if a transfer was rolled back. A correct cluster has no reason to reject any of a
+// transfer's writes.
 func checkApplied(applied bool) error {
 	if !applied {
 		return fmt.Errorf("%w: a transfer was rolled back", ErrMalformed)

@@ -63,7 +63,8 @@ func (d grpcClient) transferByTxn(ctx context.Context, t Transfer) error {
 	return checkApplied(result.Applied)
 }
 
-// transactTeller reads all balances atomically with a BatchGet, and writes with Transact.
+// transactTeller returns a client of the bank workload that reads all balances atomically with BatchGet, and writes
+// with Transact.
 func (d grpcClient) transactTeller() Teller {
 	return Teller{Name: "Transact", Read: d.readByBatch, Transfer: func(ctx context.Context, t Transfer) error {
 		return markRefused(d.kv.Transact(ctx, t.runIn))
@@ -113,7 +114,7 @@ func markRefused(err error) error {
 	return err
 }
 
-// unaryClient makes plain gRPC calls, without a session or retries.
+// unaryClient sends each request as one plain gRPC call. Unlike the Go client, it never retries.
 type unaryClient struct{ conn *grpc.ClientConn }
 
 func openUnary(addr string) (unaryClient, error) {

@@ -16,8 +16,9 @@ type httpOperation struct {
 	Delta int64  `json:"delta,omitempty"`
 }
 
-// teller returns the bank's client for HTTP. It reads with a transaction of gets. The amount of a transfer
-// decides whether it writes with a transaction or an atomic batch.
+// teller returns the bank workload's HTTP client. This client reads balances in a transaction. It sends some
+// transfers as a transaction and the others as an atomic batch, to test both APIs. The choice depends on whether
+// Transfer.Amount is even.
 func (d httpClient) teller() Teller {
 	return Teller{Name: "HTTP", Read: d.readBalances, Transfer: d.transfer}
 }

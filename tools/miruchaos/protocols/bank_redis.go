@@ -18,7 +18,7 @@ func (d redisClient) readByMulti(ctx context.Context, keys []string) ([]int64, e
 	for _, key := range keys {
 		gets = append(gets, p.Get(ctx, key))
 	}
-	_, _ = p.Exec(ctx) // each command has its own error
+	_, _ = p.Exec(ctx) // Ignore this error, because the loop below checks each command's error.
 	for _, get := range gets {
 		if err := get.Err(); err != nil && !errors.Is(err, redis.Nil) {
 			return nil, err
@@ -61,7 +61,8 @@ local values = {}
 for i, key in ipairs(KEYS) do values[i] = redis.call('GET', key) end
 return values`)
 
-	// transferScript does not declare the counter, so that undeclared keys are tested too.
+	// transferScript moves money between two accounts, and increments a counter. It gets the counter's key in ARGV
+	// instead of KEYS, to test scripts that use undeclared keys.
 	transferScript = redis.NewScript(`
 local from, amount = tonumber(redis.call('GET', KEYS[1]) or 0), tonumber(ARGV[1])
 if ARGV[2] == '1' then

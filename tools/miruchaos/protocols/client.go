@@ -36,7 +36,7 @@ func Open(ctx context.Context, name string, at Addrs) (Client, error) {
 	return nil, fmt.Errorf("protocol %q: there are %s", name, strings.Join(All(), ", "))
 }
 
-// refused marks a call that had no effect.
+// refused wraps the error of a call that certainly had no effect.
 type refused struct{ cause error }
 
 func (r refused) Error() string        { return r.cause.Error() }
@@ -45,7 +45,8 @@ func (r refused) Is(target error) bool { return target == history.ErrRefused }
 
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
-// shown converts a stored value to an output.
+// The function "shown" builds the linearizability checker's Output for a key that exists. It parses the key's value
+// as a decimal number.
 func shown(value []byte, version uint64) (history.Output, error) {
 	n, err := strconv.ParseInt(string(value), 10, 64)
 	return history.Output{Held: true, Value: n, Version: version}, err

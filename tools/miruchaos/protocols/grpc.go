@@ -9,7 +9,8 @@ import (
 
 const grpcName = "grpc"
 
-// grpcClient is the Go client, which sends writes in a session.
+// grpcClient sends the workload's calls through the project's Go client. That client can retry writes safely, because
+// the cluster recognizes its retries.
 type grpcClient struct{ kv *client.Client }
 
 func openGRPC(ctx context.Context, addr string) (Client, error) {

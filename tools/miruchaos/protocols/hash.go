@@ -9,11 +9,13 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Hash is the key of a hash whose fields all have the same value.
+// Hash is the key of the workload's large Redis hash. Each write gives all fields the same value, so that a reader
+// can detect a partly applied write.
 type Hash string
 
 const (
-	// HashFields is the number of fields. With values of 100 bytes, the hash is stored as a tree of three levels.
+	// HashFields is the number of fields in the workload's large hash. A store keeps a large collection as a tree of
+	// records. This many fields, with values of 100 bytes, make that tree three levels deep.
 	HashFields = 600
 	// SampledFields is the number of fields that Sample reads.
 	SampledFields = 10
@@ -22,7 +24,7 @@ const (
 // HashWrite is a way to write a whole hash in one step.
 type HashWrite int
 
-// The writes of a hash.
+// These are the ways in which the workload changes its Redis hash.
 const (
 	Overwrite   HashWrite = iota // HSET of all fields
 	Recreate                     // DEL and HSET
@@ -34,7 +36,7 @@ const (
 // Deletes reports whether the write leaves no hash.
 func (w HashWrite) Deletes() bool { return w == Delete || w == SetAndClear }
 
-// Write writes the hash.
+// Write sets all fields of the hash to the given value, or deletes the hash, depending on "how".
 func (h Hash) Write(ctx context.Context, r Redis, how HashWrite, value string) error {
 	key := string(h)
 	var pairs []any
@@ -59,7 +61,8 @@ func (h Hash) Write(ctx context.Context, r Redis, how HashWrite, value string) e
 	}
 }
 
-// Values reads all fields at the leader.
+// Values reads all fields of the hash with HGETALL, and returns their values. The command runs at the shard's leader,
+// whereas Sample tests reads that run in the router.
 func (h Hash) Values(ctx context.Context, r Redis) ([]string, error) {
 	all, err := r.client.HGetAll(ctx, string(h)).Result()
 	return slices.Collect(maps.Values(all)), classify(err)
@@ -70,8 +73,8 @@ local values = {}
 for i = 0, ARGV[1] - 1 do values[#values + 1] = redis.call('HGET', KEYS[1], 'field' .. i) or nil end
 return values`)
 
-// Sample reads some fields in a Lua script. To run the script, the router fetches the tree nodes of these fields one
-// by one.
+// Sample reads a few fields of the hash with a Lua script, which runs in the router. A large hash is stored in many
+// records, so the router must fetch several of them one by one.
 func (h Hash) Sample(ctx context.Context, r Redis) ([]string, error) {
 	values, err := sampleFields.Run(ctx, r.client, []string{string(h)}, SampledFields).StringSlice()
 	return values, classify(err)

@@ -88,7 +88,9 @@ func (d httpClient) request(ctx context.Context, in history.Input) (*http.Reques
 		path = d.base + "/v1/increment/" + url.PathEscape(in.Key)
 		ask.Set("delta", strconv.FormatInt(in.Value, 10))
 	case history.Swap:
-		if in.Version == 0 { // only a batch compares values
+		// A swap without a version compares the old value. That needs a batch request, because HTTP headers can
+		// compare only versions.
+		if in.Version == 0 {
 			method, body = http.MethodPost, batchOf(in)
 			path = d.base + "/v1/batch"
 		}
@@ -106,8 +108,8 @@ func (d httpClient) request(ctx context.Context, in history.Input) (*http.Reques
 	return r, nil
 }
 
-// routerTimeout returns a timeout for the router that ends before ctx does, so that the caller still receives
-// the router's error.
+// routerTimeout returns the timeout to send to the router with a request. It is a little shorter than the time left
+// in ctx. So the router gives up first, and its error still reaches the caller.
 func routerTimeout(ctx context.Context) string {
 	deadline, ok := ctx.Deadline()
 	if !ok {

@@ -8,7 +8,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Items is the Redis client of the backup workload. An item is a key, or an element of a collection, with a unique name.
+// Items is the Redis client of the backup workload. This workload creates and removes items, which are keys or
+// elements of collections. Each item has a unique name.
 type Items struct{ redisClient }
 
 // OpenItems connects to a router.
@@ -27,7 +28,8 @@ func (d Items) Do(ctx context.Context, commands ...[]any) error {
 	return err
 }
 
-// Elements adds each element of a collection to the given map, as "key/element" with its value, score or rank.
+// Elements reads a collection, and adds one entry per element to the given map. For example, the field f of the hash
+// h becomes the entry "h/f". The entry holds the element's value, its score, or its index in a list.
 func (d Items) Elements(ctx context.Context, key string, into map[string]string) error {
 	kind, err := d.client.Type(ctx, key).Result()
 	if err != nil {

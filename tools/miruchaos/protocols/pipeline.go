@@ -14,7 +14,7 @@ func (r Redis) CreateInOrder(ctx context.Context, keys []string, kind func(nth i
 	for nth, key := range keys {
 		last[nth] = creations[kind(nth)%len(creations)](ctx, p, key)
 	}
-	_, _ = p.Exec(ctx) // each command has its own error
+	_, _ = p.Exec(ctx) // Ignore this error, because the loop below checks each command's error.
 	for _, command := range last {
 		acknowledged = append(acknowledged, command.Err() == nil)
 	}

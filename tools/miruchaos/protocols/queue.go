@@ -20,10 +20,12 @@ func OpenRedis(addr string) Redis { return Redis{redis.NewClient(redisOptions(ad
 // Close closes the connections.
 func (r Redis) Close() error { return r.client.Close() }
 
-// Queue is one way to build a queue from Redis commands. Its keys have no tags.
+// Queue is one way to build a queue from Redis commands. Its keys have no hash tags, so they may be in different
+// shards.
 type Queue struct {
 	Name string
-	// Reliable says that the queue keeps an element that a consumer has taken until the consumer calls Finish.
+	// Reliable is true if taking an element does not delete it. The queue deletes the element only when the consumer
+	// calls Finish.
 	Reliable bool
 	// Blocks says that Consumer.Take waits if the queue is empty.
 	Blocks bool
@@ -53,7 +55,8 @@ type Delivery struct {
 	id   string // identifies the element in Queue.Finish
 }
 
-// Contents are the elements of a queue at one moment.
+// Contents lists the elements of a queue at one moment. Waiting has those that no consumer has taken. Held has those
+// that were taken, but not yet acknowledged with Finish.
 type Contents struct{ Waiting, Held []string }
 
 // Queues returns one queue of each kind, with keys under a prefix.
@@ -77,7 +80,8 @@ func (q Queue) Push(ctx context.Context, r Redis, producer int, elements []Eleme
 	return classify(q.commands.push(ctx, r.client, producer, elements))
 }
 
-// Finish removes an element that a reliable queue holds.
+// Finish acknowledges an element that a consumer has taken, so that the queue deletes it. It is needed only if
+// q.Reliable is set.
 func (q Queue) Finish(ctx context.Context, r Redis, d Delivery) (removed bool, _ error) {
 	removed, err := q.commands.finish(ctx, r.client, d)
 	return removed, classify(err)
@@ -89,8 +93,9 @@ func (q Queue) Contents(ctx context.Context, r Redis) (Contents, error) {
 	return contents, classify(err)
 }
 
-// classify marks an error as refused if the call surely had no effect, and as ErrMalformed if it is a reply that no
-// fault explains.
+// classify wraps the error of a Redis call for the checkers. If the call certainly had no effect, the result is a
+// refusal. A network error or the reply UNKNOWN is returned unchanged. A correct cluster gives no other error reply,
+// so any other becomes ErrMalformed.
 func classify(err error) error {
 	var reply redis.Error
 	switch {

@@ -11,18 +11,20 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Consumer takes elements of a queue on a connection of its own, and can disconnect while it waits.
+// Consumer pops elements from a queue on a connection of its own, and can disconnect while it is blocked.
 //
-// A consumer that closes its connection cannot know whether an element was on its way. The checker would have to
-// excuse one lost element each time, which could hide a bug. A consumer therefore closes only its sending side, and
-// keeps reading. The router then still writes the reply of a pop in flight (C20). If the connection ends without a
-// reply, nothing was taken, unless the router has died. A second, older connection (witness) shows whether the router
-// is still alive.
+// If it simply closed the connection, it could not know whether an element was already on its way. The checker would
+// have to tolerate one lost element per disconnect, which could hide a bug. So the consumer closes only its sending
+// side, and keeps reading. The router still sends the reply of a pop in flight (C20).
+//
+// If the connection ends without a reply, either nothing was popped or the router has died. To tell which, the
+// consumer opens a second connection (witness) beforehand. If that one still works, the router has not died.
 type Consumer struct {
 	Queue      Queue
 	Addr, Name string
-	// Abrupt makes the consumer close the whole connection when it leaves. That suits reliable queues, which must
-	// not lose an element even then.
+	// Abrupt makes the consumer close both directions of its connection when it disconnects. A reply in flight is
+	// then lost. Set Abrupt only for a queue that keeps each element until it is acknowledged. Such a queue must not
+	// lose an element even if the reply is lost.
 	Abrupt bool
 
 	// These fields are nil while the consumer is not connected.
@@ -86,7 +88,8 @@ func (c *Consumer) connect(ctx context.Context) (err error) {
 		}
 	}
 	c.client = redis.NewClient(options)
-	return c.client.Ping(ctx).Err() // a failed handshake must not count as a take
+	// Do the handshake now, so that its failure is not mistaken for a pop with an unknown outcome.
+	return c.client.Ping(ctx).Err()
 }
 
 // leave disconnects while Take is waiting. It ignores errors, because Take reports them.
@@ -113,7 +116,7 @@ func (c *Consumer) routerLives() bool {
 // Close closes the connections. The next call of Take connects again.
 func (c *Consumer) Close() {
 	if c.client != nil {
-		_ = c.client.Close() // Take has already reported every failure
+		_ = c.client.Close() // Ignore the error. Only failed pops matter, and Take returns those errors.
 	}
 	if c.conn != nil {
 		_ = c.conn.Close()

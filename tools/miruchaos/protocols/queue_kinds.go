@@ -20,7 +20,8 @@ type popping struct{ implicit }
 
 func (popping) finish(context.Context, *redis.Client, Delivery) (bool, error) { return false, nil }
 
-// popped converts the reply of a blocking pop, in which the element follows its key.
+// popped extracts the element from the reply to a command such as BRPOP. The reply is an array that starts with the
+// key and the element.
 func popped(cmd *redis.Cmd) (Delivery, error) {
 	reply, err := cmd.Slice()
 	if err != nil {
@@ -113,8 +114,8 @@ func (q movingList) contents(ctx context.Context, c *redis.Client) (Contents, er
 	return Contents{waiting, held}, err
 }
 
-// stream is a queue in a stream with one consumer group. The group's pending entries count as Contents.Held, and
-// Finish deletes an entry.
+// stream is a queue built from a Redis stream with one consumer group. An entry that was read stays pending in the
+// group, until Finish deletes it.
 type stream struct{ key string }
 
 const (
@@ -190,14 +191,16 @@ func (q stream) contents(ctx context.Context, c *redis.Client) (contents Content
 	return contents, nil
 }
 
-// jobs is a queue that works as job libraries do. Each job is a hash, whose key the scripts derive from the job's ID.
-// A set holds all IDs. An ID waits in a list, and moves to a sorted set when the job is taken.
+// jobs is a queue that imitates Redis job-queue libraries. Each job is stored as a hash, whose key contains the job's
+// ID. A set holds the IDs of all jobs, a list holds those of the waiting jobs, and a sorted set holds those of the
+// taken jobs.
 type jobs struct {
 	implicit
 	prefix string
 }
 
-// These scripts get the result of jobs.keys as KEYS, and the queue's key prefix as ARGV[1].
+// In these scripts, KEYS[1] is the list of waiting jobs, KEYS[2] the sorted set of taken jobs, and KEYS[3] the set of
+// all jobs. ARGV[1] is the queue's key prefix.
 var (
 	addJobs = redis.NewScript(`
 for i = 2, #ARGV, 2 do
@@ -232,7 +235,7 @@ func (q jobs) keys() []string {
 	return []string{q.prefix + "waiting", q.prefix + "held", q.prefix + "all"}
 }
 
-// push uses a script for every other producer, and MULTI for the rest.
+// push adds jobs to the queue. Producers with an even number use a Lua script, and the others use MULTI.
 func (q jobs) push(ctx context.Context, c *redis.Client, producer int, elements []Element) error {
 	keys := q.keys()
 	if producer%2 == 0 {

@@ -16,7 +16,8 @@ import (
 
 const redisName = "redis"
 
-// redisClient never retries a command. A broken connection means an unknown outcome.
+// redisClient sends the workload's calls over the Redis protocol. It never retries a command, so after a broken
+// connection the command's outcome is unknown.
 type redisClient struct{ client *redis.Client }
 
 // redisCallers bounds the connection pool: each call in flight uses one connection.
@@ -46,7 +47,7 @@ const dialTakes = time.Second
 
 func (d redisClient) Name() string { return redisName }
 
-// Can reports true for every call but Swap, for which this client has no Redis command.
+// Can reports whether this client supports a kind of call. It supports all kinds except Swap.
 func (d redisClient) Can(c history.Call) bool { return c != history.Swap }
 
 func (d redisClient) Close() error { return d.client.Close() }
@@ -92,7 +93,7 @@ func found(cmd interface{ Bytes() ([]byte, error) }) (history.Output, error) {
 	return shown(value, 0)
 }
 
-// surelyNotDone reports whether an answer says that nothing happened, see
+// surelyNotDone reports whether err is a Redis error reply that guarantees that the command had no effect. See
 // docs/reference/redis.md.
 func surelyNotDone(err error) bool {
 	var answer redis.Error

@@ -10,8 +10,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
-// Transactional returns clients that share the given client's connections, and make each call as a read and a plain
-// write inside a transaction. Their histories are linearizable only if transactions are isolated.
+// Transactional returns clients that test the isolation of transactions. They run each call, such as an increment, as
+// a read and an unconditional write within one transaction. The results are linearizable only if transactions are
+// isolated. The clients share the connections of the given client.
 func Transactional(c Client) []history.Client {
 	switch c := c.(type) {
 	case grpcClient:

@@ -24,7 +24,8 @@ type Watcher interface {
 	Watch(ctx context.Context, prefix string, apply func(client.Event)) error
 }
 
-// Watch retries only until the first event has arrived. After that, the Go client must keep the watch alive by itself.
+// Watch passes the events for a key prefix to the callback. If the watch fails before its first event, Watch retries.
+// It returns any later failure, because the Go client under test must resume an established watch by itself.
 func (d grpcClient) Watch(ctx context.Context, prefix string, apply func(client.Event)) error {
 	for established := false; ; {
 		var failure error
@@ -42,8 +43,8 @@ func (d grpcClient) Watch(ctx context.Context, prefix string, apply func(client.
 	}
 }
 
-// reconnectAfter is the pause before a watch reconnects. It is shorter than a browser's pause, to keep the rounds
-// short.
+// reconnectAfter is the pause before an HTTP watch reconnects. It is shorter than a browser's pause, to keep the test
+// fast.
 const reconnectAfter = 100 * time.Millisecond
 
 func (d httpClient) Watch(ctx context.Context, prefix string, apply func(client.Event)) error {
@@ -60,8 +61,8 @@ func (d httpClient) Watch(ctx context.Context, prefix string, apply func(client.
 	}
 }
 
-// readEvents reads the events of one HTTP request. A failed connection is no error, because the caller
-// reconnects as a browser would.
+// readEvents opens one HTTP watch, and passes its server-sent events to the eventSource. If the connection fails or
+// ends, readEvents returns nil, and the caller reconnects.
 func (d httpClient) readEvents(ctx context.Context, prefix string, source *eventSource) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, d.base+"/v1/watch?with_state=true&prefix="+url.QueryEscape(prefix), nil)
 	if err != nil {
@@ -73,7 +74,7 @@ func (d httpClient) readEvents(ctx context.Context, prefix string, source *event
 	}
 	answer, err := d.client.Do(r)
 	if err != nil {
-		return nil // the router is down
+		return nil // The router may be down during a fault. Returning nil makes the caller try again.
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
@@ -83,9 +84,9 @@ func (d httpClient) readEvents(ctx context.Context, prefix string, source *event
 	return source.read(answer.Body)
 }
 
-// eventSource reads server-sent events. After a reconnect, the server repeats all events since the last event ID. To
-// apply each event once, eventSource holds events back until the next ID arrives. That models a client that stores
-// the ID together with the events' effects.
+// eventSource reads server-sent events, and applies each exactly once. Only some events carry an ID. After a
+// reconnect, the server repeats all events since the last ID. So eventSource buffers events until the next ID
+// arrives, and applies them only then. A real client gets the same result by saving its state and the ID in one step.
 type eventSource struct {
 	apply  func(client.Event)
 	lastID string
@@ -95,7 +96,8 @@ var eventKinds = map[string]client.EventKind{
 	"put": client.EventPut, "delete": client.EventDelete, "expire": client.EventExpire, "reset": client.EventReset, "ready": client.EventReady,
 }
 
-// read handles events until the connection ends. As in a browser, only a blank line completes an event.
+// read parses server-sent events until the connection ends. Each event ends with a blank line. If the connection ends
+// before this line, the event is dropped, as it would be in a browser.
 func (s *eventSource) read(body io.Reader) error {
 	var held []client.Event
 	fields := map[string]string{}

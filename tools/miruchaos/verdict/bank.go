@@ -25,9 +25,10 @@ func CheckSum(capital int64, accounts []string, balances []int64) error {
 	return fmt.Errorf("the balances add up to %d, not %d: %s", sum, capital, strings.Join(all, " "))
 }
 
-// Ledger counts the outcomes of one caller's transfers, each of which also adds one to that caller's counter. It
-// finds errors that leave the sum of the balances right: whole transfers that were lost, applied twice, or applied
-// although they were refused.
+// Ledger counts one client's bank transfers by their outcome: acknowledged, refused or unknown. Each transfer also
+// increments a counter in the cluster, and Check compares this counter with the Ledger. The comparison finds
+// transfers that were lost, applied twice, or applied despite a refusal. The sum of the balances cannot show such
+// errors.
 type Ledger history.Counts
 
 // Note records the outcome of a transfer.
@@ -42,8 +43,8 @@ func (l *Ledger) Note(err error) {
 	}
 }
 
-// Check compares the caller's counter with the recorded outcomes. If the argument mayLose is true, acknowledged
-// transfers may be missing.
+// Check verifies that "counter", the number of transfers that the cluster has applied, fits the outcomes that the
+// client has seen. If mayLose is true, acknowledged transfers may be missing.
 func (l *Ledger) Check(counter int64, mayLose bool) error {
 	if counter > int64(l.Acknowledged+l.Unknown) || counter < int64(l.Acknowledged) && !mayLose {
 		return fmt.Errorf("%d transfers took effect, but %d were acknowledged, %d unknown and %d refused", counter, l.Acknowledged, l.Unknown, l.Refused)

@@ -7,10 +7,12 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 )
 
-// NamespaceScan is what a scan has found in a namespace. The zero value has found nothing.
+// NamespaceScan counts the keys and bytes that a scan has found in a namespace. Set the field Namespace before the
+// first call of Add.
 type NamespaceScan struct {
 	Namespace keyspace.Namespace
-	// Unsized is set if the bytes of some key are not known.
+	// Unsized is set if the scan could not determine the size of some key's value. Check then does not compare byte
+	// counts.
 	Unsized bool
 
 	total     scanned
@@ -19,7 +21,7 @@ type NamespaceScan struct {
 
 type scanned struct{ keys, expiring, bytes uint64 }
 
-// Add counts one key, given with its namespace prefix. The argument bytes is the size of the key's value or elements.
+// Add counts one key, which must include its namespace prefix. "bytes" is the size of the key's value or elements.
 func (s *NamespaceScan) Add(key []byte, bytes int, expires bool) {
 	sums := []*scanned{&s.total}
 	if db, _, ok := s.Namespace.Split(key); ok {
@@ -34,10 +36,10 @@ func (s *NamespaceScan) Add(key []byte, bytes int, expires bool) {
 	}
 }
 
-// Keys is the number of keys that were added.
+// Keys returns the number of keys that the scan has found.
 func (s *NamespaceScan) Keys() int { return int(s.total.keys) }
 
-// Check compares the scan with the counters that a router has read.
+// Check fails if the cluster's own counts of the namespace's keys and bytes differ from what the scan has found.
 func (s *NamespaceScan) Check(counters *loadpb.CountNamespaceResponse) error {
 	if !counters.GetCounted() {
 		return fmt.Errorf("namespace %s is not counted", s.Namespace.Name)

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// growthWindows is the number of equal parts into which the samples are divided.
+// growthWindows is the number of equal periods into which the leak check divides its samples of a resource's use.
 const growthWindows = 4
 
 // Growth detects a leak in the samples of one resource under a constant load.
@@ -14,9 +14,10 @@ const growthWindows = 4
 // collections. It reports a leak only if each quarter's minimum exceeds that of the previous quarter. A single jump
 // therefore passes, and so does a cache that is full by the middle of the run.
 type Growth struct {
-	// Noise is the largest rise from one quarter to the next that does not count.
+	// Noise is the largest rise that does not count as growth. Check divides the samples into four periods, and
+	// compares each period's minimum with the previous one.
 	Noise float64
-	// Budget is the level up to which the resource may grow, however steadily.
+	// Budget is how much of the resource may be used freely. Growth up to this amount never counts as a leak.
 	Budget float64
 }
 

@@ -8,13 +8,14 @@ import (
 	"sync"
 )
 
-// Hash checks the readers of a large hash that one writer fills and deletes. Each write gives all
-// fields one value, so a read must show all fields of one write or none, and no outdated write.
-// It is safe for concurrent use.
+// Hash checks the reads of a large Redis hash, which one writer repeatedly fills and deletes. Each write gives all
+// fields the same value. So a read must find either no fields, or all fields with equal values. The result must not
+// be stale either. Hash is safe for concurrent use.
 type Hash struct {
 	mu     sync.Mutex
 	writes []*hashWrite // write n is at index n-1
-	// floor is the number of the newest write that was acknowledged or read.
+	// floor is the number of the newest write that is known to have taken effect, because it was acknowledged or a
+	// read has returned it. Later reads must not return an older acknowledged write.
 	floor int
 	reads int
 	found error // the first violation
@@ -25,8 +26,8 @@ type hashWrite struct {
 	outcome       outcome
 }
 
-// Write runs a write, and records it. The callback gets the write's number, which must be the first word of each
-// value that it writes.
+// Write calls the given function to write the hash, and records the outcome. The function gets a sequence number. It
+// must write this number as the first word of each value, so that Read can identify the write.
 func (h *Hash) Write(deletes bool, write func(number int) error) error {
 	w := &hashWrite{deletes: deletes, outcome: unknown}
 	h.mu.Lock()
@@ -48,8 +49,8 @@ func (h *Hash) Write(deletes bool, write func(number int) error) error {
 	return err
 }
 
-// Read runs a read and checks its result. The callback asks for the given number of fields, and returns the values of
-// those that exist.
+// Read calls the given function to read the Redis hash, and checks the result. The function must return the values of
+// the fields that it has found. The argument "fields" is how many it has requested.
 func (h *Hash) Read(fields int, read func() ([]string, error)) error {
 	h.mu.Lock()
 	floor := h.floor
@@ -76,9 +77,9 @@ func (h *Hash) Read(fields int, read func() ([]string, error)) error {
 	return nil
 }
 
-// mayShow reports whether a read may return the write with the given number. The argument floor is the number of the
-// newest write that was known when the read began. A write with an unknown outcome may always be returned, because it
-// may take effect late.
+// mayShow reports whether a read may return the value of the write with the given number. When the read began, the
+// write with the number "floor" had certainly taken effect. So older writes are stale. The exception is a write with
+// an unknown outcome, which may take effect late.
 func (h *Hash) mayShow(floor, number int) bool {
 	outcome := h.writes[number-1].outcome
 	return outcome == unknown || outcome == acknowledged && number >= floor

@@ -5,19 +5,23 @@ import (
 	"time"
 )
 
-// Lifetime is what the writer of an item knows. An item is a key or an element that is created once, and
-// perhaps removed later. A zero time stands for a call that was not made, or not acknowledged.
+// Lifetime records when a client created and removed one item, which is a key or an element of a collection. Creating
+// and Removing are when the calls began, and Created and Removed are when they were acknowledged. A time is zero if
+// that has not happened. An item is created only once.
 type Lifetime struct {
 	Name                                 string
 	Creating, Created, Removing, Removed time.Time
-	// DoubtedFrom, unless zero, is the time from which the cluster may have lost the item's creation or removal.
+	// DoubtedFrom is set if a fault may have lost the write that created or removed this key or element. From this
+	// time on, Check accepts both its presence and its absence.
 	DoubtedFrom time.Time
 }
 
-// cutSlack allows for the rounding of the time at which a backup was taken.
+// cutSlack is the tolerance for comparing the time of a write with the time of a cut (a backup's consistent
+// snapshot). A tolerance is needed because the cut's time is rounded.
 const cutSlack = 5 * time.Millisecond
 
-// Check fails if the item's presence at the given time contradicts what its writer knows.
+// Check verifies that a key or element was rightly present or absent at the given time. For example, it fails for a
+// key that is present after its removal was acknowledged.
 func (l *Lifetime) Check(at time.Time, present bool) error {
 	surelyBy := func(t time.Time) bool { return !t.IsZero() && t.Before(at.Add(-cutSlack)) }
 	perhapsBy := func(t time.Time) bool { return !t.IsZero() && t.Before(at.Add(cutSlack)) }

@@ -5,16 +5,16 @@ import (
 	"sync"
 )
 
-// Claim is what a holder of a mutex knows.
+// Claim is a held mutex, as its holder sees it: the fencing number, and whether the mutex is still held.
 type Claim interface {
 	Fence() uint64
-	// Err is nil while the holder may work.
+	// Err returns nil as long as the mutex is still held.
 	Err() error
 }
 
-// Lock checks the grants of one mutex, whose holders share a process. No two claims may be valid at once, and each
-// claim must have a higher fencing number than the previous claim. The zero value is ready, and safe for concurrent
-// use.
+// Lock checks that a distributed mutex never has two holders at once, and that each holder gets a higher fencing
+// number than the previous one. All holders must run in this process. The zero value is ready, and safe for
+// concurrent use.
 type Lock struct {
 	mu        sync.Mutex
 	last      Claim
@@ -22,13 +22,15 @@ type Lock struct {
 	violation error
 }
 
-// Grant records and checks a new claim. It ignores a claim that has already ended, because the next claim may
-// have been recorded first.
+// Grant records that a client has acquired the mutex, and checks this against the previous holder. It ignores a
+// client that has already lost the mutex again. That client's successor may already be recorded, so the check would
+// raise a false alarm.
 func (l *Lock) Grant(c Claim) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// Check the earlier claim first. An ended claim never becomes valid again. So if both calls of Err return nil,
-	// both claims were valid at the time of the first call.
+	// Check whether two clients hold the mutex at once. Ask the previous holder first, and the new holder second. If
+	// both say yes, the new holder already had the mutex when the previous holder answered. In the opposite order,
+	// the new holder could have lost the mutex between the two questions.
 	lastValid := l.last != nil && l.last.Err() == nil
 	if l.violation != nil || c.Err() != nil {
 		return
@@ -43,14 +45,15 @@ func (l *Lock) Grant(c Claim) {
 	l.grants++
 }
 
-// Grants counts the claims that were checked.
+// Grants returns how many acquisitions of the mutex have been checked.
 func (l *Lock) Grants() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.grants
 }
 
-// Violation returns the first grant that broke a guarantee, or nil.
+// Violation returns an error if two clients have held the mutex at once, or if a fencing number did not rise. The
+// error describes the first such case.
 func (l *Lock) Violation() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -13,15 +13,18 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Mirror is the state that a watcher builds from its events. It is safe for concurrent use.
+// Mirror rebuilds a copy of the watched keys from a watch's events, in order to check those events. It is safe for
+// concurrent use.
 //
-// Each key's versions must rise. Versions are not consecutive, so a missing change shows in two
-// other ways: a counter skips a number, or the mirror never equals the end state.
+// Each key's versions must rise. Versions are not consecutive, so a missed event must be detected in other ways:
+//   - Some keys are counters that grow by one. A missed event makes their value skip a number.
+//   - At the end, the copy must match the keys in the cluster.
 type Mirror struct {
 	counterPrefix string
 
-	mu        sync.Mutex
-	keys      map[string]entry // nil until the watch begins to send the initial state
+	mu sync.Mutex
+	// The map "keys" is the copy of the watched keys. It is nil until the watch begins to send the existing keys.
+	keys      map[string]entry
 	ready     bool
 	counts    Counts
 	violation error
@@ -34,19 +37,21 @@ type entry struct {
 	removed bool
 }
 
-// Counts says what a mirror has seen.
+// Counts holds statistics about the events that a watch has delivered.
 type Counts struct {
-	Changes int // the changes received after the initial state was complete
-	// HistoryGone counts how often the watch began again with a full state, after it had received a complete one.
+	Changes int // the changes received after the watch had sent all existing keys
+	// HistoryGone counts how often the watch had to start over and send all keys again. A restart does not count if
+	// the watch was still sending the existing keys.
 	HistoryGone int
 }
 
-// NewMirror returns an empty Mirror. The keys with the given prefix are counters, and must only ever be incremented
-// by one.
+// NewMirror returns an empty Mirror, which checks the events of one watch. The workload must use the keys under
+// counterPrefix as counters, and increment them only by one. If such a value skips a number, the Mirror knows that an
+// event was missed.
 func NewMirror(counterPrefix string) *Mirror { return &Mirror{counterPrefix: counterPrefix} }
 
-// Apply checks and applies the next event. The watch must have asked for the initial state, and all values
-// must be small.
+// Apply checks the next event of a watch, and updates the Mirror's copy of the keys. The watch must begin by sending
+// all existing keys. All values must be small enough to be included in their events.
 func (m *Mirror) Apply(e client.Event) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -77,7 +82,9 @@ func (m *Mirror) change(e client.Event) error {
 	last, known := m.keys[key]
 	switch {
 	case e.Version <= last.version && !m.ready:
-		return nil // the changes during the scan may be older than its records
+		// Ignore the event. While a watch is still sending the existing keys, it may deliver a change that is no
+		// newer than the value already received.
+		return nil
 	case e.Version <= last.version:
 		return fmt.Errorf("%s: version %d follows version %d", key, e.Version, last.version)
 	case e.ValueOmitted:
@@ -94,20 +101,22 @@ func (m *Mirror) change(e client.Event) error {
 	return nil
 }
 
-// follows reports whether next == last+1, as decimal numbers. A missing key counts as zero.
+// follows reports whether a counter's new value is its previous value plus one. Both values are decimal text. An
+// empty previous value counts as zero.
 func follows(next, last []byte) bool {
 	n, _ := strconv.Atoi(string(last))
 	return string(next) == strconv.Itoa(n+1)
 }
 
-// Violation returns the first event that broke a guarantee, or nil.
+// Violation returns an error that describes the watch's first wrong event, such as one that came out of order. It
+// returns nil if all events were correct.
 func (m *Mirror) Violation() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.violation
 }
 
-// Counts returns the counts so far.
+// Counts returns statistics about the events that the watch has delivered so far.
 func (m *Mirror) Counts() Counts {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -126,8 +135,8 @@ func (m *Mirror) Ready() error {
 	return nil
 }
 
-// Equals returns nil if the mirror holds exactly the given records, and otherwise describes a difference. The caller
-// should retry, because the mirror may only be lagging.
+// Equals returns nil if the keys rebuilt from the watch's events are exactly the given records. Otherwise it
+// describes a difference. The caller should retry, because the watch may only be lagging.
 func (m *Mirror) Equals(records []client.Record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

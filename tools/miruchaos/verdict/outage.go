@@ -5,22 +5,24 @@ import (
 	"time"
 )
 
-// reconnectTakes is the longest pause between two attempts to connect. A cluster can be healthy
-// for that long before a client notices.
+// reconnectTakes is the longest pause between a client's attempts to reconnect. Its requests may therefore keep
+// failing for this long after the cluster has recovered.
 const reconnectTakes = 3 * time.Second
 
-// Outage compares what cluster health says with the results of a request that is repeated, one attempt at a time.
-// Health must not say "healthy" once the request has been failing for the duration Limit.
+// Outage checks that `cluster health` notices when requests fail. The test sends one request after another. Once they
+// have been failing for the duration Limit, `cluster health` must not say "healthy".
 //
-// An answer "healthy" counts as wrong only if an attempt that began after that answer fails too. So neither the end
-// of an outage nor a pause of the whole machine raises an alarm.
+// Saying "healthy" counts as wrong only if a request that begins afterwards fails too. This avoids false alarms when
+// an outage has just ended, or when the whole machine was paused.
 type Outage struct {
 	Limit time.Duration
 	// Longest is the longest time from the start of an attempt to the next success.
 	Longest time.Duration
 
-	since       time.Time // when the first of the failed attempts began; zero after a success
-	healthyAt   time.Time // when health first said "healthy" after the request had failed for Limit
+	since time.Time // when the first of the failed attempts began; zero after a success
+	// healthyAt is when `cluster health` first said "healthy" although requests had been failing for at least
+	// o.Limit.
+	healthyAt   time.Time
 	lastSuccess time.Time // when the last successful attempt began
 	lastFailure time.Time // when the last failed attempt began
 	cause       error
@@ -36,8 +38,8 @@ func (o *Outage) Healthy(asked, answered time.Time) {
 // Ongoing reports whether the latest attempt has failed.
 func (o *Outage) Ongoing() bool { return !o.since.IsZero() }
 
-// Attempt records the result of one attempt. It returns an error if the result proves that cluster health wrongly
-// said "healthy".
+// Attempt records the result of one request that tests availability. It returns an error if the result proves that
+// `cluster health` wrongly said "healthy".
 func (o *Outage) Attempt(began, ended time.Time, result error) error {
 	if o.since.IsZero() {
 		o.since = began
@@ -56,8 +58,8 @@ func (o *Outage) Attempt(began, ended time.Time, result error) error {
 		o.healthyAt.Sub(o.since).Round(time.Second), result)
 }
 
-// ServedSince reports whether an attempt that began after the given time has succeeded. If not, it returns an error
-// once an attempt that began at least o.Limit after that time has failed.
+// ServedSince reports whether any request that began after the given time has succeeded. It returns an error if none
+// has, and requests were still failing o.Limit after that time.
 func (o *Outage) ServedSince(moment time.Time) (bool, error) {
 	if o.lastSuccess.After(moment) {
 		return true, nil

@@ -5,23 +5,24 @@ import (
 	"sync"
 )
 
-// Pipeline checks that the commands of one pipeline took effect in their order. Each command creates a key that
-// nothing deletes.
+// Pipeline checks that the commands of one Redis pipeline took effect in order. Each command creates a key that is
+// never deleted.
 //
-// A command may fail, and its reply may be lost, so an absent key alone proves nothing. But a key that was absent
-// after the key of a later command was seen must stay absent for ever.
+// Suppose that a reader sees the key of a later command, and then misses the key of an earlier one. That alone is no
+// error, because the earlier command may have failed. It is an error if the missing key appears afterwards.
 type Pipeline struct {
 	Keys []string
 	// Acknowledged says for each command whether it has succeeded.
 	Acknowledged []bool
 
 	mu sync.Mutex
-	// passedBy maps a command whose key was found absent to a later command whose key had been seen before that.
+	// passedBy records which commands were overtaken. passedBy[i] == j means that the key of the later command j was
+	// seen, and a read after that still did not find the key of command i.
 	passedBy map[int]int
 }
 
-// Absent records that the nth key was absent in a read that began after a later key was seen. It is safe
-// for concurrent use.
+// Absent records that a reader has seen Keys[later], and afterwards has not found the earlier Keys[nth]. If Keys[nth]
+// exists in the end, Check reports that the commands ran out of order. Absent is safe for concurrent use.
 func (p *Pipeline) Absent(nth, later int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -31,7 +32,8 @@ func (p *Pipeline) Absent(nth, later int) {
 	p.passedBy[nth] = later
 }
 
-// Check is told whether the nth key exists at the end. It returns an error if that shows a violation.
+// Check verifies the final state of Keys[nth]. It fails if the key was created after the key of a later command, or
+// if the key is missing although its command was acknowledged.
 func (p *Pipeline) Check(nth int, exists bool) error {
 	later, passed := p.passedBy[nth]
 	switch {

@@ -11,12 +11,12 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/history"
 )
 
-// Queue checks that each element of a queue comes out exactly once. It is safe for concurrent use.
+// Queue checks that each element of a queue is delivered exactly once. It is safe for concurrent use.
 //
-// Producers push unique elements, and no call is repeated. At the end each element must be in one place: with a
-// consumer, still waiting, or held. A reliable queue holds a delivered element until the consumer finishes it, and
-// may lose nothing. Any other queue loses an element whose reply does not arrive (C20). For each Take with an unknown
-// outcome, at most one element may have left the waiting elements without reaching a consumer.
+// Producers push unique elements, and no call is retried. At the end each element must be in one place: with a
+// consumer, waiting in the queue, or held for an acknowledgement. A reliable queue holds a delivered element until
+// the consumer acknowledges it, and must not lose any. Any other queue loses an element if the reply that carries it
+// is lost (C20). The check therefore allows one undelivered element for each pop with an unknown outcome.
 type Queue struct {
 	Reliable bool
 
@@ -32,9 +32,9 @@ type Queue struct {
 type QueueCounts struct {
 	Pushed  int // elements whose push was acknowledged
 	Taken   int
-	InDoubt int // takes with an unknown outcome
-	// Lost and Stranded count the elements that were handed to a Take with an unknown outcome, and reached no
-	// consumer. A lost element is gone, while the queue still holds a stranded element.
+	InDoubt int // pops with an unknown outcome
+	// Lost and Stranded count the elements that were taken from the queue, but whose reply reached no consumer. A
+	// lost element is gone. A stranded element is still held by the queue, which waits for its acknowledgement.
 	Lost, Stranded int
 }
 
@@ -63,7 +63,7 @@ type outcome int
 
 const (
 	notSent outcome = iota
-	unknown         // also the outcome of a call that is still in flight
+	unknown         // the call is still in flight, or has failed but may have taken effect
 	acknowledged
 	refused
 )
@@ -86,7 +86,8 @@ func firstWord(text string) string {
 
 func (e *element) String() string { return "element " + firstWord(e.text) }
 
-// Push runs a producer's push, and records it. A producer has one push in flight.
+// Push calls the given function to push elements to the queue, and records the outcome. Each producer must make only
+// one call at a time.
 func (q *Queue) Push(producer int, texts []string, push func() error) error {
 	q.offer(producer, texts)
 	err := push()
@@ -114,7 +115,7 @@ func (q *Queue) offer(producer int, texts []string) {
 	}
 }
 
-// Took records an element that a consumer got. A consumer has one take in flight.
+// Took records that a consumer has received an element. Each consumer must request only one element at a time.
 func (q *Queue) Took(consumer int, text string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -130,7 +131,7 @@ func (q *Queue) Took(consumer int, text string) {
 	}
 }
 
-// TakeFailed records a take that ended with an error.
+// TakeFailed records a failed attempt to take an element from the queue.
 func (q *Queue) TakeFailed(err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -139,8 +140,8 @@ func (q *Queue) TakeFailed(err error) {
 	}
 }
 
-// Finished records the call by which a consumer has acknowledged an element, so that a reliable queue no longer holds
-// it.
+// Finished records the result of a consumer's acknowledgement of an element. "removed" says whether the queue still
+// held the element and has now removed it.
 func (q *Queue) Finished(text string, removed bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -165,14 +166,15 @@ func (q *Queue) Violation() error {
 	return q.found
 }
 
-// Counts returns the counts so far. Lost and Stranded are known only after Check.
+// Counts returns the statistics so far. Their fields Lost and Stranded are filled in only by Queue.Check.
 func (q *Queue) Counts() QueueCounts {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.counts
 }
 
-// Backlog is the number of elements that may have been pushed, and have not come out.
+// Backlog returns how many elements may still be in the queue. It counts each element that no consumer has received,
+// unless its push was refused.
 func (q *Queue) Backlog() (elements int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -20,22 +20,23 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// An export is the protobuf JSON of an AccessPolicy. In that form the prefix of a grant is base64, and a missing
-// prefix means all keys, so a small mistake in an edited file would grant the wrong keys or all of them. Each
-// grant therefore also states its scope in the field prefixText or all.
+// An exported access policy is the protobuf JSON of an AccessPolicy. In that form a grant's key prefix is base64, and
+// a missing prefix means all keys. A small mistake in a hand-edited file could thus grant the wrong keys, or all of
+// them. So the export adds readable fields: "prefixText" if the prefix is text, and "all" if the grant covers all
+// keys.
 const (
 	fieldPrefix     = "prefix"
 	fieldPrefixText = "prefixText"
 	fieldAll        = "all"
 )
 
-// protoPosition matches the line and column in an error of protojson. They are removed from the message, because they
-// refer to a rewritten copy and not to the user's file.
+// protoPosition matches the line and column in an error of protojson, so that Decode can remove them. Decode
+// reformats the user's file before protojson parses it, so the position would be wrong.
 var protoPosition = regexp.MustCompile(`^proto.*?\(line \d+:\d+\): `)
 
 type jsonObject = map[string]any
 
-// Encode returns the export of a policy.
+// Encode returns an access policy as JSON that users can edit and import again.
 func Encode(p *pdpb.AccessPolicy) ([]byte, error) {
 	text, err := protojson.Marshal(p)
 	if err != nil {
@@ -52,8 +53,11 @@ func Encode(p *pdpb.AccessPolicy) ([]byte, error) {
 	})
 }
 
-// Decode parses an export. It passes a warning to the callback for each grant that may not mean what its author
-// intended. It refuses a grant that states no scope, except in an export of release 0.2.
+// Decode parses an exported access policy. It calls "warn" for each grant (permission entry) that looks like a
+// mistake.
+//
+// Each grant must say which keys it covers. The exception is a file exported by release 0.2, in which a grant without
+// a prefix covers all keys.
 func Decode(text []byte, warn func(string)) (*pdpb.AccessPolicy, error) {
 	if bytes.IndexByte(text, 0) >= 0 || !utf8.Valid(text) {
 		return nil, errors.New("the file is UTF-16 or in another encoding: save it as UTF-8")
@@ -77,9 +81,9 @@ func Decode(text []byte, warn func(string)) (*pdpb.AccessPolicy, error) {
 	return p, nil
 }
 
-// isPlainExport reports whether a file is exactly what release 0.2 printed. That release left out the prefix of a
-// grant on all keys. Such a file has no version, so only its fields, their order and its indentation distinguish
-// it from a file in which a prefix was forgotten.
+// isPlainExport reports whether a file is an unedited export from release 0.2. In such a file, a grant without a
+// prefix deliberately covers all keys. In other files, the prefix may have been forgotten. The files have no version
+// number, so this function encodes the policy as release 0.2 did, and compares the text.
 func isPlainExport(text []byte) bool {
 	p := &pdpb.AccessPolicy{}
 	if protojson.Unmarshal(text, p) != nil {
@@ -93,8 +97,8 @@ func isPlainExport(text []byte) bool {
 	return printed.String() == strings.TrimSpace(strings.ReplaceAll(string(text), "\r\n", "\n"))
 }
 
-// rewriteGrants edits the grants of all roles and users. It skips JSON values of a wrong type, which protojson
-// refuses later.
+// rewriteGrants passes each grant (permission entry) of a JSON access policy to the callback, which may modify it. It
+// returns the modified JSON. It skips values of the wrong JSON type, because protojson rejects them later.
 func rewriteGrants(text []byte, edit func(holder string, grant jsonObject) error) ([]byte, error) {
 	var policy jsonObject
 	duplicates, err := strictjson.UnmarshalStrict(text, &policy)
@@ -124,8 +128,9 @@ func objectsIn(list any) (objects []jsonObject) {
 	return objects
 }
 
-// scopeOf returns the key prefix of an imported grant. It refuses a grant whose scope is unclear, unless some release
-// exports grants in that form. For such a grant it only warns.
+// scopeOf returns the key prefix that an imported grant covers. It fails if the grant's fields contradict each other,
+// or do not say which keys are meant. If "optional" is true, a grant that names no keys covers all keys, with a
+// warning. A prefix that is not readable text also causes a warning.
 func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error) {
 	for _, field := range []string{fieldPrefix, fieldPrefixText} {
 		value, given := grant[field]
@@ -157,9 +162,11 @@ func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error)
 	return prefix, nil
 }
 
-// encodedPrefix decodes the field "prefix". Exports use padded standard base64, and protobuf accepts other dialects
-// too. A value in another dialect that decodes to unreadable bytes is refused, because it is far more likely plain
-// text that a user has typed.
+// encodedPrefix decodes the base64 in the field "prefix" of a grant (permission entry). It always accepts padded
+// standard base64, which exports use.
+//
+// A user may type plain text by mistake, and many words happen to be valid unpadded or URL-safe base64. So these
+// variants are accepted only if they decode to readable text.
 func encodedPrefix(grant jsonObject) ([]byte, error) {
 	encoded, _ := grant[fieldPrefix].(string)
 	for _, dialect := range []*base64.Encoding{base64.StdEncoding, base64.RawStdEncoding, base64.URLEncoding, base64.RawURLEncoding} {

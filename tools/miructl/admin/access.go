@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// ChangeAccess changes the access policy. An error that it returns determines the command's exit code.
+// ChangeAccess lets the callback edit the cluster's access policy, and saves the result. It wraps the placement
+// driver's errors so that miructl exits with the right code.
 func (c *Cluster) ChangeAccess(ctx context.Context, pd *pdclient.Client, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	var invalid error
 	var sent bool
@@ -32,11 +33,12 @@ func (c *Cluster) ChangeAccess(ctx context.Context, pd *pdclient.Client, edit fu
 	return changed, nil
 }
 
-// ExplainSentChange marks the error of a change of the access policy as uncertain, unless the change was surely
-// refused. An earlier call must have shown that the caller's credentials were valid.
+// ExplainSentChange handles the error of a request that changes the access policy. Unless the request was certainly
+// refused, it marks the outcome as unknown.
 //
-// A failed authentication is uncertain too. The client repeats a change whose reply is late or lost, and the first
-// attempt may have replaced the caller's own password or token.
+// Even an authentication error leaves the outcome unknown. A first attempt, whose reply was lost, may have replaced
+// the caller's own password or token, which makes the retry fail. Use this function only after the same credentials
+// have worked once. Otherwise it would report a mistyped password as an unknown outcome.
 func ExplainSentChange(err error) error {
 	switch {
 	case status.Code(err) == codes.Unauthenticated:
@@ -58,7 +60,7 @@ func (c *Cluster) AccessRevision(ctx context.Context) (revision uint64, err erro
 	return revision, err
 }
 
-// WhoAmI returns the user as which the cluster knows the caller.
+// WhoAmI asks the cluster which user the caller is logged in as.
 func (c *Cluster) WhoAmI(ctx context.Context) (me *pdpb.WhoAmIResponse, err error) {
 	err = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		if me, err = pd.WhoAmI(ctx); err != nil {

@@ -33,7 +33,8 @@ type Cluster struct {
 	Dial dial.Func
 	// Credentials returns the caller's login. It is called before each connection, and may prompt at the first call.
 	Credentials func() (access.Credentials, error)
-	// Selection is the keyspace of the kv commands. Nil means full keys.
+	// Selection is the namespace and database in which the kv commands work. If it is nil, keys are used as given,
+	// including any namespace prefix.
 	Selection *plainkeys.Selection
 	// Warnings, if set, receives the log of the client that talks to the routers. That log reports the outages during
 	// which the client waits.
@@ -51,10 +52,12 @@ type Cluster struct {
 
 // AskPD calls fn with a client of the placement drivers.
 func (c *Cluster) AskPD(ctx context.Context, fn func(context.Context, *pdclient.Client) error) error {
-	if _, err := c.Credentials(); err != nil { // a prompt must not use up the timeout
+	// Get the credentials before the timeout starts, because this may prompt the user for a password.
+	if _, err := c.Credentials(); err != nil {
 		return err
 	}
-	// max guards against an overflow of the multiplication.
+	// Allow extra time in case a new placement driver is taking over. Use at least c.Timeout, because the
+	// multiplication can overflow.
 	ctx, cancel := context.WithTimeout(ctx, max(c.Timeout, takeoverTimeouts*c.Timeout))
 	defer cancel()
 	pd, err := c.FindPD(ctx)
@@ -66,15 +69,16 @@ func (c *Cluster) AskPD(ctx context.Context, fn func(context.Context, *pdclient.
 	return fn(ctx, pd)
 }
 
-// takeoverTimeouts is the multiple of --timeout for which a command waits while a new leader of the placement
-// drivers takes over. An election takes 5 s, and the leader then waits up to 15 s for a store that has died too.
+// takeoverTimeouts, multiplied by --timeout, is how long a command waits for a new leader of the placement drivers to
+// become ready. An election takes 5 s. If a store has died along with the old leader, the new leader then waits up to
+// 15 s for that store.
 const takeoverTimeouts = 3
 
-// TakingOver is the phase of a new leader of the placement drivers until the stores have reported to it.
+// TakingOver is the phase in which a newly elected placement driver waits for the stores to report to it.
 const TakingOver = "taking over"
 
-// FindTimeout bounds the first contact with the cluster. It is short, because often
-// no server runs at all, and grows with --timeout for slow links.
+// FindTimeout returns the time limit for the first contact with the cluster. The limit is short, so that a command
+// fails quickly if no server is running. On a slow link, the user can raise it with --timeout.
 func (c *Cluster) FindTimeout() time.Duration { return max(3*time.Second, c.Timeout/3) }
 
 // FindPD opens a client of the placement drivers.
@@ -107,8 +111,8 @@ func (c *Cluster) FindPD(ctx context.Context) (*pdclient.Client, error) {
 
 func (c *Cluster) clusterID() ident.ClusterID { return ident.ClusterID(c.cluster.Load()) }
 
-// WithKV runs the callback with a client of the routers. It adds no deadline to the context. The client bounds each
-// request that has no deadline by --timeout.
+// WithKV connects a client to the routers, and passes it to the callback. The callback as a whole has no time limit.
+// Each request is limited by --timeout, unless its context has its own deadline.
 func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.Client) error) error {
 	user, err := c.Credentials()
 	if err != nil {
@@ -123,8 +127,8 @@ func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.C
 		return err
 	}
 	options := client.Options{Timeout: c.Timeout, Credentials: credentials, User: user.User, Password: user.Secret}
-	// Fetch a token from Credentials again for later calls, in case it has changed. This is possible only for a login
-	// without a user name, because a TokenSource cannot carry a name.
+	// A token may be rotated while the command runs. So give the client a TokenSource, which fetches the current
+	// token. Do this only if the login has no user name, because a TokenSource cannot supply one.
 	if user.User == "" && access.IsToken(user.Secret) {
 		options.Password = ""
 		options.TokenSource = client.TokenFunc(func(context.Context) (string, error) {
@@ -149,8 +153,8 @@ func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.C
 	return fn(ctx, kv)
 }
 
-// FindRouters returns the ID that names the cluster in backups, and the routers to use. It needs no placement driver
-// if a router is among the endpoints.
+// FindRouters returns the cluster's ID and the addresses of its routers. The ID is the one that backups record. If
+// c.Endpoints includes a router, no placement driver is needed.
 func (c *Cluster) FindRouters(ctx context.Context) (ident.ClusterID, []string, error) {
 	credentials, err := c.TLS.Client()
 	if err != nil {
@@ -185,8 +189,8 @@ func (c *Cluster) HasNewRouter(ctx context.Context, known []string) bool {
 	return err == nil && slices.ContainsFunc(routers, func(addr string) bool { return !slices.Contains(known, addr) })
 }
 
-// expectsRouters reports whether the search for routers may have failed only because a new placement driver is taking
-// over.
+// expectsRouters reports whether a failed search for routers is worth repeating. That is the case for a limited time
+// while a new placement driver is taking over.
 func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time.Duration) (expected bool) {
 	if pdclient.Answered(failure) {
 		return waited < c.Timeout
@@ -194,7 +198,8 @@ func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time
 	if !errors.Is(failure, pdclient.ErrNoRouter) || waited/takeoverTimeouts >= c.Timeout {
 		return false
 	}
-	// If this call fails too, the caller reports the original error from its search for routers.
+	// Ask whether the placement driver is still taking over, or knows a router by now. Ignore an error here, because
+	// the caller then reports the original failure.
 	_ = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)
 		expected = status.GetPhase() == TakingOver || len(status.GetRouters()) > 0

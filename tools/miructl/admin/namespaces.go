@@ -22,7 +22,8 @@ func (c *Cluster) ListNamespaces(ctx context.Context) (listed *pdpb.ListNamespac
 	return listed, err
 }
 
-// NamespaceStatus returns a namespace that the caller may see.
+// NamespaceStatus returns the status of the named namespace. It fails if the namespace does not exist, or if the user
+// may not see it.
 func (c *Cluster) NamespaceStatus(ctx context.Context, name string) (*pdpb.NamespaceStatus, error) {
 	listed, err := c.ListNamespaces(ctx)
 	if err != nil {
@@ -47,7 +48,7 @@ func (c *Cluster) CopiedNamespace(ctx context.Context, name string) (*pdpb.Names
 	return status, err
 }
 
-// FindNamespace returns the listed namespace with a name, or nil.
+// FindNamespace returns the namespace with the given name from a ListNamespaces response, or nil.
 func FindNamespace(listed *pdpb.ListNamespacesResponse, name string) *pdpb.NamespaceStatus {
 	for _, n := range listed.Namespaces {
 		if n.Namespace.GetName() == name {
@@ -57,7 +58,7 @@ func FindNamespace(listed *pdpb.ListNamespacesResponse, name string) *pdpb.Names
 	return nil
 }
 
-// AddNamespace returns the edit that adds a namespace under a new ID.
+// AddNamespace gives a namespace a random ID, and returns a function that adds the namespace to an access policy.
 func AddNamespace(n *pdpb.Namespace) func(*pdpb.AccessPolicy) error {
 	n.Id = max(1, rand.Uint64())
 	return func(p *pdpb.AccessPolicy) error {

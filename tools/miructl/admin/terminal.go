@@ -7,7 +7,8 @@ type Terminal interface {
 	Notef(format string, args ...any)
 	// Warnf prints a warning.
 	Warnf(format string, args ...any)
-	// Confirm announces an action that cannot be undone, and fails unless the user types the words.
+	// Confirm asks the user to approve an irreversible action by typing the given words. It fails if the user does
+	// not.
 	Confirm(words string) error
 
 	// ShowBytes shows a progress bar until the returned function is called. Another goroutine calls the callback

@@ -11,25 +11,27 @@ import (
 	"strings"
 )
 
-// Attachments maps names to the JSON documents that a backup holds beside its keys, such as settings and users. A name
-// consists of lower-case letters. An attachment with an unknown name is verified like the others.
+// Attachments holds the JSON metadata files of a backup, such as its settings and users, by name. A name consists of
+// lower-case letters. A reader verifies the checksum of every such file, even if it does not know the name.
 type Attachments map[string][]byte
 
-// The names of attachments.
+// These are the names of attachments, the JSON files that a backup stores beside its keys.
 const (
 	SettingsAttachment = "settings"
 	UsersAttachment    = "users"
-	// NamespacesAttachment is missing from a backup if the cluster had no named namespaces, and keyspace events were
-	// not configured for the root namespace.
+	// NamespacesAttachment names the file that describes the cluster's namespaces. A backup omits it if there is
+	// nothing to describe: no named namespaces, and no keyspace events in the root namespace.
 	NamespacesAttachment = "namespaces"
-	// StringsAttachment marks a backup from which collections were left out.
+	// StringsAttachment names the file that says how many collections were left out because of Options.StringsOnly. A
+	// backup has this file only if some were left out.
 	StringsAttachment = "strings"
 )
 
 const (
 	// sumsName names the file with the checksums of all other files, in the format of sha256sum.
 	sumsName = "miruvor.sha256"
-	// maxAttachmentBytes bounds all attachments together. The largest access policy needs 16 MiB.
+	// maxAttachmentBytes limits the total size of a backup's metadata files, such as its settings and users. The
+	// largest access policy needs 16 MiB.
 	maxAttachmentBytes = 32 << 20
 )
 
@@ -40,8 +42,9 @@ func attachmentName(name string) string { return "miruvor-" + name + ".json" }
 // Names returns the names of the attachments in sorted order.
 func (a Attachments) Names() []string { return slices.Sorted(maps.Keys(a)) }
 
-// sums returns the contents of the checksum file. The file also covers the manifest, so that the attachments of one
-// backup cannot be mistaken for those of another.
+// sums returns the contents of the backup's checksum file. The file covers the data files, the manifest, and the
+// attachments (metadata such as settings and users). The manifest's checksum ties the file to this backup. So a
+// reader notices if the attachments and the checksum file were both copied from another backup.
 func (m Manifest) sums(attached Attachments) (text []byte) {
 	for _, f := range m.Files {
 		text = fmt.Appendf(text, "%s  %s\n", f.SHA256, f.Name)
@@ -54,8 +57,8 @@ func (m Manifest) sums(attached Attachments) (text []byte) {
 
 func sumOf(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
 
-// attachments reads the attachments of a backup and verifies their checksums. The argument sizes maps each file in
-// the location to its size.
+// attachments reads a backup's metadata files, such as its settings and users, and verifies their checksums. "sizes"
+// has the name and size of each file in the location.
 func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string]int64) (Attachments, error) {
 	attached, remaining, expectSums := Attachments{}, int64(maxAttachmentBytes), false
 	for file, size := range sizes {
@@ -73,7 +76,7 @@ func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string
 		}
 		attached[name[1]] = text
 	}
-	if !expectSums { // releases 0.1 and 0.2 write no checksum file
+	if !expectSums { // Accept a backup of release 0.1 or 0.2 without this check. Those releases write no checksum file.
 		return attached, nil
 	}
 	if _, found := sizes[sumsName]; !found {
@@ -89,7 +92,8 @@ func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string
 	return attached, nil
 }
 
-// explainSums returns an error that names a file for which the stored and the actual list of checksums differ.
+// explainSums is called if a backup's stored checksums differ from the actual ones. It returns an error that names a
+// missing or changed file.
 func explainSums(at Location, stored, actual string, sizes map[string]int64) error {
 	fileOf := func(line string) string {
 		_, name, _ := strings.Cut(strings.TrimSpace(line), "  ")

@@ -9,60 +9,67 @@ import (
 	"time"
 )
 
-// Chain is a sequence of consecutive deltas in a continuous backup, together with the bases that were made from their
-// cuts.
+// Chain is an unbroken series of incremental backups (deltas) in a continuous backup. It includes the full backups
+// (bases) made during that series.
 //
-// A restore needs a base and every delta after it, so a chain can restore each moment from its first base to its last
-// delta. A chain ends when the stores no longer have the changes since its last delta. The backup process then begins
-// a new chain in the same location.
+// A restore needs a base and every delta after it, so a chain covers the time from its first base to its last delta.
+// A chain ends when it cannot be continued, for example because the stores no longer have the changes since its last
+// delta, or the excluded namespaces have changed. The backup process then begins a new chain in the same location.
 //
-// A chain may span several epochs, because a restarted backup process continues it. Each delta links to its
-// predecessor by epoch, number and checksum. A reader therefore finds a chain by starting at the newest epoch and
-// following these links backwards. A delta that no successor links to is not part of the chain (B11).
+// Each backup process writes to a directory of its own, called an epoch. A chain may span several epochs, because a
+// restarted process continues it. Each delta links to its predecessor by epoch, number and checksum. A reader
+// therefore finds a chain by starting at the newest epoch and following these links backwards. A delta that these
+// links bypass is not part of the chain (B11).
 //
 // A Chain describes the location as it was when it was read. Deltas may have been added or pruned since.
 type Chain struct {
-	// First and Last are the oldest and the newest readable delta.
+	// First and Last are the oldest and the newest readable incremental backup.
 	First, Last *Delta
-	// Bases lists the bases that are complete and have all their files, the oldest first.
+	// Bases lists the full backups that are complete and have all their files, the oldest first.
 	Bases []Base
-	// Damage has an error for each missing or damaged manifest or base. The parts of deltas are not checked.
+	// Damage has an error for each full or incremental backup that is missing or corrupt. For an incremental backup,
+	// only the manifest is checked, not the data files.
 	Damage []error
 
-	// epochs lists the files of each epoch of the chain, the oldest first.
+	// epochs lists the directories that hold this chain's backups, the oldest first. Each backup process writes to
+	// its own directory, called an epoch.
 	epochs []epochFiles
-	// ended says that the location has a newer chain.
+	// ended is true if no more incremental backups will be added to this Chain, because the location has a newer
+	// Chain.
 	ended bool
-	// sameKeysFrom is the number of the delta from which on all deltas are encrypted for the same recipients as the
-	// chain's last delta. It is zero if that holds for the whole chain.
+	// sameKeysFrom is the number of the first incremental backup after the last change of the encryption keys. It is
+	// zero if all backups from First to Last use the same keys.
 	sameKeysFrom uint64
-	// damagedEnd is the error for the unreadable manifests that follow the last readable delta, or nil.
+	// damagedEnd holds the errors of any unreadable incremental backups that come after c.Last. It is nil if c.Last
+	// really is the newest.
 	damagedEnd error
 	at         Location
 	identities Identities
 }
 
-// Base is a full backup within a continuous backup. It was made from the same consistent snapshot (cut) as a delta,
-// and has that delta's number and time.
+// Base is a full backup within a continuous backup. It was made from the same consistent snapshot (cut) as one of the
+// incremental backups, and has that backup's number and time.
 type Base struct {
 	Number   uint64
 	Time     time.Time
 	Manifest Manifest
 	At       Location
 
-	// epoch is the name of the directory that holds the base.
+	// epoch names the directory of the backup process that wrote this full backup.
 	epoch    string
 	hasUsers bool
 }
 
-// IsFollowed reports whether a location holds a continuous backup rather than a single one.
+// IsFollowed reports whether a location holds a continuous backup, as written by `miructl backup follow`, rather than
+// a single backup.
 func IsFollowed(ctx context.Context, at Location) (bool, error) {
 	epochs, err := listEpochs(ctx, at)
 	return len(epochs) > 0, err
 }
 
-// ReadChains returns the chains of a location, the oldest first. To save requests, it lists only the first and last
-// files of each epoch directory. Chain.Damage may therefore omit a manifest that is missing in the middle of a chain.
+// ReadChains returns the unbroken series of incremental backups (chains) at a location, the oldest first. To save
+// requests, it lists only the first and last files of each directory. Chain.Damage may therefore omit a manifest that
+// is missing in the middle of a chain.
 func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
 	chains, err := readChains(ctx, at, ids, listEpochStart)
 	if errors.Is(err, errListAll) {
@@ -71,7 +78,8 @@ func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, err
 	return chains, err
 }
 
-// ListChains is like ReadChains, but lists every file, and so finds every missing manifest.
+// ListChains returns the chains (unbroken series of incremental backups) in a location. Unlike ReadChains, it lists
+// every file, and so notices every missing manifest.
 func ListChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
 	return readChains(ctx, at, ids, listEpoch)
 }
@@ -91,7 +99,9 @@ func readChains(ctx context.Context, at Location, ids Identities,
 		}
 		epochs = append(epochs, t)
 	}
-	var unplaced []error // the damage of epochs that have no readable delta
+	// A directory without any readable incremental backup belongs to no Chain. Keep its errors in "unplaced", and add
+	// them to the next older Chain.
+	var unplaced []error
 	for len(epochs) > 0 {
 		c := &Chain{at: at, identities: ids, Damage: unplaced, ended: len(chains) > 0}
 		if epochs, err = c.read(ctx, epochs); err != nil {
@@ -109,8 +119,11 @@ func readChains(ctx context.Context, at Location, ids Identities,
 	return chains, nil
 }
 
-// read fills the chain. It starts at the newest of the given epoch directories, and follows the deltas' links to
-// their predecessors. It returns the epochs that precede the chain. It leaves c.Last nil if the newest epoch has no
+// read fills c with the newest chain, an unbroken series of incremental backups (deltas). "epochs" lists the
+// directories to search, the oldest first. Starting in the newest directory, read follows the deltas' links to their
+// predecessors.
+//
+// It returns the directories that are older than the chain. It leaves c.Last nil if the newest directory has no
 // readable delta.
 func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochFiles, err error) {
 	t, earlier := epochs[len(epochs)-1], epochs[:len(epochs)-1]
@@ -132,7 +145,10 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 		if first == nil {
 			break
 		}
-		if first.EncryptedFor != c.Last.EncryptedFor { // only a new backup process can change the recipients
+		// If this directory uses other encryption keys than the newest backup, remember the backup number at which
+		// the keys changed. Checking one backup per directory is enough, because the keys never change within a
+		// directory.
+		if first.EncryptedFor != c.Last.EncryptedFor {
 			c.sameKeysFrom = max(c.sameKeysFrom, c.First.Number)
 		}
 		t.deltas = t.deltas[slices.Index(t.deltas, first.Number):]
@@ -147,13 +163,13 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 	return earlier, c.readBases(ctx)
 }
 
-// firstReadable tries the deltas with the given numbers in order, and returns the first whose manifest is intact, or
-// nil. It adds an error to c.Damage for each damaged manifest that it meets.
+// firstReadable tries the incremental backups with the given numbers in order, and returns the first whose manifest
+// is intact, or nil. It adds an error to c.Damage for each damaged manifest that it meets.
 func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint64) (*Delta, error) {
 	for _, n := range numbers {
 		d, err := readDelta(ctx, c.at, t.name, n, c.identities)
 		switch {
-		case errors.Is(err, errMissing): // the delta was pruned just now
+		case errors.Is(err, errMissing): // Skip a backup that was pruned after it was listed.
 		case errors.Is(err, ErrDamaged):
 			c.Damage = append(c.Damage, err)
 		default:
@@ -166,7 +182,7 @@ func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint6
 	return nil, nil
 }
 
-// findGaps adds an error to c.Damage for each gap in the numbers of the listed deltas.
+// findGaps adds an error to c.Damage for each gap in the numbers of the listed incremental backups.
 func (c *Chain) findGaps() {
 	next := c.First.Number
 	for _, t := range c.epochs {
@@ -182,13 +198,13 @@ func (c *Chain) findGaps() {
 	}
 }
 
-// readBases adds the complete bases to c.Bases, and the damaged ones to c.Damage.
+// readBases adds the complete full backups to c.Bases, and the damaged ones to c.Damage.
 func (c *Chain) readBases(ctx context.Context) error {
 	for _, t := range c.epochs {
 		for _, n := range t.bases {
 			b := Base{Number: n, At: c.at.Sub(t.name).Sub(baseName(n)), epoch: t.name}
 			switch err := b.read(ctx); {
-			case errors.Is(err, ErrNoBackup): // the base is still being written, or was interrupted
+			case errors.Is(err, ErrNoBackup): // Skip a full backup that is still being written, or was interrupted.
 			case errors.Is(err, ErrDamaged):
 				c.Damage = append(c.Damage, err)
 			case err != nil:
@@ -202,7 +218,7 @@ func (c *Chain) readBases(ctx context.Context) error {
 	return nil
 }
 
-// read loads the manifest and the time of the base, and checks that all its files are present.
+// read loads the manifest and the time of the full backup, and checks that all its files are present.
 func (b *Base) read(ctx context.Context) (err error) {
 	if b.Manifest, err = ReadManifest(ctx, b.At); err != nil {
 		return err
@@ -219,7 +235,8 @@ func (b *Base) read(ctx context.Context) (err error) {
 	return nil
 }
 
-// epochOf returns the name of the epoch directory that holds the chain's delta with this number.
+// epochOf returns the name of the epoch (the directory of one backup process) that holds the incremental backup with
+// the given number.
 func (c *Chain) epochOf(number uint64) string {
 	for _, t := range slices.Backward(c.epochs) {
 		if t.deltas[0] <= number {
@@ -229,23 +246,24 @@ func (c *Chain) epochOf(number uint64) string {
 	return c.epochs[0].name
 }
 
-// Delta reads the manifest of one delta. The number must lie between c.First.Number and c.Last.Number.
+// Delta reads the manifest of one incremental backup. The number must lie between c.First.Number and c.Last.Number.
 func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
 	return readDelta(ctx, c.at, c.epochOf(number), number, c.identities)
 }
 
-// has reports whether the linked delta belongs to the chain, or immediately precedes its first delta.
+// has reports whether the incremental backup l is part of c. It also returns true for the backup just before c.First,
+// because a reader can continue from there with c.
 func (c *Chain) has(l Link) bool {
 	return l == c.First.Previous || c.First.Number <= l.Number && l.Number <= c.Last.Number && c.epochOf(l.Number) == l.Epoch
 }
 
-// savesUsers reports whether a restore to the last delta could restore users.
+// savesUsers reports whether the backup's newest state includes the cluster's users.
 func (c *Chain) savesUsers() bool {
 	return c.Last.SavesUsers || len(c.Bases) > 0 && c.Bases[len(c.Bases)-1].hasUsers
 }
 
-// Check fails if a manifest or a base is missing or damaged. It accepts a new chain whose first base is not complete
-// yet.
+// Check fails if a full backup, or the manifest of an incremental backup, is missing or corrupt. It is no error if
+// the first full backup is not complete yet.
 func (c *Chain) Check() error {
 	if err := c.errNoBase(); len(c.Bases) == 0 && errors.Is(err, ErrDamaged) {
 		return err
@@ -253,8 +271,8 @@ func (c *Chain) Check() error {
 	return errors.Join(c.Damage...)
 }
 
-// errNoBase explains why the chain has no usable base: a file is damaged or missing, or the first base is not complete
-// yet.
+// errNoBase explains why there is no full backup from which a restore could start: a file is damaged or missing, or
+// the first full backup is not complete yet.
 func (c *Chain) errNoBase() error {
 	if len(c.Damage) > 0 {
 		return errors.Join(c.Damage...)

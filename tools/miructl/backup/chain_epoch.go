@@ -12,22 +12,23 @@ import (
 	"strings"
 )
 
-// An epoch is the time in which one backup process writes a location. Each epoch has a directory of its own (B11),
-// whose stored name begins with "term":
+// An epoch is the period in which one backup process writes to a location. Each epoch has its own directory (B11). It
+// holds full backups and incremental backups, which are called deltas. The directory's name begins with "term":
 //
 //	term-000002-k3j2m5qa.claim
-//	term-000002-k3j2m5qa/delta-000000042.json                      written last (delta.go)
+//	term-000002-k3j2m5qa/delta-000000042.json    the manifest, written last (delta.go)
 //	term-000002-k3j2m5qa/delta-000000042-w7xk2ppd-1.part-000001
-//	term-000002-k3j2m5qa/base-000000042/                           a full backup of the same cut
+//	term-000002-k3j2m5qa/base-000000042/         a full backup from the same snapshot as delta 42
 //
 // No file is ever written twice or by two processes, so S3 needs no conditional write. A backup process first writes
-// a claim with a higher number than any that it sees, and then looks for the delta to continue from. After each delta
-// it looks for a higher claim, and stops if there is one. A successor can therefore miss only the last delta of an
-// epoch, and the link in the successor's first delta shows whether it has.
+// a .claim file with a higher number than any that it sees, and then looks for the delta to continue from. After each
+// delta it looks for a .claim file with a higher number, and stops if there is one. A process that takes over can
+// therefore miss only the last delta of the old process. Readers skip a missed delta, because each delta names its
+// predecessor.
 var (
 	epochName     = regexp.MustCompile(`^term-(\d{6})-[a-z2-7]+$`)
 	deltaManifest = regexp.MustCompile(`^delta-(\d{9,18})\.json$`)
-	// baseDirectory matches the directory of a base, whose listed name ends with a slash in S3.
+	// baseDirectory matches the directory of a full backup. S3 lists a directory's name with a trailing slash.
 	baseDirectory = regexp.MustCompile(`^base-(\d{9,18})/?$`)
 	anyDeltaFile  = regexp.MustCompile(`^delta-(\d{9,18})[-.]`)
 )
@@ -41,8 +42,8 @@ func baseName(number uint64) string { return fmt.Sprintf("base-%09d", number) }
 
 func randomLetters() string { return strings.ToLower(rand.Text()[:8]) }
 
-// listEpochs returns the names of a location's epochs, the oldest first. An epoch is the time in which one backup
-// process writes there.
+// listEpochs returns the names of a location's epochs, the oldest first. An epoch is the directory to which one
+// backup process writes.
 func listEpochs(ctx context.Context, at Location) ([]string, error) {
 	entries, err := at.List(ctx, func(name string) bool { return epochName.MatchString(epochOf(name)) })
 	epochs := map[string]bool{}
@@ -52,17 +53,19 @@ func listEpochs(ctx context.Context, at Location) ([]string, error) {
 	return slices.Sorted(maps.Keys(epochs)), err
 }
 
-// epochOf returns the name of the backup epoch to which a listed .claim file or directory belongs. Directories count
-// too, so that a copy of the location without the .claim files can still be restored.
+// epochOf returns the name of an epoch, which is the directory of one backup process. The argument comes from a
+// listing, and names either that directory or the .claim file that reserves it. Both are accepted, so that a backup
+// copied without its .claim files can still be restored.
 func epochOf(entry string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(entry, "/"), claimSuffix)
 }
 
-// errSuperseded says that another backup process has taken over the location, with a higher epoch number.
+// errSuperseded says that another backup process has taken over the location, so this process must stop writing.
 var errSuperseded = errors.New("another follower has taken over")
 
-// claimEpoch takes a location over for this backup process. It writes the .claim file of a new epoch, whose number is
-// higher than that of any listed epoch, and returns the epoch's name.
+// claimEpoch takes over a location for this backup process, and returns the name of the process's new directory (its
+// epoch). It reserves that name with a .claim file. The name has a higher number than all existing ones, which makes
+// earlier processes stop.
 func claimEpoch(ctx context.Context, at Location) (string, error) {
 	epochs, err := listEpochs(ctx, at)
 	if err != nil {
@@ -82,7 +85,8 @@ func claimEpoch(ctx context.Context, at Location) (string, error) {
 	return epoch, mustBeNewest(ctx, at, epoch)
 }
 
-// mustBeNewest fails with errSuperseded unless the epoch is the location's newest.
+// mustBeNewest checks that the location has no newer epoch than the given one. An epoch is the directory of one
+// backup process. A newer epoch means that another process has taken over, and the error is then errSuperseded.
 func mustBeNewest(ctx context.Context, at Location, epoch string) error {
 	epochs, err := listEpochs(ctx, at)
 	if err == nil && (len(epochs) == 0 || epochs[len(epochs)-1] != epoch) {
@@ -98,6 +102,7 @@ func numberIn(pattern *regexp.Regexp, name string) uint64 {
 	if found == nil {
 		return 0
 	}
-	n, _ := strconv.ParseUint(found[1], 10, 64) // the patterns bound the digits
+	// Parsing cannot fail. All patterns capture only digits, and too few of them to overflow.
+	n, _ := strconv.ParseUint(found[1], 10, 64)
 	return n
 }

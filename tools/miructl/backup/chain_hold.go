@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// A restore writes a hold file beside the epoch directories. The hold keeps the base that the restore reads, and all
-// later files, from being pruned:
+// A restore writes a hold file into the top directory of a continuous backup. The hold keeps the full backup that the
+// restore reads, and all later files, from being pruned:
 //
 //	restore-1795529130118-until-1795532730118-k3j2m5qa.hold
 //
-// The numbers are the time of the base and the expiry of the hold, in ms since 1970. They are in the name because the
-// backup process may run as a user that cannot read the file. A running restore replaces its hold well before the
-// expiry. A killed restore delays pruning only by holdLife.
+// The numbers are the time of that full backup and the expiry of the hold, in ms since 1970. They are in the name
+// because the backup process may run as a user that cannot read the file. A running restore replaces its hold well
+// before the expiry. A killed restore delays pruning only by holdLife.
 //
 // Prune does not see a hold that is written after Prune has listed the holds. That race normally ends with ErrPruned
-// and an untouched cluster, because Prune removes the base first, and a restore reads all files before its first
-// write.
+// and an untouched cluster, because Prune removes the full backup first, and a restore reads all files before its
+// first write.
 var (
 	holdFile = regexp.MustCompile(`^restore-(\d{1,15})-until-\d{1,15}-[a-z2-7]+\.hold$`)
 	holdEnd  = regexp.MustCompile(`-until-(\d{1,15})-`)
@@ -28,15 +28,17 @@ var (
 const (
 	holdLife       = time.Hour
 	renewHoldEvery = holdLife / 6
-	// maxHold bounds how long a restore keeps its files from being pruned, for example if it is left waiting at its
-	// prompt.
+	// maxHold is the longest time for which a restore can protect backup files from pruning. Without it, a restore
+	// left waiting at its confirmation prompt would block pruning for ever.
 	maxHold = 7 * 24 * time.Hour
-	// holdTimeout bounds the write and the removal of a hold file. The restore goes on if either fails.
+	// holdTimeout limits each write or removal of a .hold file, which keeps backup files from being pruned while a
+	// restore reads them. The restore goes on if such a call fails.
 	holdTimeout = 10 * time.Second
 )
 
-// Hold keeps the point's files from being pruned until the returned function is called. If Hold cannot write to the
-// location, it warns only if a newer base than the point's exists, because the newest base is never pruned.
+// Hold keeps this restore point's files from being pruned, until the returned function is called. It does so by
+// writing a .hold file. If that write fails, Hold warns, unless the point uses the newest full backup, which is never
+// pruned.
 func (p *Point) Hold(ctx context.Context) (release func()) {
 	h := &hold{at: p.chain.at, base: p.Base.Time}
 	if err := h.renew(ctx); err != nil && p.Warn != nil && p.hasNewerBase() {
@@ -56,18 +58,18 @@ func (p *Point) hasNewerBase() bool {
 	return p.chain.ended || p.chain.Bases[len(p.chain.Bases)-1].Number > p.Base.Number
 }
 
-// hold is the state of one call of Hold.
+// hold manages the marker file that keeps a backup's files from being pruned while a restore reads them.
 type hold struct {
 	at   Location
 	base time.Time
-	// file is the name of the current hold file, or empty if there is none.
+	// file is the name of the marker file that currently prevents pruning, or empty if there is none.
 	file string
 }
 
-// keep renews the hold until ctx ends, and then removes it.
+// keep regularly renews the marker file that prevents pruning. When ctx ends, it removes the file.
 func (h *hold) keep(ctx context.Context) {
 	for sleep(ctx, renewHoldEvery); ctx.Err() == nil; sleep(ctx, renewHoldEvery) {
-		_ = h.renew(ctx) // A failure is ignored, because the previous hold stays valid for several more attempts.
+		_ = h.renew(ctx) // Ignore a failure. The existing marker file stays valid long enough for several more attempts.
 	}
 	h.remove(ctx)
 }
@@ -90,23 +92,27 @@ func (h *hold) remove(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTimeout)
 	defer cancel()
-	_ = h.at.Remove(ctx, h.file) // if this fails, Prune removes the hold once it has expired
+	_ = h.at.Remove(ctx, h.file) // if this fails, Prune removes the file once it has expired
 }
 
 func holdName(base, end time.Time) string {
 	return fmt.Sprintf("restore-%d-until-%d-%s.hold", base.UnixMilli(), end.UnixMilli(), randomLetters())
 }
 
-// oldestHeld returns the time of the oldest base that a restore holds, or the argument oldest if that is earlier. It
-// removes expired hold files. It also removes those that expire more than maxHold from now, which a wrong clock can
-// cause.
+// oldestHeld returns the earliest time that must remain restorable. This is normally the argument "oldest". But a
+// running restore may need an older full backup, which it announces in a .hold file.
+//
+// oldestHeld also removes expired .hold files. It removes a file that expires more than maxHold from now too, because
+// a wrong clock can produce such a file.
 func oldestHeld(ctx context.Context, at Location, oldest, now time.Time) (time.Time, error) {
 	files, err := at.List(ctx, holdFile.MatchString)
 	for name := range files {
 		base := time.UnixMilli(int64(numberIn(holdFile, name)))
 		switch left := time.UnixMilli(int64(numberIn(holdEnd, name))).Sub(now); {
 		case left < 0 || left > maxHold:
-			_ = at.Remove(ctx, name) // if this fails, the file is still ignored
+			// Remove the expired or invalid .hold file. A failure is harmless, because this loop ignores such files
+			// anyway.
+			_ = at.Remove(ctx, name)
 		case base.Before(oldest):
 			oldest = base
 		}
@@ -114,8 +120,10 @@ func oldestHeld(ctx context.Context, at Location, oldest, now time.Time) (time.T
 	return oldest, err
 }
 
-// CheckWritable fails unless a backup process can write to a location. Its test file is a hold that has already
-// expired. If CheckWritable cannot remove that file, Prune removes it later.
+// CheckWritable tests that a backup process can write to a location. It writes a file and removes it again.
+//
+// Restores protect their backups with .hold files, and Prune deletes those that have expired. The test file is named
+// like an expired .hold file, so that Prune deletes it if the removal fails.
 func CheckWritable(ctx context.Context, at Location) error {
 	h := &hold{at: at, file: holdName(time.UnixMilli(0), time.UnixMilli(0))}
 	if err := at.WriteFile(ctx, h.file, []byte("This file tests the right to write.\n")); err != nil {

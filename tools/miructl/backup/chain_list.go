@@ -8,29 +8,33 @@ import (
 	"slices"
 )
 
-// Listing a week of deltas takes 130 requests in S3. To read a chain, it is enough to list both ends of each epoch.
-// The first page of names has the bases and the oldest deltas, and a binary search finds the last page.
+// Listing a week of incremental backups takes 130 requests in S3. So the code in this file lists only the beginning
+// and the end of each directory. The first page of names has the full backups and the oldest incremental backups. A
+// binary search finds the last page, which has the newest.
 
 const (
-	// firstStride is how many deltas the search for the last page of a listing skips at first: about a day's deltas.
-	// The stride doubles with each probe.
+	// firstStride is the first step size in the search for the highest-numbered incremental backup in a directory. It
+	// is about the number of such backups in a day. The search doubles its step until it overshoots, and then
+	// bisects.
 	firstStride = 8192
-	// maxProbes bounds the requests of the search for the last page of a listing. It suffices for millions of deltas
-	// after the newest base.
+	// maxProbes limits the list requests in the binary search for a directory's newest incremental backup. The search
+	// starts at the newest full backup. The limit is enough even if millions of incremental backups follow.
 	maxProbes = 32
-	// maxSortedDelta is the highest number that fits the nine digits of a file name. Higher numbers do not sort by
-	// name.
+	// maxSortedDelta is the highest backup number that fits the nine digits in a file name. Above it, the
+	// alphabetical order of the names no longer matches the order of the numbers.
 	maxSortedDelta = 999_999_999
 )
 
-// errListAll says that a partial listing has found no readable delta, so the caller must list the whole epoch.
+// To save requests, a reader first lists only a few of a directory's files. errListAll says that these files include
+// no readable incremental backup. The caller must then list the whole directory.
 var errListAll = errors.New("the epoch must be listed whole")
 
-// epochFiles has the numbers of the deltas and bases in one epoch's directory, in ascending order.
+// epochFiles describes an epoch, which is the directory of one backup process. "deltas" has the numbers of the
+// incremental backups there, and "bases" those of the full backups, both in ascending order.
 type epochFiles struct {
 	name          string
 	deltas, bases []uint64
-	// partial says that the listing has stopped early, so the epoch may have further deltas.
+	// partial says that the listing has stopped early, so the directory may hold further incremental backups.
 	partial bool
 }
 
@@ -48,13 +52,15 @@ func epochFilesOf(epoch string, names []string, partial bool) epochFiles {
 	return t
 }
 
-// listEpoch lists all deltas and bases of an epoch.
+// listEpoch lists all incremental and full backups in an epoch (the directory of one backup process).
 func listEpoch(ctx context.Context, at Location, epoch string) (epochFiles, error) {
 	entries, err := at.Sub(epoch).List(ctx, func(name string) bool { return deltaManifest.MatchString(name) || baseDirectory.MatchString(name) })
 	return epochFilesOf(epoch, slices.Collect(maps.Keys(entries)), false), err
 }
 
-// listEpochStart lists the first page of an epoch, which has all its bases and its oldest deltas.
+// listEpochStart lists the full backups and the oldest incremental backups in an epoch (the directory of one backup
+// process). It normally reads only the first page of names, because the full backups, "base-*", sort before the
+// incremental ones, "delta-*". If that page is not enough, it lists the whole directory.
 func listEpochStart(ctx context.Context, at Location, epoch string) (epochFiles, error) {
 	names, more, err := at.Sub(epoch).NamesAfter(ctx, "")
 	t := epochFilesOf(epoch, names, more)
@@ -64,14 +70,16 @@ func listEpochStart(ctx context.Context, at Location, epoch string) (epochFiles,
 	return t, err
 }
 
-// listEpochFrom lists one page of the deltas in an epoch's directory, beginning with the given delta number.
+// listEpochFrom lists one page of the incremental backups in an epoch (the directory of one backup process). The page
+// begins at the given backup number.
 func listEpochFrom(ctx context.Context, at Location, epoch string, first uint64) (epochFiles, error) {
 	names, more, err := at.Sub(epoch).NamesAfter(ctx, fmt.Sprintf("delta-%09d", first))
 	return epochFilesOf(epoch, names, more), err
 }
 
-// lastDeltas returns the numbers of the epoch's newest deltas. They come from a single listing that has reached the
-// end, so neither a missing file nor a running backup process can mislead the search.
+// lastDeltas returns the numbers of the newest deltas (incremental backups) in the directory, without listing all
+// files. It does a binary search for the last page of the listing, and returns the numbers on that page. This finds
+// the newest delta even if some numbers are missing, or files are added during the search.
 func (t epochFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, error) {
 	if !t.partial {
 		return slices.Clone(t.deltas), nil
@@ -96,7 +104,7 @@ func (t epochFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, erro
 	return nil, errListAll
 }
 
-// upTo returns a copy without the deltas and bases whose numbers are above the given number.
+// upTo returns a copy without the incremental and full backups whose numbers are above the given number.
 func (t epochFiles) upTo(last uint64) epochFiles {
 	isLater := func(n uint64) bool { return n > last }
 	t.deltas = slices.DeleteFunc(slices.Clone(t.deltas), isLater)

@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// Prune removes old files of a continuous backup, and returns their number. The argument oldest is the earliest time
-// that must remain restorable: Prune finds the last base at or before that time, and removes all files before that
-// base. It also removes the incomplete bases of epochs before the given epoch. It keeps the files that a running
-// restore holds.
+// Prune removes old files of a continuous backup, and returns their number. "oldest" is the earliest time that must
+// remain restorable. Prune finds the last full backup at or before that time, and removes all older files that no
+// running restore needs. "epoch" names the directory of the calling backup process. Incomplete full backups in the
+// directories of earlier processes are removed too.
 //
-// Prune removes a base before the deltas that follow it, and a base's manifest before its parts. So whatever an
-// interruption leaves behind either can be restored or is ignored.
+// Prune removes a full backup before the incremental backups that follow it, and a full backup's manifest before its
+// data. So if Prune is interrupted, each remaining backup is either restorable or ignored by readers.
 func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (removed int, err error) {
 	chains, err := ReadChains(ctx, at, nil)
 	if err != nil {
@@ -46,14 +46,15 @@ func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (re
 // pruning is the state of one call of Prune.
 type pruning struct {
 	at Location
-	// current is the epoch of the backup process that prunes.
+	// current names the directory to which the calling backup process writes.
 	current string
-	// oldestKept is the oldest base that must stay. It is zero if all bases stay.
+	// oldestKept is the oldest full backup that must stay. It is zero if all of them stay.
 	oldestKept Base
 	removed    int
 }
 
-// pruneEpoch removes the unneeded files of one epoch, and the epoch itself if it precedes the oldest kept base.
+// pruneEpoch removes the unneeded files in an epoch (the directory of one backup process). If the whole epoch is
+// older than the oldest full backup that must stay, it removes the directory too.
 func (p *pruning) pruneEpoch(ctx context.Context, epoch string) error {
 	below := uint64(0)
 	if epoch == p.oldestKept.epoch {
@@ -68,7 +69,9 @@ func (p *pruning) pruneEpoch(ctx context.Context, epoch string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range slices.Sorted(maps.Keys(entries)) { // the bases sort first
+	// Remove the entries in sorted order, which puts the full backups ("base-*") first. An interruption thus cannot
+	// leave a full backup without the incremental backups that follow it.
+	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		switch n := numberIn(baseDirectory, name); {
 		case n == 0:
 			err = p.remove(ctx, dir, name)
@@ -82,12 +85,12 @@ func (p *pruning) pruneEpoch(ctx context.Context, epoch string) error {
 	if epoch >= p.oldestKept.epoch {
 		return nil
 	}
-	_ = p.at.Remove(ctx, epoch) // a directory stays if it holds another program's files
+	_ = p.at.Remove(ctx, epoch) // Remove the directory. Ignore a failure, because another program may have put files there.
 	return p.at.Remove(ctx, epoch+claimSuffix)
 }
 
-// removeBase removes the files of a base, the manifest first. It keeps a complete base unless the argument
-// evenIfComplete is true.
+// removeBase removes the files of an incomplete full backup. If evenIfComplete is true, it also removes a complete
+// one, starting with the manifest.
 func (p *pruning) removeBase(ctx context.Context, epoch Location, name string, evenIfComplete bool) error {
 	dir := epoch.Sub(name)
 	files, err := dir.List(ctx, ownFile.MatchString)
@@ -105,7 +108,7 @@ func (p *pruning) removeBase(ctx context.Context, epoch Location, name string, e
 			return err
 		}
 	}
-	_ = epoch.Remove(ctx, name) // a directory stays if it holds another program's files
+	_ = epoch.Remove(ctx, name) // Remove the directory. Ignore a failure, because another program may have put files there.
 	return nil
 }
 
@@ -123,8 +126,8 @@ func (p *pruning) remove(ctx context.Context, from Location, name string) error 
 // ErrPruned says that the backup process has pruned files while a restore or a verification was reading them.
 var ErrPruned = errors.New("the backup was pruned while it was read")
 
-// explainPruned turns ErrDamaged into ErrPruned if the base that was being read is gone, and all remaining bases are
-// newer than that base.
+// explainPruned turns ErrDamaged into ErrPruned if pruning explains the missing files. That is the case if the full
+// backup that was being read is gone, and only newer full backups remain.
 func (c *Chain) explainPruned(ctx context.Context, read Base, err error) error {
 	if !errors.Is(err, ErrDamaged) {
 		return err
@@ -132,7 +135,9 @@ func (c *Chain) explainPruned(ctx context.Context, read Base, err error) error {
 	if _, gone := ReadManifest(ctx, read.At); !errors.Is(gone, ErrNoBackup) {
 		return err
 	}
-	chains, _ := ReadChains(ctx, c.at, nil) // if this fails too, the original error is returned
+	// Find the oldest full backup that remains. If ReadChains fails, none is found, and the caller gets err
+	// unchanged.
+	chains, _ := ReadChains(ctx, c.at, nil)
 	i := slices.IndexFunc(chains, func(c *Chain) bool { return len(c.Bases) > 0 })
 	if i < 0 || !chains[i].Bases[0].Time.After(read.Time) {
 		return err

@@ -8,39 +8,43 @@ import (
 )
 
 var (
-	// ErrNoDelta says that the next delta is not written yet.
+	// ErrNoDelta says that the next incremental backup is not written yet.
 	ErrNoDelta = errors.New("no newer delta")
-	// ErrChainEnded says that no delta will follow: changes were lost, or the deltas were pruned.
+	// ErrChainEnded says that a chain (an unbroken series of incremental backups) will not continue. Either the
+	// backup process had to begin a new chain, or the next backup's files have been pruned or lost.
 	ErrChainEnded = errors.New("the chain has ended")
 )
 
-// Tail reads the deltas of a chain one by one, while a backup process is still writing them.
+// Tail reads incremental backups (deltas) one by one, while a backup process is still writing them.
 //
-// While the backup process stays the same, each delta costs one read and one short listing. After reading a delta, the
-// tail checks that no newer epoch exists, because a process that is taking over may have missed that delta and would
-// then replace it (B11). When there is a newer epoch, the tail reads the chains again, and follows the links of the
-// new process.
+// Another backup process may take over without having seen the newest delta. It then writes a different delta with
+// the same number (B11). So Tail checks for a takeover after reading each delta, which costs one short listing. After
+// a takeover, Tail reads the location again, and returns only the deltas that the new process builds on.
 type Tail struct {
 	At         Location
 	Identities Identities
-	// After is the last delta that the caller has processed. The caller advances it after each call of Next.
+	// After is the last incremental backup that the caller has processed. The caller advances it after each call of
+	// Next.
 	After Link
-	// Final makes Next also return a last delta that a new backup process might still replace (B11). Set it only if
-	// the caller will apply no delta after those that exist now.
+	// Final lets Next return the newest incremental backup even while another backup process is taking over. Normally
+	// Next withholds this backup, because the new process might replace it (B11). Set Final only if the caller will
+	// apply none of the backups that are written later.
 	Final bool
 
-	// chain is the chain as it was last read, or nil. It may lack the newest deltas.
+	// chain caches the Chain (the unbroken series of incremental backups) that is being read, or is nil. It may lack
+	// the newest backups.
 	chain *Chain
-	// misses counts the calls that have found no manifest for the next delta.
+	// misses counts the calls of Next that have not found the next incremental backup.
 	misses int
 }
 
-// missesPerListing is how often Next may find the next manifest absent before it lists the location again. A listing
-// tells whether the manifest is not written yet, or was lost or pruned. With this value, a standby lists once in
-// three delta intervals.
+// missesPerListing limits the cost of polling for the next incremental backup. A miss is a call of Tail.Next that
+// does not find this backup. Only a directory listing can tell whether the backup is lost or just not written yet.
+// The directory is listed after the first miss, and then once every missesPerListing misses. For a standby cluster,
+// that is once in three backup intervals.
 const missesPerListing = 3 * standbyPolls
 
-// Next returns the delta after t.After, or an error that wraps ErrNoDelta or ErrChainEnded.
+// Next returns the incremental backup after t.After, or an error that wraps ErrNoDelta or ErrChainEnded.
 func (t *Tail) Next(ctx context.Context) (*Delta, error) {
 	d, err := t.next(ctx, t.After.Number+1)
 	if err != nil {
@@ -57,8 +61,8 @@ func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
 	if err != nil && !errors.Is(err, ErrDamaged) {
 		return nil, err
 	}
-	// Look for a newer epoch only after reading the delta. If there is none now, any backup process that takes over
-	// later will see this delta.
+	// Check whether another backup process has taken over, because it might replace d. The check must come after
+	// reading d. Any process that takes over after the check is then sure to see d, and to continue from it.
 	switch newer := mustBeNewest(ctx, t.At, t.After.Epoch); {
 	case errors.Is(newer, errSuperseded):
 		return t.search(ctx, number)
@@ -81,7 +85,8 @@ func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
 	return t.search(ctx, number)
 }
 
-// search finds the delta with this number by reading the chains again, or explains why it does not exist.
+// search rereads the location's directories to find the incremental backup with the given number. If there is none,
+// the error says why.
 func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 	chains, err := ReadChains(ctx, t.At, t.Identities)
 	if err != nil {
@@ -109,7 +114,8 @@ func (t *Tail) search(ctx context.Context, number uint64) (*Delta, error) {
 	return last, err
 }
 
-// skipAll advances the tail to the newest delta, and returns that delta. It returns nil if no delta follows t.After.
+// skipAll advances t.After to the newest incremental backup, and returns that backup. It returns nil if none follows
+// t.After.
 func (t *Tail) skipAll(ctx context.Context) (newest *Delta, err error) {
 	for ctx.Err() == nil {
 		d, err := t.Next(ctx)
@@ -124,8 +130,8 @@ func (t *Tail) skipAll(ctx context.Context) (newest *Delta, err error) {
 	return nil, ctx.Err()
 }
 
-// errBroken explains why this chain does not continue the previous chain. The argument is the last delta of the
-// previous chain.
+// errBroken returns an error that says why the previous chain (unbroken series of incremental backups) ended before c
+// began. The argument is the previous chain's last backup.
 func (c *Chain) errBroken(last *Delta) error {
 	if c.First.BrokenBy == "" {
 		return fmt.Errorf("%w with delta %d: %w", ErrChainEnded, last.Number, c.errNoBase())

@@ -12,8 +12,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// The buffer of scanned records (type window) is written when it reaches one of these limits. The first piece of each
-// buffered collection takes about 1 MiB, and at most 4 MiB.
+// A backup collects scanned records in a buffer, called a window, so that it can fetch several collections
+// concurrently. The window is written out when it reaches any of these limits. Each fetch of a collection's first
+// elements takes about 1 MiB of memory, and at most 4 MiB.
 const (
 	windowCollections = 16
 	windowRecords     = 1024
@@ -30,8 +31,9 @@ type window struct {
 	collections, bytes int
 }
 
-// add appends a record, and reports whether the window should be written now. Buffering starts only with a collection
-// whose elements must be read separately (see needsDump).
+// add buffers a scanned record, and reports whether the buffer should be written now. Normally it returns true. But a
+// scan returns large collections without their elements, which must be fetched separately. Once the buffer has such a
+// collection, add returns false until the buffer is full. Several collections can then be fetched concurrently.
 func (w *window) add(record client.Record) (due bool) {
 	w.records = append(w.records, record)
 	w.bytes += len(record.Key) + len(record.Value)
@@ -47,8 +49,8 @@ func (w *window) add(record client.Record) (due bool) {
 // needsDump reports whether a record is a collection that the scan has returned without its elements.
 func needsDump(r client.Record) bool { return r.Type != client.TypeString && r.Piece == nil }
 
-// writeWindow writes the buffered records to the backup, and empties the buffer. It advances the start of the given
-// range past each key that is completely written, so that a retry resumes there.
+// writeWindow writes the records that are buffered in w to the backup, and empties w. It moves r.Start past each key
+// that is completely written, so that a retried scan resumes there.
 func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *client.Range) error {
 	records := w.records
 	*w = window{records: records[:0]}
@@ -81,8 +83,8 @@ func (c *creation) writeWindow(ctx context.Context, from Source, w *window, r *c
 	return nil
 }
 
-// onlyPiece reads a collection that fits into one piece. It returns nil for a larger collection and after any error.
-// The caller then dumps the collection in full.
+// onlyPiece returns all elements of a collection if they fit into one reply. It returns nil for a larger collection
+// and after any error. The caller then reads the collection again, chunk by chunk.
 func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece {
 	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
 		if err != nil || !p.Last {
@@ -93,8 +95,9 @@ func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece 
 	return nil
 }
 
-// dumpAtCut reads a collection from a consistent snapshot (cut), and writes its pieces as they arrive. The snapshot
-// does not change, so a retry gets the same pieces again, and skips the pieces that are already written.
+// dumpAtCut copies a collection from a cut (consistent snapshot) to the backup. It writes each chunk of elements as
+// soon as the chunk arrives. The snapshot does not change, so a retry gets the same chunks, and skips those that are
+// already written.
 func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) error {
 	found := false
 	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
@@ -119,9 +122,10 @@ func (c *creation) warnOfHalfLoaded(key []byte) {
 	c.options.Warn(fmt.Sprintf("key %.80q is left out, because a restore or an import has loaded only a part of it", key))
 }
 
-// dumpWithoutCut collects the pieces of a collection in a temporary file before it writes them, because a concurrent
-// write invalidates all pieces read so far. In that case it returns a retryable error, and the scan resumes at this
-// key.
+// dumpWithoutCut backs up a collection when there is no cut (consistent snapshot). A client may change the collection
+// during the read, and the elements read so far must then be discarded. So they go to a temporary file, and reach the
+// backup only once all have been read. After such a change, the method returns a retryable error, and the scan
+// resumes at this key.
 func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned client.Record) error {
 	key := scanned.Key
 	spool, err := bulk.NewSpool()
@@ -160,9 +164,11 @@ func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned clie
 	return nil
 }
 
-// explainAbsence handles a collection that the scan has returned, but for which Dump has returned no piece. If the
-// key still has the scanned version, a load of the collection has stopped halfway, and the backup warns of it.
-// Otherwise the key was deleted or is being loaded right now. A backup without a cut is allowed to miss such a key.
+// explainAbsence is called if the scan has listed a collection, but reading its elements has found none. It looks up
+// the key again:
+//   - If the version is unchanged, an import or restore has left the collection incomplete. The user gets a warning.
+//   - Otherwise the key has just been deleted, or is being loaded. There is no warning, because a backup of live data
+//     is allowed to miss such a key.
 func (c *creation) explainAbsence(ctx context.Context, from Source, scanned client.Record) error {
 	for now, err := range from.Scan(ctx, client.Range{Prefix: scanned.Key, Limit: 1, KeysOnly: true}) {
 		if err != nil {

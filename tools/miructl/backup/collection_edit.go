@@ -13,31 +13,35 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// keyState accumulates the effect of consecutive deltas on one key.
+// keyState accumulates the effect of consecutive incremental backups on one key.
 //
-// A delta stores a changed large collection as an edit, followed by pieces with the inserted elements (B10). Applying
-// each edit in turn would rewrite the collection once per delta. Instead, the method accept composes the edits and
-// stores the inserted elements in a temporary file. The method emit then passes over the former elements once. A
-// record that is not an edit replaces the effect of all earlier records.
+// For a large collection, an incremental backup stores only an edit: the positions at which elements were removed and
+// inserted, followed by the inserted elements (B10). Applying the edits one by one would rewrite the collection each
+// time. Instead, keyState.accept combines them, and stores the inserted elements in a temporary file. keyState.emit
+// then reads the old collection only once. A record that is not an edit overrides all earlier records.
 type keyState struct {
-	// version is the key's version after the records so far. It is zero while the key is absent.
+	// version is the key's version after the backup records that have been processed so far. It is zero while the key
+	// does not exist.
 	version uint64
-	// last is the key's record in the newest delta that has the key. If that delta has several records for the key,
-	// this is the first of them.
+	// The record "last" comes from the latest incremental backup that has changed the key. If that backup has several
+	// records for the key, only the first is kept here.
 	last *kvpb.Record
-	// whole is true if the record in the field last is the key's complete state: a string, a deletion, or a
-	// collection of one piece.
+	// whole is true if the record in "last" describes the key completely. It is then a string, a deletion, or a
+	// collection that fits into one record.
 	whole bool
-	// replaced says that a delta has replaced the key, so the edits start from an empty collection.
+	// replaced is true if an incremental backup has replaced the key's whole value. The key's earlier value is then
+	// ignored. The insertions and removals in s.edits start from an empty collection.
 	replaced bool
 	edits    edit.Series
-	// missing counts the inserted elements of the current edit whose pieces have not arrived yet.
+	// An incremental backup may need several records for the elements that it inserts into a collection. The first
+	// record announces their total number. "missing" is how many of them have not been read yet.
 	missing uint64
-	// elements holds the elements that the edits insert.
+	// elements holds the elements that the incremental backups insert into the collection.
 	elements *elementSpool
 }
 
-// accept processes the key's next record. The records must come in the order of their deltas.
+// accept processes the key's next record from an incremental backup. The records must come in order, the oldest
+// backup first.
 func (s *keyState) accept(r *kvpb.Record) error {
 	if keysIn(r) > 0 {
 		if err := s.begin(r); err != nil || s.whole {
@@ -47,7 +51,8 @@ func (s *keyState) accept(r *kvpb.Record) error {
 	return s.addPiece(r)
 }
 
-// begin processes the first record that a delta has for the key.
+// begin handles an incremental backup's first record for the key. If the record replaces or deletes the key, begin
+// drops all earlier changes. If it describes insertions and removals, begin adds them to s.edits.
 func (s *keyState) begin(r *kvpb.Record) error {
 	if r.Edit == nil {
 		*s = keyState{version: r.Version, last: r, whole: extentOf(r).Last, replaced: true, elements: s.elements}
@@ -68,10 +73,10 @@ func (s *keyState) begin(r *kvpb.Record) error {
 	return nil
 }
 
-// addPiece stores the elements of a piece. They are either the insertions of an edit, or the contents of a collection
-// that replaces the key.
+// addPiece stores the collection elements that one record holds. They are either inserted into the existing
+// collection, or part of a new collection that replaces it.
 func (s *keyState) addPiece(r *kvpb.Record) error {
-	p, _ := collection.ParsePiece(r.Value) // the Reader has already validated the piece
+	p, _ := collection.ParsePiece(r.Value) // the value was validated when the record was read
 	count := uint64(len(p.Elements))
 	if s.last.Edit != nil {
 		s.missing -= count
@@ -86,8 +91,9 @@ func (s *keyState) addPiece(r *kvpb.Record) error {
 	return tempError(s.elements.add(p.Elements))
 }
 
-// emit passes the records of the key's final state to the callback. The function former supplies the collection as it
-// was before the deltas: each call returns the next piece, or nil at the end.
+// emit computes the key's value after all incremental backups, and passes its records to the second callback. The
+// backups may only have inserted and removed elements of a collection. In that case emit needs the collection's
+// earlier value. The callback "former" must supply this value, one record per call, and then nil.
 func (s *keyState) emit(former func() (*kvpb.Record, error), emit func(*kvpb.Record) error) error {
 	switch {
 	case s.last.Deleted:
@@ -111,14 +117,15 @@ func (s *keyState) emit(former func() (*kvpb.Record, error), emit func(*kvpb.Rec
 	return out.flush(true)
 }
 
-// formerElements reads the elements that a collection had before the deltas, in ascending order of rank.
+// formerElements reads a collection's elements in order, as they were before the incremental backups are applied.
 type formerElements struct {
 	next  func() (*kvpb.Record, error)
 	piece collection.Piece
 }
 
-// copy passes the elements with the ranks [from, from+count) to the callback. The range may reach beyond the end of
-// the collection, because an edit does not record the collection's length. In that case copy stops at the end.
+// copy reads the collection's value from before the incremental backups. It passes the elements at the positions
+// [from, from+count) to the callback. The range may extend beyond the collection's end. So a caller that does not
+// know the length can pass a huge count.
 func (f *formerElements) copy(from, count uint64, add func(collection.Element) error) error {
 	for rank := from; rank < from+count; {
 		if i := rank - f.piece.Offset; i < uint64(len(f.piece.Elements)) {
@@ -139,9 +146,9 @@ func (f *formerElements) copy(from, count uint64, add func(collection.Element) e
 	return nil
 }
 
-// pieceWriter packs the elements of one collection into pieces, and emits each piece as a record.
+// pieceWriter splits the elements of one collection into chunks (pieces), and emits each chunk as a backup record.
 type pieceWriter struct {
-	// like is the record whose key, type, version and expiry the emitted records get.
+	// like is the template for the emitted records. They copy its key, type, version and expiry.
 	like  *kvpb.Record
 	emit  func(*kvpb.Record) error
 	piece collection.Piece
@@ -163,19 +170,21 @@ func (w *pieceWriter) flush(last bool) error {
 	return w.emit(&kvpb.Record{Key: w.like.Key, Value: collection.AppendPiece(nil, &p), Version: w.like.Version, ExpiryMs: w.like.ExpiryMs, Type: w.like.Type})
 }
 
-// elementSpool is a temporary file of elements, which are numbered from 1. It stores them in small groups, each
-// encoded as a piece, so that any element can be read without an index entry of its own.
+// elementSpool is a temporary file of collection elements, which are numbered from 1 and can be read in any order. It
+// stores them in small groups, so that it must remember only one file offset for each group.
 type elementSpool struct {
-	// spool is the file. It is nil until the first group is full.
+	// spool is the temporary file. It is created only when the first group of elements is full, and is nil until
+	// then.
 	spool *bulk.Spool
-	// starts has the offset of each group in the file.
+	// Elements are written to the file in groups of a fixed count. starts[i] is the file offset of group i.
 	starts []int64
-	// open has the elements of the last group, which is not written yet.
+	// open buffers the newest elements until there are enough of them to write to the file.
 	open []collection.Element
 }
 
-// groupElements is the number of elements in one group of an elementSpool. With this value the index of the groups
-// costs a quarter of a byte per element, and reading one element is still cheap.
+// groupElements is how many elements an elementSpool writes and reads as one unit. It keeps one file offset in memory
+// for each unit. With this value the offsets cost a quarter of a byte per element, and reading one element is still
+// cheap.
 const groupElements = 32
 
 // next returns the number that the next added element will get.

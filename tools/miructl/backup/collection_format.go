@@ -11,10 +11,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// A backup stores a collection as one record per piece (C22). These records are consecutive, although they may span
-// parts, and have the same key, type, version and expiry. The value of each is the encoded piece.
+// A backup divides a collection into pieces of consecutive elements, and stores each piece as one record (C22). These
+// records are consecutive, although they may span several files, and have the same key, type, version and expiry. The
+// value of each is the encoded piece.
 
-// isPiece reports whether a record is a piece of a collection rather than a string.
+// isPiece reports whether a backup record holds elements of a collection, as opposed to a string.
 func isPiece(r *kvpb.Record) bool { return r.Type != kvpb.ValueType_VALUE_TYPE_STRING }
 
 func recordOfPiece(key []byte, p client.Piece) *kvpb.Record {
@@ -25,7 +26,8 @@ func recordOfPiece(key []byte, p client.Piece) *kvpb.Record {
 	return r
 }
 
-// checkPiece verifies that a record's value is a valid piece of the record's type. Reader calls it for each piece.
+// checkPiece verifies that a backup record holds a well-formed piece (consecutive elements of a collection), and that
+// the piece's type matches the record's. Reader calls it for each record of a collection.
 func checkPiece(r *kvpb.Record) error {
 	p, err := collection.ParsePiece(r.Value)
 	if err == nil && kvpb.ValueType(p.Type) != r.Type {
@@ -37,14 +39,14 @@ func checkPiece(r *kvpb.Record) error {
 	return nil
 }
 
-// pieceOf decodes a record that has passed checkPiece.
+// pieceOf decodes the collection elements in a backup record. checkPiece must have validated the record.
 func pieceOf(r *kvpb.Record) client.Piece {
 	p, _ := bulk.ParsePiece(r.Value)
 	return p
 }
 
-// extentOf returns which elements of its collection a record holds. A string counts as a piece that is both first and
-// last.
+// extentOf returns where a record's elements lie within their collection, which may span several records. A string
+// has a single record, so its result has the offset 0 and Last set.
 func extentOf(r *kvpb.Record) collection.Extent {
 	if !isPiece(r) {
 		return collection.Extent{Last: true}
@@ -52,8 +54,8 @@ func extentOf(r *kvpb.Record) collection.Extent {
 	return collection.ExtentOf(r.Value)
 }
 
-// keysIn returns 1 for a string or the first piece of a collection, and 0 for a later piece. Summing it over records
-// therefore gives the number of keys.
+// keysIn returns 1 if r is the first record of its key, and 0 if r continues a collection. Its sum over all records
+// is therefore the number of keys.
 func keysIn(r *kvpb.Record) int64 {
 	if extentOf(r).Offset > 0 {
 		return 0
@@ -61,10 +63,12 @@ func keysIn(r *kvpb.Record) int64 {
 	return 1
 }
 
-// orderChecker verifies that the keys of a backup ascend, and that each collection has all its pieces in order.
+// orderChecker verifies that the keys of a backup ascend, and that the records of each collection are complete and in
+// order.
 type orderChecker struct {
 	last *kvpb.Record
-	// nextOffset is the offset that the next piece must have, or 0 if a new key must follow.
+	// nextOffset is the position in the current collection at which the next record must continue. It is 0 if the
+	// next record must begin a new key.
 	nextOffset uint64
 }
 
@@ -86,7 +90,8 @@ func (s *orderChecker) accept(r *kvpb.Record) error {
 	return nil
 }
 
-// end fails with ErrDamaged if the last accepted collection lacks pieces.
+// end is called after the last record. It fails with ErrDamaged if the records have stopped in the middle of a
+// collection.
 func (s *orderChecker) end() error {
 	if s.nextOffset > 0 {
 		return fmt.Errorf("%w: key %q lacks its piece at element %d", ErrDamaged, s.last.Key, s.nextOffset)

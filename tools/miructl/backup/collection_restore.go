@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// writeBatch writes a batch of strings and of collections that have a single piece.
+// writeBatch restores a batch of records, each of which holds a string or a whole small collection.
 func (r *restoration) writeBatch(ctx context.Context, batch []*kvpb.Record) error {
 	strings, collections := splitByKind(batch)
 	if len(strings) > 0 {
@@ -32,7 +32,8 @@ func splitByKind(records []*kvpb.Record) (strings, collections []*kvpb.Record) {
 	return strings, collections
 }
 
-// writeSmall loads collections that have a single piece, and counts their outcomes.
+// writeSmall restores collections that each fit into one record, and counts them as written, expired or already
+// existing.
 func (r *restoration) writeSmall(ctx context.Context, records []*kvpb.Record) error {
 	loads := make([]bulk.WholeLoad, len(records))
 	for i, record := range records {
@@ -57,8 +58,8 @@ func (r *restoration) writeSmall(ctx context.Context, records []*kvpb.Record) er
 	return r.compareKept(ctx, kept)
 }
 
-// writeLarge writes one piece of a collection that has several pieces. It runs on the goroutine that reads the
-// backup, so the pieces stay in order, and only one piece is in memory.
+// writeLarge restores one record of a collection that spans several records. It runs on the goroutine that reads the
+// backup, so the records stay in order, and only one is in memory.
 func (r *restoration) writeLarge(ctx context.Context, record *kvpb.Record) error {
 	if keysIn(record) > 0 {
 		r.large = r.newLoad(record)
@@ -69,8 +70,8 @@ func (r *restoration) writeLarge(ctx context.Context, record *kvpb.Record) error
 	return r.compareKeptPiece(ctx, record)
 }
 
-// surveyLarge does the work of the method survey for a collection that has several pieces, and is called for each
-// piece. At the first piece it checks whether the cluster already holds the key.
+// surveyLarge checks whether a large collection from the backup already exists in the cluster. It writes nothing. It
+// is called for each of the collection's records, but looks up the key only for the first record.
 func (r *restoration) surveyLarge(ctx context.Context, record *kvpb.Record) error {
 	switch {
 	case keysIn(record) == 0:
@@ -99,8 +100,8 @@ func (r *restoration) newLoad(record *kvpb.Record) *bulk.CollectionLoad {
 	return load
 }
 
-// addPiece writes the next piece of a collection that is being restored. It counts the collection once, as soon as
-// the outcome is known.
+// addPiece restores the next record of a large collection. It adds the collection to the restore's statistics once,
+// as soon as the outcome is known.
 func (r *restoration) addPiece(ctx context.Context, load *bulk.CollectionLoad, record *kvpb.Record) error {
 	counted := load.Outcome != bulk.Unfinished
 	if err := load.Add(ctx, pieceOf(record)); err != nil {
@@ -113,8 +114,8 @@ func (r *restoration) addPiece(ctx context.Context, load *bulk.CollectionLoad, r
 	return r.countOutcome(load)
 }
 
-// countOutcome counts the outcome of a collection's load. It fails if the key existed and the option Existing is
-// Fail.
+// countOutcome counts a restored collection as written, expired or already existing. An existing key is an error if
+// RestoreOptions.Existing is set to Fail.
 func (r *restoration) countOutcome(load *bulk.CollectionLoad) error {
 	switch {
 	case load.Outcome == bulk.Written:
@@ -129,15 +130,17 @@ func (r *restoration) countOutcome(load *bulk.CollectionLoad) error {
 	return nil
 }
 
-// countUnfinished counts a load as unknown if it may have written some pieces and has not finished.
+// countUnfinished counts a collection's outcome as unknown if the restore may have written some of its elements, but
+// has not finished it.
 func (r *restoration) countUnfinished(load *bulk.CollectionLoad) {
 	if load != nil && load.Touched && load.Outcome == bulk.Unfinished {
 		r.unknown.Add(1)
 	}
 }
 
-// findExisting reports for each record whether the cluster holds its key. A half-loaded collection counts as absent if
-// the backup has a collection to replace it with.
+// findExisting reports for each record whether its key exists in the cluster. There is one exception. If the record
+// is a collection, and an earlier restore or import has left that collection incomplete, the key counts as absent so
+// that it is replaced.
 func (r *restoration) findExisting(ctx context.Context, batch []*kvpb.Record) ([]bool, error) {
 	answers, err := r.readKeys(ctx, batch, client.OmitValue())
 	if err != nil {

@@ -24,17 +24,19 @@ type Source interface {
 
 // Options configure a full backup.
 type Options struct {
-	// Cluster and Shards are recorded in the manifest.
+	// Cluster is the ID of the cluster that is backed up, and Shards is its number of shards. The manifest records
+	// both.
 	Cluster string
 	Shards  int
 	// Rate limits the bytes of keys and values that are read per second. Zero means no limit.
 	Rate uint64
 	// Patience is how long a scan is retried without progress. The default is one minute.
 	Patience time.Duration
-	// PartBytes is the size at which a part file is closed and the next part begins. The default is
+	// PartBytes is the size at which the backup closes a data file and begins the next. The default is
 	// Location.PartBytes.
 	PartBytes int64
-	// Attachments are stored beside the keys. Create adds further attachments to this map.
+	// Attachments are the metadata files to store with the backup, such as settings and users. Create adds its own
+	// files to this map.
 	Attachments Attachments
 	// Cut says whether the backup is read from a consistent snapshot.
 	Cut CutOptions
@@ -46,10 +48,11 @@ type Options struct {
 	// Recipients are the public keys for which the backup is encrypted. Without recipients, the backup is not
 	// encrypted.
 	Recipients Recipients
-	// Warn, if set, is called when a key is left out, and when the backup waits for the cluster.
+	// Warn, if set, receives warnings for the user. For example, the backup may be waiting for the cluster, or skip a
+	// collection that an import has left incomplete.
 	Warn func(message string)
 
-	// warnAfter is how long a backup waits without a warning: 5 s, except in tests.
+	// warnAfter is how long the scan may make no progress before the user is warned. It is 5 s, except in tests.
 	warnAfter time.Duration
 }
 
@@ -112,15 +115,17 @@ func (i interrupted) Error() string {
 
 func (i interrupted) Unwrap() error { return i.cause }
 
-// creation is a full backup that is being written. One goroutine owns it. Its steps are:
+// creation is a full backup that is being written. One goroutine owns it, and runs these methods in order:
 //
-//  1. claim makes it the only writer of the location.
-//  2. writeParts scans the cluster and writes the records. If the cut is lost, this step starts over with a new one.
-//  3. complete writes the attachments, then the checksums, and the manifest last.
+//   - "claim" makes this backup the only writer of the location.
+//   - "writeParts" scans the cluster and writes the data files. If the stores lose the snapshot that it reads, this
+//     step starts over with a new one.
+//   - "complete" writes the metadata, such as settings and users, then the checksums, and the manifest last.
 //
-// Each file is durable before the next begins, so a backup that has a manifest is complete. After a failure the files
-// are removed in reverse order, which keeps this true. A delta uses a creation too, but only to write the parts of a
-// batch.
+// A backup that has a manifest must be complete. So each file is made durable before the next begins, and the cleanup
+// after a failure removes the manifest first.
+//
+// An incremental backup uses this type too, but only to write its data files.
 type creation struct {
 	to          Location
 	options     Options
@@ -132,15 +137,15 @@ type creation struct {
 	attempt
 }
 
-// attempt is the state of a creation that is reset when the backup starts over with another cut.
+// attempt holds the progress of a full backup. It is reset when the backup starts over with a new snapshot.
 type attempt struct {
 	manifest Manifest
-	// part is the file that is being written. It is nil between two parts.
+	// part is the data file that is being written, or nil if none is open.
 	part  *part
 	order orderChecker
 	// leftOut counts the collections that are left out because of Options.StringsOnly.
 	leftOut int64
-	// advanced is when the scan last completed a key.
+	// advanced is when the backup last finished with a key. It is used to warn of a stalled scan.
 	advanced time.Time
 }
 
@@ -160,8 +165,8 @@ func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
 		if c.options.Cut, again = c.options.Cut.afterLoss(restarts, err); !again {
 			return err
 		}
-		// If the parts cannot be deleted, the next attempt overwrites them. creation.complete warns of any that are
-		// left over.
+		// Remove the failed attempt's data files. If that fails, the next attempt overwrites them, and
+		// creation.complete warns of any that are left over.
 		_ = c.removeFiles(ctx, 1)
 		c.done.Records.Store(0)
 		c.done.Bytes.Store(0)
@@ -184,7 +189,9 @@ func (c *creation) writeParts(ctx context.Context, fill func(*creation) error) e
 	if err := c.closePart(ctx); err != nil {
 		return err
 	}
-	c.manifest.Ended = began.Add(time.Since(began)).UTC() // the monotonic duration keeps Ended after Started if the clock is set back
+	// Compute the end time from the elapsed monotonic time. With time.Now, a clock that is set back could put Ended
+	// before Started.
+	c.manifest.Ended = began.Add(time.Since(began)).UTC()
 	return nil
 }
 
@@ -196,7 +203,8 @@ func recordOfString(record client.Record) *kvpb.Record {
 	return r
 }
 
-// writeRecord appends a string or a piece of a collection to the current part. It opens and closes parts as needed.
+// writeRecord appends a record to the backup's current data file. It opens a file if none is open, and closes the
+// file when it is full.
 func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 	if err := c.order.accept(r); err != nil {
 		return err
@@ -235,7 +243,7 @@ func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 	return c.closePart(ctx)
 }
 
-// closePart makes the current part durable, if there is one, and adds it to the manifest.
+// closePart makes the open data file durable, if there is one, and adds it to the manifest.
 func (c *creation) closePart(ctx context.Context) error {
 	if c.part == nil {
 		return nil
@@ -249,7 +257,7 @@ func (c *creation) closePart(ctx context.Context) error {
 	return err
 }
 
-// complete writes the attachments, the checksums and finally the manifest.
+// complete writes the metadata files such as settings and users, then the checksums, and finally the manifest.
 func (c *creation) complete(ctx context.Context) error {
 	if parts := len(c.manifest.Files); len(c.written) > 1+parts {
 		c.options.Warn(fmt.Sprintf("the files from %s on are of an earlier attempt and could not be removed: the backup does not need them",
@@ -289,14 +297,15 @@ func (c *creation) writeFile(ctx context.Context, name string, data []byte) erro
 	return c.to.WriteFile(ctx, name, data)
 }
 
-// removeTimeout bounds the removal of one file, which also runs after Ctrl-C.
+// removeTimeout limits the removal of each file of a failed backup. That cleanup needs its own timeout, because it
+// runs even after Ctrl-C.
 const removeTimeout = 10 * time.Second
 
-// removeFiles removes the files of this backup, the newest first. The argument keep is how many of the oldest files
-// stay. It stops at the first error.
+// removeFiles removes this backup's files in reverse order of creation, except for the first "keep" files. It stops
+// at the first error.
 //
-// The manifest is the newest file and the claim file is the oldest. What remains after an error is therefore either
-// complete or without a manifest, and still has its claim file.
+// The manifest is thus removed first, so a partly removed backup never looks complete. The .claim file, which keeps
+// other backups out of the location, is removed last.
 func (c *creation) removeFiles(ctx context.Context, keep int) error {
 	if c.part != nil {
 		c.part.abandon()

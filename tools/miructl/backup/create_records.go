@@ -9,13 +9,14 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// CreateFrom is like Create, but takes records that do not come from a serving cluster, such as the data of a replica
-// that a store has set aside. The records must ascend by key, with each collection given as its pieces. A collection
-// whose last pieces are missing ends with the elements that it has. The options that select keys or ask for a cut
+// CreateFrom writes a full backup of the given records, instead of scanning a cluster. `miructl kept backup` uses it.
+// The records must ascend by key, and a collection may span several records. If a collection's last records are
+// missing, it is saved with the elements that it has. The options that select keys or ask for a consistent snapshot
 // have no effect.
 func CreateFrom(ctx context.Context, records iter.Seq2[*kvpb.Record, error], to Location, o Options, done *bulk.Progress) (Manifest, error) {
 	return createWith(ctx, to, o, done, func(c *creation) error {
-		// Each record is held back until the next record arrives, which shows whether the key has further pieces.
+		// Write each record only when the next one has arrived. Only then is it known whether the record is the last
+		// of its key.
 		var held *kvpb.Record
 		for r, err := range records {
 			if err != nil {
@@ -30,8 +31,9 @@ func CreateFrom(ctx context.Context, records iter.Seq2[*kvpb.Record, error], to 
 	})
 }
 
-// writeBefore writes the first of two consecutive records, unless it is nil. If that record is a piece of a
-// collection, and the second record does not continue the collection, writeBefore marks the piece as the last.
+// writeBefore writes the record r, unless r is nil. The argument "next" is the record that follows r in the input.
+// The input may lack the last records of a collection. So if the next record has another key, writeBefore marks r as
+// the end of its collection.
 func (c *creation) writeBefore(ctx context.Context, r, next *kvpb.Record) error {
 	if r == nil {
 		return nil

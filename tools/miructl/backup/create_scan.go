@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// scanAll writes all keys to the backup. It skips the ranges of the excluded namespaces without reading them. With a
-// nil cut it reads the current keys.
+// scanAll writes all keys to the backup, but skips the excluded namespaces without reading them. "cut" identifies the
+// consistent snapshot to read. If it is nil, scanAll reads the live data.
 func (c *creation) scanAll(ctx context.Context, from Source, cut []byte) error {
 	for _, r := range c.options.Excluded.otherRanges() {
 		if err := c.scan(ctx, from, client.Range{Start: r.Start, End: r.End, Cut: cut}); err != nil {
@@ -27,8 +27,8 @@ func (c *creation) scanAll(ctx context.Context, from Source, cut []byte) error {
 	return nil
 }
 
-// scan writes the keys of one range. After a retryable error, such as a change of the leader, it resumes behind the
-// last written key.
+// scan backs up the keys of one range. After a retryable error, such as a leader change, it resumes after the last
+// key that it has written.
 func (c *creation) scan(ctx context.Context, from Source, r client.Range) error {
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 20*time.Millisecond, 2*time.Second
@@ -44,13 +44,17 @@ func (c *creation) scan(ctx context.Context, from Source, r client.Range) error 
 			since, warned = time.Now(), false
 			pauses.Reset()
 		}
-		if !errors.As(err, new(*client.Error)) { // the location has failed, and not the cluster
+		// Retry only the cluster's errors. Any other error comes from writing the backup.
+		if !errors.As(err, new(*client.Error)) {
 			return err
 		}
 		stuck := time.Since(since) > c.options.Patience
-		// During an upgrade, the routers that can scan a cut may all be restarting.
+		// Retry UNIMPLEMENTED too. During an upgrade, an old router that cannot scan a snapshot may answer while the
+		// new routers restart.
 		temporary := bulk.Retryable(err) || r.Cut != nil && hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED)
-		if stuck && r.Cut != nil && temporary { // a new cut will not depend on the store that is down
+		// If reading the cut (the consistent snapshot) keeps failing, a store that holds part of it may be down.
+		// Report the cut as lost, so that the backup can start over with a new cut that does not need this store.
+		if stuck && r.Cut != nil && temporary {
 			return fmt.Errorf("%w: %w", client.ErrCutLost, err)
 		}
 		if stuck || !temporary {
@@ -85,7 +89,9 @@ func (c *creation) scanOnce(ctx context.Context, from Source, r *client.Range) e
 			return cmp.Or(c.writeWindow(ctx, from, &w, r), err)
 		}
 		if c.options.StringsOnly && record.Type != client.TypeString {
-			c.leaveOut(record.Key, r) // the window is empty, because only a collection makes it buffer records
+			// Leave the collection out, and make a retried scan resume after it. All earlier records are already in
+			// the backup, because with StringsOnly the buffer w is flushed after every record.
+			c.leaveOut(record.Key, r)
 			continue
 		}
 		if !w.add(record) {
@@ -98,7 +104,8 @@ func (c *creation) scanOnce(ctx context.Context, from Source, r *client.Range) e
 	return c.writeWindow(ctx, from, &w, r)
 }
 
-// leaveOut counts a collection that is omitted because of Options.StringsOnly, and advances the range past its key.
+// leaveOut counts a collection that is omitted because of Options.StringsOnly. It moves r.Start past the key, so that
+// a retried scan does not count it again.
 func (c *creation) leaveOut(key []byte, r *client.Range) {
 	c.leftOut++
 	c.done.Records.Add(1)
@@ -106,13 +113,14 @@ func (c *creation) leaveOut(key []byte, r *client.Range) {
 	c.advance(key, r)
 }
 
-// advance moves the start of the range past a key that is completely processed.
+// advance moves r.Start past a key that is completely processed, so that a retried scan resumes after that key.
 func (c *creation) advance(key []byte, r *client.Range) {
 	r.Start = append(bytes.Clone(key), 0)
 	c.advanced = time.Now()
 }
 
-// rateBurstBytes is how many bytes may pass at once. It is small, so that the rate also holds in the first second.
+// rateBurstBytes is the burst size of the limiter for a backup's read rate. It is small, so that the backup keeps to
+// the rate even in its first second.
 const rateBurstBytes = 64 << 10
 
 // rateLimiter limits the bytes per second that a backup reads. With a nil limit it never waits.

@@ -12,11 +12,11 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// CutAttachment names the attachment that marks a backup as read from a cut, which is a consistent snapshot of all
-// shards (B7).
+// CutAttachment is the name of a metadata file. A backup has this file if it was read from a cut, which is a
+// consistent snapshot of all shards (B7).
 const CutAttachment = "cut"
 
-// Cutter is the part of a client with which Create makes and releases a cut.
+// Cutter has the client methods that create and release a cut, which is a consistent snapshot of all shards.
 type Cutter interface {
 	CreateCut(ctx context.Context) (client.Cut, error)
 	ReleaseCut(ctx context.Context, token []byte) error
@@ -25,22 +25,24 @@ type Cutter interface {
 // CutOptions say whether a backup is read from a cut, which is a consistent snapshot of all shards. The zero value
 // asks for no cut.
 type CutOptions struct {
-	// From makes the cut. If it is nil, the backup scans the current keys.
+	// From is the client that takes the snapshot. If it is nil, the backup scans the live data.
 	From Cutter
-	// Required makes the backup fail rather than go on without a cut.
+	// Required makes the backup fail if no consistent snapshot is available, instead of scanning the live data.
 	Required bool
-	// Warn is called when the backup starts over, or continues without a cut.
+	// Warn is called when the backup starts over, or continues without a consistent snapshot.
 	Warn func(message string)
 
-	// renewEvery is renewCutEvery, except in tests.
+	// renewEvery is how often the snapshot is renewed so that it does not expire. Only tests change it from
+	// renewCutEvery.
 	renewEvery time.Duration
 }
 
-// Cut is the content of CutAttachment.
+// Cut describes the consistent snapshot from which a backup was read. The backup stores it as JSON, under the name
+// CutAttachment.
 type Cut struct {
-	// Time is when the cut was made, by the clock of the router that made it.
+	// Time is when the snapshot was taken, by the clock of the router that took it.
 	Time time.Time `json:"time"`
-	// PauseMs is the longest time for which any shard has delayed writes to make the cut.
+	// PauseMs is the longest time for which any shard paused its writes while the snapshot was taken.
 	PauseMs int64 `json:"pause_ms"`
 }
 
@@ -54,7 +56,8 @@ func (a Attachments) Cut() *Cut {
 	return &c
 }
 
-// maxRestarts bounds how often a backup starts over with another cut.
+// A backup's cut (consistent snapshot) can be lost, for example when a store goes down. The backup then starts over
+// with a new cut, at most maxRestarts times.
 const maxRestarts = 2
 
 // afterLoss decides whether a backup starts over after it has lost its snapshot (cut), and returns the options for
@@ -76,8 +79,10 @@ func (o CutOptions) warnOfScan(cause error) {
 	o.Warn(fmt.Sprintf("the backup will not be of one moment, and may hold a part of a transaction: %v", cause))
 }
 
-// scanCut makes a consistent snapshot (cut), and writes all its keys. It scans the current keys instead if the
-// options ask for no cut, or if the cluster cannot make a cut and the options do not require it.
+// scanCut makes a cut (consistent snapshot), and writes its keys to the backup. It scans the live data instead in two
+// cases:
+//   - The options ask for no cut.
+//   - The cluster cannot make a cut, and CutOptions.Required is false.
 func (c *creation) scanCut(ctx context.Context, from Source) error {
 	o := c.options.Cut
 	delete(c.options.Attachments, CutAttachment)
@@ -107,15 +112,17 @@ func hasReason(err error, reason kvpb.Reason) bool {
 	return ok && failed.Reason == reason
 }
 
-// releaseTimeout bounds the release of a cut, which also runs after Ctrl-C. A cut that is not released expires.
+// A backup releases its snapshot even after Ctrl-C, so this call needs a timeout of its own, releaseTimeout. If the
+// call fails, the snapshot expires by itself.
 const releaseTimeout = 2 * time.Second
 
-// renewCutEvery is how often holdCut renews a cut. Stores keep an unused snapshot for four times as long.
+// renewCutEvery is how often a backup renews its snapshot (cut) to keep it from expiring. Stores keep an unused
+// snapshot for four times as long.
 const renewCutEvery = 30 * time.Second
 
-// holdCut renews a cut in the background until the returned function is called. The backup's own scan is not enough:
-// a router renews a cut only while it serves a scan, and it ends a scan that waits for a slow upload or a low rate.
-// Any scan of all shards renews the cut (B5), so holdCut periodically scans one key.
+// holdCut keeps a consistent snapshot (cut) from expiring, until the returned function is called. Any scan of all
+// shards renews the cut (B5), so holdCut periodically scans one key. The backup's own scan is not enough. It may
+// stall on a slow upload or a rate limit, and the router then ends that scan and stops renewing the cut.
 func holdCut(ctx context.Context, from Source, token []byte, renewEvery time.Duration) (stop func()) {
 	holding, cancel := context.WithCancel(ctx)
 	var renewing sync.WaitGroup
@@ -127,7 +134,7 @@ func holdCut(ctx context.Context, from Source, token []byte, renewEvery time.Dur
 			case <-due.C:
 				for _, err := range from.Scan(holding, client.Range{Cut: token, Limit: 1, KeysOnly: true}) {
 					if errors.Is(err, client.ErrCutLost) {
-						return // the backup's own scan will report the error
+						return // Stop renewing the lost snapshot. The backup's own scan will report the loss.
 					}
 				}
 			case <-holding.Done():

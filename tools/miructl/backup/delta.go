@@ -18,19 +18,20 @@ import (
 	"github.com/miruvor/miruvor/shard/delta"
 )
 
-// These are the format versions of a delta's manifest and parts. A chain that excludes namespaces uses
-// deltaFormatExcluding, which release 0.4 refuses. That release would otherwise add the changes of an excluded
-// namespace to a chain whose bases lack the namespace.
+// These are the format versions of an incremental backup. deltaFormatExcluding is used if some namespaces are
+// excluded. It keeps release 0.4 from continuing such a backup. That release would ignore the exclusion, and record
+// changes for namespaces that the full backups lack.
 const (
 	deltaFormat          = 1
 	deltaFormatExcluding = 2
 )
 
-// Delta is the manifest of the changes between two cuts of a continuous backup.
+// Delta is the manifest of one incremental backup, which holds the changes between two consistent snapshots (cuts).
 //
-// For each key that was written between the cuts, the delta's parts hold its state at the later cut, or its deletion.
-// For a large collection they may hold an edit instead. The first delta of a chain has no changes, and only records
-// the positions of its cut. A base is made from the cut of a delta, and has that delta's number.
+// For each key that was written between the cuts, the delta's data files hold its state at the later cut, or its
+// deletion. For a large collection they may hold only the insertions and removals. The first delta of a series has no
+// changes, and only records where each shard's history stood at its cut. Each full backup in the series is made from
+// the cut of a delta, and has that delta's number.
 //
 // The manifest is written after all other files of the delta, so a delta that has one is complete. It contains the
 // checksums of these files and of the previous manifest, so a reader notices a missing, damaged or replaced file. No
@@ -38,56 +39,66 @@ const (
 type Delta struct {
 	Format  uint32 `json:"format"`
 	Cluster string `json:"cluster"`
-	// Number is one higher than that of the previous delta.
+	// Number is one higher than that of the previous incremental backup.
 	Number uint64 `json:"number"`
-	// Time is the time of the cut. It is at least a millisecond after that of the previous delta.
+	// Time is when this backup's snapshot was taken. It is at least a millisecond after the time of the previous
+	// incremental backup.
 	Time time.Time `json:"time"`
-	// IntervalMs is the interval at which the backup process was configured to write deltas.
+	// IntervalMs is the interval at which the backup process was configured to write incremental backups.
 	IntervalMs int64 `json:"interval_ms"`
-	// Previous links to the preceding delta. It is zero in the first delta of a chain.
+	// Previous identifies the incremental backup that this one continues. It is zero for the first backup of a chain
+	// (an unbroken series).
 	Previous Link `json:"previous,omitzero"`
-	// BrokenBy says, in the first delta of a chain, why the previous chain has ended.
+	// BrokenBy says why the previous chain (unbroken series of incremental backups) could not be continued. It is set
+	// only in the first backup of the chain that follows.
 	BrokenBy string `json:"broken_by,omitempty"`
-	// EncryptedFor is the fingerprint of the recipients, and is empty if the delta is not encrypted.
+	// EncryptedFor is a hash of the public keys for which this backup is encrypted. It is empty without encryption.
 	EncryptedFor string `json:"encrypted_for,omitempty"`
-	// SavesUsers says that the backup process stores the users whenever they change. Release 0.4 does not set it.
+	// SavesUsers is true if the continuous backup includes the cluster's users, which are saved whenever they change.
+	// It is always false in manifests written by release 0.4.
 	SavesUsers bool `json:"saves_users,omitempty"`
-	// AccessRevision is a revision of the access policy whose changes are all in this delta or earlier ones. Release
-	// 0.4 does not set it.
+	// AccessRevision says how current the saved users and namespaces are. All changes up to this revision of the
+	// access policy are in this incremental backup or earlier ones. Release 0.4 does not set it.
 	AccessRevision *uint64 `json:"access_revision,omitempty"`
-	// Excluded are the namespaces whose keys are left out. They are the same in a whole chain.
+	// Excluded are the namespaces whose keys are left out. Changing them starts a new chain (unbroken series) of
+	// incremental backups.
 	Excluded Excluded `json:"excluded_namespaces,omitempty"`
-	// Positions describes the cut. For each shard it has the first and last hash, the generation and the version.
+	// Positions records the point in each shard's history of writes that this backup has reached. The next
+	// incremental backup reads the changes from there. An entry holds the first and last hash of the shard's range,
+	// its generation and its version.
 	Positions [][4]uint64 `json:"positions"`
-	// Batches hold the changed keys. Keys ascend within a batch. A key may be in several batches, always with the same
-	// record.
+	// Batches lists the groups of data files that hold the changed keys. Each group is sorted by key. A key may
+	// appear in several groups, always with the same record.
 	Batches []Batch `json:"batches,omitempty"`
-	// Attached lists the files of the attachments that have changed with this delta, by the attachment's name.
+	// Attached lists the metadata files that have changed with this incremental backup, by names such as "settings"
+	// and "users".
 	Attached map[string]File `json:"attached,omitempty"`
 
 	link Link
-	// at is the directory of the delta's epoch.
+	// at is the directory that holds this incremental backup's files.
 	at         Location
 	identities Identities
-	// manifest has the name, size and checksum of the manifest's file. Only readDelta sets it.
+	// manifest has the name, size and checksum of the file from which this Delta was read. It is zero unless the
+	// Delta comes from readDelta.
 	manifest File
 }
 
-// Link identifies one delta by its epoch, its number, and the checksum of its manifest.
+// Link identifies one incremental backup by its directory (Epoch), its number, and the checksum of its manifest.
 type Link struct {
 	Epoch  string `json:"term"`
 	Number uint64 `json:"number"`
 	SHA256 string `json:"sha256"`
 }
 
-// Batch is a sorted sequence of parts in the format of a full backup. The name of each file begins with Prefix.
+// Batch is a group of an incremental backup's data files, in which the keys ascend. The files have the same format as
+// those of a full backup, and their names begin with Prefix.
 type Batch struct {
 	Prefix string `json:"prefix"`
 	Files  []File `json:"files"`
 }
 
-// deltaFile is the stored form of a delta's manifest. The field SHA256 is the checksum of the bytes in the field
-// Delta. A Link to this delta carries the same checksum.
+// deltaFile is the stored form of an incremental backup's manifest. The field SHA256 is the checksum of the bytes in
+// the field Delta. A Link to this backup carries the same checksum.
 type deltaFile struct {
 	SHA256 string          `json:"sha256"`
 	Delta  json.RawMessage `json:"delta"`
@@ -95,11 +106,14 @@ type deltaFile struct {
 
 func deltaName(number uint64) string { return fmt.Sprintf("delta-%09d.json", number) }
 
-// deltaPrefix matches the prefix of a batch's parts, and the name of a delta's attachment. Each attempt draws new
-// random letters, so that a write which S3 completes late cannot replace a file of a later attempt.
+// deltaPrefix matches the file names of an incremental backup. For a metadata file it matches the whole name, and for
+// a data file only the prefix.
+//
+// Each attempt to write the backup puts new random letters into the names. S3 may still complete a write after its
+// attempt has failed. The letters keep that write from replacing a file of a later attempt.
 var deltaPrefix = regexp.MustCompile(`^delta-\d{9,18}-[a-z2-7]+-[a-z0-9]+\.(json)?$`)
 
-// Link returns the link that identifies the delta.
+// Link returns the directory, number and checksum that identify this incremental backup.
 func (d *Delta) Link() Link { return d.link }
 
 func (d *Delta) lowestFormat() uint32 {
@@ -109,7 +123,7 @@ func (d *Delta) lowestFormat() uint32 {
 	return deltaFormat
 }
 
-// encode returns the stored form of the manifest, and sets the delta's link.
+// encode returns the contents of the manifest file. It also sets d.link, which includes the manifest's checksum.
 func (d *Delta) encode(epoch string) ([]byte, error) {
 	body, err := json.Marshal(d)
 	if err != nil {
@@ -120,10 +134,11 @@ func (d *Delta) encode(epoch string) ([]byte, error) {
 	return append(text, '\n'), err
 }
 
-// errMissing is wrapped by the error for a delta without a manifest.
+// errMissing says that the manifest of an incremental backup does not exist.
 var errMissing = fmt.Errorf("%w: the file is missing", ErrDamaged)
 
-// readDelta reads and checks the manifest of one delta. The error for an absent manifest wraps errMissing.
+// readDelta reads and checks the manifest of one incremental backup. The error for an absent manifest wraps
+// errMissing.
 func readDelta(ctx context.Context, root Location, epoch string, number uint64, ids Identities) (*Delta, error) {
 	at, name := root.Sub(epoch), deltaName(number)
 	text, err := readFile(ctx, at, name, maxManifestBytes)
@@ -181,7 +196,7 @@ func (d *Delta) check() error {
 	return delta.Check(d.positions())
 }
 
-// mustFollow fails with ErrDamaged unless the given link identifies the delta's predecessor.
+// mustFollow fails with ErrDamaged unless this incremental backup directly continues the given one.
 func (d *Delta) mustFollow(previous Link) error {
 	if d.Previous != previous {
 		return damage(d.at, deltaName(d.Number), "it does not follow "+previous.Epoch+"/"+deltaName(previous.Number))
@@ -207,7 +222,7 @@ func (d *Delta) setPositions(all []*kvpb.CutPosition) {
 	}
 }
 
-// Size returns the totals of all the delta's parts. The count of keys includes deleted keys.
+// Size returns the totals over all data files of this incremental backup. The count of keys includes deleted keys.
 func (d *Delta) Size() (sum File) {
 	for _, b := range d.Batches {
 		for _, f := range b.Files {
@@ -219,7 +234,7 @@ func (d *Delta) Size() (sum File) {
 	return sum
 }
 
-// files returns the parts and attachments, with the names that they have in the epoch's directory.
+// files returns the data and metadata files of this incremental backup, with their names relative to d.at.
 func (d *Delta) files() []File { return append(d.attachedFiles(), d.partFiles()...) }
 
 func (d *Delta) attachedFiles() []File { return slices.Collect(maps.Values(d.Attached)) }
@@ -234,12 +249,12 @@ func (d *Delta) partFiles() (files []File) {
 	return files
 }
 
-// Interval returns the time after which the backup process was to write the next delta.
+// Interval returns the configured time between this incremental backup and the next.
 func (d *Delta) Interval() time.Duration {
 	return min(time.Duration(d.IntervalMs)*time.Millisecond, maxEvery)
 }
 
-// records yields the records of all batches, and stops at the first error.
+// records yields all records of this incremental backup, and stops at the first error.
 func (d *Delta) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
 		for _, b := range d.Batches {
@@ -253,13 +268,14 @@ func (d *Delta) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
 	}
 }
 
-// partsOf returns a manifest and a location with which a batch can be read like a full backup.
+// partsOf presents one batch of this incremental backup's data files as if it were a full backup, so that the same
+// code can read both. It returns a manifest and a location for the batch.
 func (d *Delta) partsOf(b Batch) (Manifest, Location) {
 	return Manifest{Files: b.Files, EncryptedFor: d.EncryptedFor, Identities: d.identities}, prefixed{d.at, b.Prefix}
 }
 
-// Verify reads and checks all files of the delta. Without a secret key, it can only compare the checksums of
-// encrypted files.
+// Verify reads and checks all files of the incremental backup. If a file is encrypted and no secret key was given,
+// only its checksum is checked.
 func (d *Delta) Verify(ctx context.Context) error {
 	for _, f := range d.Attached {
 		if err := f.compareSum(ctx, d.at); err != nil {
@@ -275,7 +291,7 @@ func (d *Delta) Verify(ctx context.Context) error {
 	return nil
 }
 
-// Attachments returns the settings and users that have changed with this delta.
+// Attachments returns the settings and users that have changed with this incremental backup.
 func (d *Delta) Attachments(ctx context.Context) (Attachments, error) {
 	attached := Attachments{}
 	for name, f := range d.Attached {
@@ -296,8 +312,9 @@ func (d *Delta) Attachments(ctx context.Context) (Attachments, error) {
 	return attached.mapSecrets(d.identities.decrypt)
 }
 
-// prefixed is a Location that puts a prefix before each file name. It lets the parts of a batch be written and read
-// like those of a full backup.
+// prefixed is a Location that puts a prefix before each file name. Incremental backups use the same code for data
+// files as full backups, with names such as part-000001. Many of them share one directory, so the names would collide
+// without a prefix.
 type prefixed struct {
 	Location
 	prefix string

@@ -14,40 +14,44 @@ type DeltaSink interface {
 	BatchWrite(ctx context.Context, ops ...client.Op) ([]client.Outcome, error)
 }
 
-// Applier writes the deltas of a chain to a cluster that nothing else writes.
+// Applier applies incremental backups (deltas) to a cluster that has no other writer.
 //
-// The cluster must hold the state of the previous delta, and may already hold a part of the current one. An Apply that
-// has failed or was killed can therefore be repeated. Its steps are:
+// The cluster must hold the state of the previous delta, and may already hold a part of the current one. An Apply
+// that has failed or was killed can therefore be repeated. For a large collection, a delta may hold only an edit, a
+// list of insertions and removals. Apply takes these steps:
 //
-//  1. Verify the delta's files, and read what it needs from the chain. Nothing is written before this succeeds.
-//  2. Apply the edits of large collections in place where possible, and otherwise to temporary copies.
+//  1. Verify the delta's files, and read what is needed from earlier backups. Nothing is written before this
+//     succeeds.
+//  2. Apply the edits in place where possible, and otherwise to temporary copies.
 //  3. Write the changed keys and the edited copies.
 //  4. Delete the keys that the delta deletes, and those that have expired.
 //
 // Writing a whole key can be repeated, but an edit must be applied exactly once. In its first delta and after a
-// failure, the applier cannot know whether a collection already has the edit. It then takes the collection from the
-// chain instead, for which it reads a whole base.
+// failure, the applier cannot know whether a collection already has the edit. It then rebuilds the collection from
+// the backup files, which requires reading an entire full backup.
 type Applier struct {
 	To DeltaSink
-	// Editor, if set, changes collections in place in the target cluster.
+	// Editor, if set, lets the applier insert and remove single elements of the cluster's collections. Without it,
+	// each changed collection is rewritten as a whole.
 	Editor Editor
 	// From is the location of the continuous backup.
 	From Location
 	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
-	// Checked, if set, is called after everything that a delta needs has been read, and before the delta's first
-	// write to the cluster.
+	// Checked, if set, is called when Apply has read and verified all that it needs, before its first write to the
+	// cluster.
 	Checked func(context.Context) error
 
-	// applied is the delta whose exact state the cluster holds. It is zero if that is unknown, as after a failed
-	// Apply.
+	// applied identifies the last incremental backup that was applied completely. It is zero if the cluster's state
+	// is unknown, as after a failed Apply.
 	applied Link
 }
 
-// Apply writes one delta. If a file of the delta or of a needed base is missing or damaged, it fails before the first
-// write.
+// Apply applies one incremental backup to the cluster. If any backup file that it needs is missing or corrupt, it
+// fails before the first write.
 func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) error {
-	d = prefetch(ctx, []*Delta{d}, (*Delta).files)[0] // the files are read several times
+	// Load the files into memory, because they are read several times below.
+	d = prefetch(ctx, []*Delta{d}, (*Delta).files)[0]
 	if err := d.Verify(ctx); err != nil {
 		return err
 	}
@@ -79,9 +83,9 @@ func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) erro
 	return nil
 }
 
-// deleteAbsent deletes the keys that the delta deletes, and those that have expired by now. The writes skip an
-// expired record, which leaves the key's previous value in the cluster. deleteAbsent must run after the writes, so
-// that it sees every skipped record as expired too.
+// deleteAbsent deletes the keys that the incremental backup marks as deleted, and those whose new records have
+// already expired. Apply does not write an expired record, so the key would otherwise keep its old value.
+// deleteAbsent must run after the writes, so that it also catches a record that expires while they run.
 func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta) error {
 	var ops []client.Op
 	for record, err := range d.records(ctx) {

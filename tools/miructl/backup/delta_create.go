@@ -20,14 +20,16 @@ import (
 )
 
 const (
-	// spansAtOnce is how many ranges of hashes are read concurrently. Each reader holds one page in memory. A page
-	// has 2 MiB, or a single larger record.
+	// An incremental backup reads its changes separately for each span (range of key hashes). spansAtOnce is how many
+	// spans it reads concurrently. Each keeps one page of changes in memory. A page holds 2 MiB, or a single larger
+	// record.
 	spansAtOnce = 8
 	// deltaBatchBytes is how many bytes of records are sorted in memory and written as one batch.
 	deltaBatchBytes = 16 << 20
 )
 
-// deltaCreation writes the parts and attachments of one delta. The backup process writes the manifest afterwards.
+// deltaCreation writes the data and metadata files of one incremental backup. The backup process writes the manifest
+// afterwards.
 //
 // Several goroutines read the changes of the shards. One further goroutine collects the changes, sorts them into
 // batches and writes the batches. Only that goroutine changes the fields.
@@ -36,14 +38,14 @@ type deltaCreation struct {
 	cut     client.Cut
 	delta   *Delta
 	options Options
-	// prefix begins the name of each file of this attempt.
+	// prefix is the start of all file names. It differs for each attempt to write the incremental backup.
 	prefix string
 
-	// pending has the records of the next batch. The field bytes estimates their memory.
+	// pending holds the records that wait to be sorted and written, and "bytes" estimates their memory.
 	pending []*kvpb.Record
 	bytes   int64
-	// batches tracks the parts written so far, and the field files lists the attachments. If the delta fails, all
-	// these files are removed.
+	// batches tracks the data files written so far, and "files" lists the metadata files. If the incremental backup
+	// fails, all these files are removed.
 	batches []*creation
 	files   []string
 }
@@ -52,8 +54,8 @@ func newDeltaCreation(from FollowSource, cut client.Cut, d *Delta, o Options) *d
 	return &deltaCreation{from: from, cut: cut, delta: d, options: o.withDefaults(d.at), prefix: fmt.Sprintf("delta-%09d-%s-", d.Number, randomLetters())}
 }
 
-// writeChanges writes the records of all keys that have changed between the given delta's snapshot and the current
-// snapshot.
+// writeChanges writes the records of all keys that have changed between the previous incremental backup and the
+// current snapshot.
 func (c *deltaCreation) writeChanges(ctx context.Context, previous *Delta) error {
 	spans, err := delta.Spans(previous.positions(), c.cut.Positions)
 	if err != nil {
@@ -81,7 +83,7 @@ func (c *deltaCreation) writeChanges(ctx context.Context, previous *Delta) error
 	return all.Wait()
 }
 
-// readSpan sends all pages of changes in one range of hashes to the channel.
+// readSpan reads the changed keys in one span (a range of key hashes), and sends them to the channel page by page.
 func (c *deltaCreation) readSpan(ctx context.Context, span *delta.Span, pages chan<- []*kvpb.Record) error {
 	for span.Next != nil {
 		page, err := c.from.CutChanges(ctx, c.cut.Token, span.Next)
@@ -137,11 +139,13 @@ func (c *deltaCreation) writeBatch(ctx context.Context) error {
 	return err
 }
 
-// lacksElements reports whether a record of a page of changes is a collection whose elements must be read separately.
+// lacksElements reports whether a changed key is a collection that the cluster has returned without its elements.
+// These must be read separately.
 func lacksElements(r *kvpb.Record) bool { return isPiece(r) && len(r.Value) == 0 }
 
-// windowLength returns how many of the leading records are written together next. At most windowCollections of them
-// are collections whose elements must be read separately.
+// windowLength returns how many of the first records to write together, as one window. Some records name a collection
+// but lack its elements. The missing elements are fetched from the cluster, concurrently for the whole window. So a
+// window may have at most windowCollections such records.
 func windowLength(records []*kvpb.Record) (n int) {
 	for collections := 0; n < len(records) && collections < windowCollections; n++ {
 		if lacksElements(records[n]) {
@@ -151,8 +155,8 @@ func windowLength(records []*kvpb.Record) (n int) {
 	return n
 }
 
-// writeWindow writes some records. It first reads the first pieces of their collections concurrently, which for most
-// collections is the only piece.
+// writeWindow writes the given records to the backup in order. Some records name a collection but lack its elements,
+// which must be fetched from the cluster. These fetches start concurrently, and most need only one request.
 func (c *deltaCreation) writeWindow(ctx context.Context, parts *creation, records []*kvpb.Record) error {
 	var reading sync.WaitGroup
 	var readers []*pieceReader
@@ -179,20 +183,23 @@ func (c *deltaCreation) writeWindow(ctx context.Context, parts *creation, record
 	return nil
 }
 
-// pieceReader reads one collection from the cut, piece by piece. It reads the whole collection, or only the inserted
-// elements if the record has an edit.
+// pieceReader fetches the elements of one changed collection from the backup's snapshot, one piece (chunk) at a time.
+// If r.record.Edit is set, the backup stores only the collection's changes. The reader then fetches only the newly
+// inserted elements.
 type pieceReader struct {
 	creation *deltaCreation
 	record   *kvpb.Record
-	// unread has the ranks, at the cut, of the inserted elements that are still to be read.
+	// unread holds the positions of the elements that remain to be fetched. They are elements that were inserted into
+	// the collection since the previous backup.
 	unread unreadSpans
-	// piece is the result of the last read, and the field err is that read's error. The piece's offset is the number
-	// of elements read before that piece.
+	// piece holds the chunk of elements that was last fetched from the cluster, and err is the error of that request.
+	// piece.Offset is the number of elements in all earlier chunks.
 	piece client.Piece
 	err   error
 }
 
-// begin reads the first piece.
+// begin fetches the first chunk of the elements to back up. If the backup stores only the collection's changes, these
+// are the newly inserted elements. Otherwise they are all its elements.
 func (r *pieceReader) begin(ctx context.Context) {
 	var e edit.Edit
 	if e, r.err = edit.Parse(r.record.Edit.GetRuns()); r.err != nil {
@@ -220,7 +227,8 @@ func (r *pieceReader) read(ctx context.Context) {
 	r.piece.Type, r.piece.Offset, r.piece.Last = client.Type(r.record.Type), offset, len(r.unread) == 0
 }
 
-// writeAll writes the piece that the method begin has read, and then reads and writes the remaining pieces.
+// writeAll writes the collection to the backup. It starts with the elements that r.begin has fetched, and then
+// fetches and writes the rest.
 func (r *pieceReader) writeAll(ctx context.Context, parts *creation) error {
 	for ; r.err == nil; r.read(ctx) {
 		record := recordOfPiece(r.record.Key, r.piece)
@@ -235,10 +243,12 @@ func (r *pieceReader) writeAll(ctx context.Context, parts *creation) error {
 	return r.err
 }
 
-// unreadSpans lists the ranks of a collection that are still to be read, in ascending order.
+// unreadSpans lists the ranges of positions in a collection that are still to be read, in ascending order.
 type unreadSpans []replay.Span
 
-// stretches encodes the leading spans for a dump, as alternating numbers of elements to read and to skip.
+// stretches encodes the ranges of elements in u for a read request. The result alternates between a number of
+// elements to read and a number to skip. For example, the ranges [0, 2) and [5, 9) become 2, 3, 4. Ranges that do not
+// fit into one request are left out.
 func (u unreadSpans) stretches() (stretches []uint64) {
 	for i, span := range u[:min(len(u), collection.MaxStretches/2)] {
 		if i > 0 {
@@ -249,8 +259,8 @@ func (u unreadSpans) stretches() (stretches []uint64) {
 	return stretches
 }
 
-// skip returns the spans that remain after the given number of elements has been read. It modifies the receiver's
-// spans in place.
+// skip removes the given number of elements from the front of these ranges, and returns the ranges that remain. It
+// modifies the receiver in place.
 func (u unreadSpans) skip(elements uint64) unreadSpans {
 	for elements > 0 && len(u) > 0 {
 		span := &u[0]
@@ -263,7 +273,8 @@ func (u unreadSpans) skip(elements uint64) unreadSpans {
 	return u
 }
 
-// attach encrypts and writes the attachments, and lists them in the delta.
+// attach encrypts and writes metadata files, such as settings and users, and lists them in the incremental backup's
+// manifest.
 func (c *deltaCreation) attach(ctx context.Context, attached Attachments) error {
 	stored, err := attached.mapSecrets(c.options.Recipients.encrypt)
 	if err != nil {
@@ -281,7 +292,7 @@ func (c *deltaCreation) attach(ctx context.Context, attached Attachments) error 
 	return nil
 }
 
-// removeFiles removes all files of a delta that has failed before its manifest was written.
+// removeFiles removes all files of an incremental backup that has failed before its manifest was written.
 func (c *deltaCreation) removeFiles(ctx context.Context) (err error) {
 	for _, parts := range append(c.batches, &creation{to: c.delta.at, written: c.files}) {
 		err = errors.Join(err, parts.removeFiles(ctx, 0))

@@ -15,31 +15,34 @@ import (
 )
 
 const (
-	// inPlaceBytes bounds the memory of the elements that an in-place edit inserts, and of each of its reads. A larger
-	// edit rewrites the collection through a temporary file.
+	// An incremental backup can be applied to a collection in place, by inserting and removing single elements.
+	// inPlaceBytes limits the memory for this. The limit applies to the elements to insert, and separately to each
+	// read of existing elements. For a larger change, the whole collection is rewritten through a temporary file.
 	inPlaceBytes = 32 << 20
 )
 
-// Editor is the part of a client with which an Applier changes collections in place.
+// Editor has the client methods that read and change individual elements of a collection. With them, an incremental
+// backup can be applied without rewriting whole collections.
 type Editor interface {
 	DumpStretches(ctx context.Context, key []byte, offset uint64, stretches ...uint64) (client.Piece, error)
 	Edit(ctx context.Context, r *kvpb.StandbyEditRequest) (applied bool, err error)
 }
 
-// inPlaceEdit applies the edit of one collection by sending ordinary ops to the cluster (B16). Only one goroutine at a
-// time uses it.
+// inPlaceEdit applies an incremental backup's changes to one collection, by sending ordinary ops such as HSET to the
+// cluster (B16). Only one goroutine at a time uses it.
 type inPlaceEdit struct {
 	to    Editor
 	retry func(context.Context, func(context.Context) error) error
 
-	// first is the first record of the edit, which has the key, the type and the expiry.
+	// first is the collection's first record in the incremental backup. It has the key, the type and the expiry.
 	first  *kvpb.Record
 	change replay.Change
-	// bytes estimates the memory of the inserted elements.
+	// bytes estimates the memory of the elements that the incremental backup inserts into the collection.
 	bytes int64
 }
 
-// add collects the next piece of the edit. It stops storing elements once they exceed inPlaceBytes.
+// add processes the collection's next record from the incremental backup, and buffers the elements to insert. If
+// their total size exceeds inPlaceBytes, it stops buffering, because the collection will be rewritten instead.
 func (e *inPlaceEdit) add(r *kvpb.Record) (err error) {
 	if e.first == nil {
 		e.first, e.change.Type = r, collection.Type(r.Type)
@@ -47,7 +50,7 @@ func (e *inPlaceEdit) add(r *kvpb.Record) (err error) {
 			return fmt.Errorf("%w: the edit of key %q is malformed", ErrDamaged, r.Key)
 		}
 	}
-	p, _ := collection.ParsePiece(r.Value) // the Reader has already validated the piece
+	p, _ := collection.ParsePiece(r.Value) // the value was validated when the record was read
 	e.bytes += sizeOf(r) + int64(elementBytes*len(p.Elements))
 	if e.bytes <= inPlaceBytes {
 		e.change.Inserted = append(e.change.Inserted, p.Elements...)
@@ -55,8 +58,9 @@ func (e *inPlaceEdit) add(r *kvpb.Record) (err error) {
 	return nil
 }
 
-// apply translates the edit into ops, sends them, and checks the result. It returns replay.ErrRewrite only if it has
-// not changed the collection, so that the caller can edit a copy instead.
+// apply translates the collection's changes into ops, sends them to the cluster, and checks the result. The error
+// replay.ErrRewrite tells the caller to rewrite the whole collection instead, and guarantees that the collection is
+// still unchanged.
 func (e *inPlaceEdit) apply(ctx context.Context) error {
 	if e.bytes > inPlaceBytes {
 		return replay.ErrRewrite
@@ -79,8 +83,13 @@ func (e *inPlaceEdit) apply(ctx context.Context) error {
 	return e.check(ctx)
 }
 
-// rewriteIfRefused turns a refusal into replay.ErrRewrite if rewriting the whole collection would avoid the refusal.
-// That is the case if the ops exceed a limit or do not fit the collection, or if the router is of release 0.4.
+// rewriteIfRefused handles an error from changing single elements of a collection. In three cases it returns
+// replay.ErrRewrite, so that the whole collection is rewritten instead:
+//   - The ops exceed a limit.
+//   - The ops are invalid for this collection.
+//   - The router runs release 0.4, which does not support them.
+//
+// It returns other errors unchanged.
 func rewriteIfRefused(err error) error {
 	if hasReason(err, kvpb.Reason_REASON_INVALID_ARGUMENT) || hasReason(err, kvpb.Reason_REASON_TOO_LARGE) {
 		return replay.ErrRewrite
@@ -90,9 +99,11 @@ func rewriteIfRefused(err error) error {
 
 var errEditLost = errors.New("the collection has expired or differs from the primary's, so the next attempt takes it from a base")
 
-// write applies a batch of ops exactly once, on condition that the key still has its current version. The boolean
-// result reports whether an attempt had an unknown outcome. Nothing else writes the key, so if the version differs
-// after such an attempt, that attempt was applied.
+// write applies a batch of ops exactly once. The result "uncertain" is true if any attempt had an unknown outcome.
+//
+// The request is conditional on the key's current version, so a retry cannot apply the ops twice. After an unknown
+// outcome, a retry may find a different version. This counts as success, because only the earlier attempt can have
+// changed the key.
 func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
 	held, err := e.dump(ctx, 0, 0)
 	if err != nil {
@@ -116,8 +127,8 @@ func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, 
 	return uncertain, err
 }
 
-// check verifies that the inserted elements are at their ranks. It always reads one extra, empty span, so that it
-// notices an absent key even if the edit inserts nothing.
+// check reads back the inserted elements, and verifies that they are at the expected positions. It must notice a
+// missing key even if nothing was inserted. So it adds an empty span to the read, which forces at least one request.
 func (e *inPlaceEdit) check(ctx context.Context) error {
 	got, err := e.read(ctx, append([]replay.Span{{}}, e.change.InsertedSpans()...))
 	isSame := func(a, b collection.Element) bool { return slices.EqualFunc(a, b, bytes.Equal) }
@@ -127,7 +138,8 @@ func (e *inPlaceEdit) check(ctx context.Context) error {
 	return err
 }
 
-// read implements replay.Reader.
+// read fetches the collection's elements at the given positions from the cluster. It returns replay.ErrRewrite if
+// they exceed inPlaceBytes.
 func (e *inPlaceEdit) read(ctx context.Context, spans []replay.Span) (elements []collection.Element, err error) {
 	size := 0
 	for some := range slices.Chunk(spans, collection.MaxStretches/2) {

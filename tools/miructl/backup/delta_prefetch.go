@@ -10,16 +10,17 @@ import (
 )
 
 const (
-	// ReadsAtOnce is how many files of deltas are read concurrently. A day has 8,640 deltas, and in S3 each
-	// file costs a round trip.
+	// ReadsAtOnce is how many files of incremental backups are read concurrently. By default a day has 8,640 such
+	// backups, and in S3 each file costs a round trip.
 	ReadsAtOnce = 32
-	// prefetchBytes bounds the total size of the prefetched files. For more data than that, the round trips hardly
-	// matter.
+	// prefetchBytes limits the total size of the prefetched files. Prefetching more would gain little: it only hides
+	// the latency of requests, and with more data the transfer time dominates.
 	prefetchBytes = 16 << 20
 )
 
-// prefetchAll yields copies of the deltas in order. It reads their files ahead of time, as far as they fit into
-// memory. The callback selects which files of a delta are read.
+// prefetchAll yields the given incremental backups in order, and loads their files into memory ahead of time. The
+// callback selects the files to load. Each yielded Delta is a copy that reads the loaded files from memory. At most
+// prefetchBytes are loaded at a time.
 func prefetchAll(ctx context.Context, deltas []*Delta, files func(*Delta) []File) iter.Seq[*Delta] {
 	return func(yield func(*Delta) bool) {
 		for rest := deltas; len(rest) > 0; {
@@ -34,11 +35,12 @@ func prefetchAll(ctx context.Context, deltas []*Delta, files func(*Delta) []File
 	}
 }
 
-// prefetch reads the selected files of the first few deltas into memory, and returns copies of these deltas that
-// serve the files from there. It always returns at least one delta.
+// prefetch loads files of the first few deltas (incremental backups) into memory. The callback selects the files.
+// prefetch returns a copy of each of these deltas, and always at least one. A copy reads the loaded files from
+// memory.
 //
-// It skips a file that does not fit or cannot be read. The later reader of that file then opens it as usual, and
-// reports any error.
+// prefetch skips a file that does not fit or cannot be read. Such a file is later opened as usual, and any error is
+// reported then.
 func prefetch(ctx context.Context, deltas []*Delta, files func(*Delta) []File) (window []*Delta) {
 	reading, ctx := errgroup.WithContext(ctx)
 	reading.SetLimit(ReadsAtOnce)

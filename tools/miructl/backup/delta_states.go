@@ -19,23 +19,27 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// deltaStates is the recordSource from which an Applier writes one delta. It yields the complete new state of each key
-// that the delta neither deletes nor edits in place, in no particular order.
+// deltaStates supplies the records to write when one incremental backup is applied to a cluster. It yields the
+// complete new value of each changed key, in no particular order. It omits deleted keys, and collections that are
+// updated element by element.
 type deltaStates struct {
 	delta *Delta
 	from  Location
 	to    *restoration
-	// hasPrevious says that the cluster holds exactly the state of the previous delta, so edits can be applied to its
-	// collections.
+	// hasPrevious is true if the cluster holds exactly the state of the previous incremental backup. Only then can
+	// insertions and removals be applied to the cluster's collections.
 	hasPrevious bool
-	// held has the keys of the collections that the cluster holds and whose edits are not applied yet.
+	// For a large collection, an incremental backup may store only insertions and removals. The set "held" has the
+	// keys of such collections that exist in the cluster and have not been updated yet.
 	held map[string]bool
-	// edited holds the complete new state of the collections that could not be edited in place.
+	// edited holds the complete new contents of the collections that must be rewritten, because they could not be
+	// updated element by element.
 	edited recordSpool
 }
 
-// prepare decides for each edited collection where its former state comes from. If the cluster has the former state,
-// prepare adds the key to s.held. It rebuilds the other collections from the chain.
+// prepare handles the collections for which the incremental backup has only changes, not the whole value. If the
+// cluster holds the value to which the changes apply, prepare adds the key to s.held. Otherwise it rebuilds the
+// collection from the backup files.
 func (s *deltaStates) prepare(ctx context.Context) error {
 	unknown := map[string]bool{}
 	var edits []*kvpb.Record
@@ -58,8 +62,9 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 			return err
 		}
 		for i, a := range answers {
-			// The key can be absent, because it may have expired in this cluster before the delta that extends its
-			// TTL arrived.
+			// The backup has only the changes to this collection, so they can be applied only if the key exists. The
+			// key may have expired in this cluster before a backup could extend its TTL. It then stays in the set
+			// "unknown", and is rebuilt from the backup files below.
 			if a.Found {
 				s.held[string(batch[i].Key)] = true
 				delete(unknown, string(batch[i].Key))
@@ -72,8 +77,9 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 	return s.rebuild(ctx, unknown)
 }
 
-// eachHeld passes each piece of the edits whose keys are in s.held to the callback. It visits an edit once, although
-// several batches may contain that edit.
+// eachHeld passes the incremental backup's records to the callback, but only for the keys in s.held. That set has the
+// cluster's collections that still need elements inserted or removed. If the backup contains a key more than once,
+// the duplicates are skipped.
 func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) error) error {
 	if len(s.held) == 0 {
 		return nil
@@ -91,8 +97,9 @@ func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) err
 	return nil
 }
 
-// editInPlace applies the edits of the collections in s.held directly in the cluster. Small edits run concurrently.
-// Afterwards s.held has only the collections that must be rewritten.
+// editInPlace applies the incremental backup to the collections listed in s.held, by inserting and removing single
+// elements in the cluster. Small changes run concurrently. Afterwards s.held lists only the collections that could
+// not be changed this way, and must be rewritten as a whole.
 func (s *deltaStates) editInPlace(ctx context.Context, editor Editor) error {
 	group, reading := errgroup.WithContext(ctx)
 	group.SetLimit(batchesInflight)
@@ -128,8 +135,8 @@ func (s *deltaStates) editInPlace(ctx context.Context, editor Editor) error {
 	return nil
 }
 
-// editCopies reads each collection in s.held from the cluster, applies its edit to that copy, and adds the result to
-// s.edited.
+// editCopies computes the new contents of the collections that must be rewritten as a whole (s.held). It reads each
+// from the cluster, applies the backup's insertions and removals locally, and adds the result to s.edited.
 func (s *deltaStates) editCopies(ctx context.Context) error {
 	var elements elementSpool
 	defer elements.close()
@@ -171,8 +178,9 @@ func (s *deltaStates) editCopy(ctx context.Context, key []byte, state *keyState)
 	}, s.edited.add)
 }
 
-// rebuild reads the new state of the given collections from the chain into s.edited. It reads on after the last of
-// these keys, because a file's checksum is compared only at the end of the file.
+// rebuild computes the new values of the given collections from the full and incremental backups, and stores them in
+// s.edited. It keeps reading after it has found all keys, because a file's checksum is compared only at the end of
+// the file.
 func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 	chains, err := ReadChains(ctx, s.from, s.delta.identities)
 	if err != nil {
@@ -187,7 +195,10 @@ func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 		return err
 	}
 	defer point.Close()
-	if _, found := point.olderBase(); found { // a point can fall back to an older base only before its records are read
+	// If there is an older full backup to fall back on, verify the files first. point.verify switches to the older
+	// full backup if the newer one is corrupt. The switch must happen before the loop below starts to collect
+	// records.
+	if _, found := point.olderBase(); found {
 		if err := point.verify(ctx, new(bulk.Progress), new(bulk.Probes)); err != nil {
 			return err
 		}
@@ -205,7 +216,7 @@ func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 
 func (s *deltaStates) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
-		isEdit := false // the same for all pieces of a key
+		isEdit := false // true if the current key's records hold only changes, not its whole value
 		for r, err := range s.delta.records(ctx) {
 			if err != nil {
 				yield(nil, err)

@@ -34,7 +34,8 @@ type directory struct {
 	space func(dir string) (free, total uint64)
 }
 
-// Directory returns the location at a path. The first write creates it, but not its parents.
+// Directory returns a Location for a local directory. The first write creates the directory if necessary. The parent
+// directory must already exist.
 func Directory(path string) Location { return &directory{path: path, space: diskSpace} }
 
 func (d *directory) String() string { return d.path }
@@ -108,13 +109,15 @@ func (d *directory) Create(name string) (Writer, error) {
 
 func (d *directory) Remove(_ context.Context, name string) error {
 	path := filepath.Join(d.path, name)
-	if _, err := os.Lstat(path); err == nil { // on a read-only disk, Remove fails even without a file
+	// Check first that the file exists. On a read-only disk, os.Remove reports the read-only error even for a missing
+	// file.
+	if _, err := os.Lstat(path); err == nil {
 		if err := os.Remove(path); err != nil {
 			return err
 		}
 	}
 	if d.created {
-		_ = os.Remove(d.path) // fails unless the directory is empty
+		_ = os.Remove(d.path) // Remove the directory too if it is now empty. Otherwise this call fails harmlessly.
 	}
 	return nil
 }
@@ -144,8 +147,8 @@ type fileWriter struct {
 	file *os.File
 }
 
-// Write fails if the disk's free space is below the reserve (reserveBytes). Each call writes a whole block, so the
-// check costs little.
+// Write appends a block to the file. It fails if the disk is nearly full, to leave reserveBytes for other programs.
+// Checking the free space in every call is cheap, because blocks are large and calls are few.
 func (w fileWriter) Write(block []byte) (int, error) {
 	free, total := w.in.space(w.in.path)
 	if reserve := min(reserveBytes, total/10); free < reserve {

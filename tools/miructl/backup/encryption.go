@@ -11,11 +11,11 @@ import (
 	"filippo.io/age"
 )
 
-// Parts, settings and users are encrypted with the library age, each as a file of its own. Manifests are not
+// Each file of data, settings or users is encrypted separately, with the library filippo.io/age. Manifests are not
 // encrypted, because they hold only names, counts, times and the checksums of the encrypted files. A writer that has
 // no secret key can therefore still resume, verify and prune.
 
-// ErrEncrypted says that a backup is encrypted, and that none of the given identities can decrypt it.
+// ErrEncrypted says that a backup is encrypted, and that none of the given secret keys can decrypt it.
 var ErrEncrypted = errors.New("the backup is encrypted")
 
 // Recipients are the public keys for which a backup is encrypted. A backup without recipients is not encrypted.
@@ -24,7 +24,7 @@ type Recipients []age.Recipient
 // Identities are the secret keys that are tried to decrypt a backup.
 type Identities []age.Identity
 
-// fingerprint returns a short hash that identifies the set of recipients. It is empty if there are none.
+// fingerprint returns a short hash that identifies this set of public keys. It is empty if there are none.
 func (r Recipients) fingerprint() string {
 	if len(r) == 0 {
 		return ""
@@ -37,7 +37,7 @@ func (r Recipients) fingerprint() string {
 	return sumOf([]byte(strings.Join(slices.Compact(names), " ")))[:16]
 }
 
-// KeyIDs returns a short hash of each recipient.
+// KeyIDs returns a short hash of each public key.
 func (r Recipients) KeyIDs() (ids []string) {
 	for _, recipient := range r {
 		ids = append(ids, Recipients{recipient}.fingerprint())
@@ -106,13 +106,14 @@ func (ids Identities) decrypt(encrypted []byte) ([]byte, error) {
 	return io.ReadAll(r)
 }
 
-// isSecret reports whether an attachment is encrypted in an encrypted backup. The attachments that only describe the
-// backup are not.
+// isSecret reports whether the named metadata file must be encrypted in an encrypted backup. Files that only describe
+// the backup itself stay readable.
 func isSecret(attachment string) bool {
 	return attachment != CutAttachment && attachment != StringsAttachment
 }
 
-// mapSecrets returns a copy in which the callback has encrypted or decrypted each secret attachment.
+// mapSecrets returns a copy of the attachments (a backup's metadata files). It passes each confidential file, such as
+// the users or settings, through the callback, which encrypts or decrypts it.
 func (a Attachments) mapSecrets(convert func([]byte) ([]byte, error)) (converted Attachments, err error) {
 	converted = Attachments{}
 	for name, text := range a {

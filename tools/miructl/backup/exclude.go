@@ -8,9 +8,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Excluded has the sorted names of the namespaces whose keys a backup leaves out. A namespace's key prefix depends on
-// its layout, which is spread or ordinary. The backup leaves out both possible prefixes, so it need not ask the
-// placement driver for the layout.
+// Excluded has the sorted names of the namespaces whose keys a backup leaves out.
+//
+// Keys are left out by prefix. A namespace has one of two prefixes, depending on whether it is spread over all
+// shards. The backup skips both, so it need not ask the placement driver which one applies.
 type Excluded []string
 
 // With returns a sorted copy that also contains the given name.

@@ -16,7 +16,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// FollowSource is the part of a client with which Follow makes cuts and reads their changes.
+// FollowSource has the client methods that a continuous backup needs. They take consistent snapshots (cuts), and read
+// what has changed between two of them.
 type FollowSource interface {
 	Source
 	Cutter
@@ -25,12 +26,13 @@ type FollowSource interface {
 	DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (client.Piece, error)
 }
 
-// Follow maintains a continuous backup in a location until ctx ends. It writes a delta at each interval and a new
-// base from time to time, and prunes the files that no restore within FollowOptions.Keep needs. It continues the
-// chain that the location holds. While another backup process writes that chain, Follow waits as a spare.
+// Follow maintains a continuous backup in a location until ctx ends. It writes an incremental backup at each
+// interval, and a full backup from time to time. It keeps the files for the retention period, FollowOptions.Keep, and
+// prunes the rest. It continues any continuous backup that the location already holds. While another backup process
+// writes there, Follow waits to take over.
 //
-// Until it has written its first delta, Follow returns any error that a retry cannot mend. After that it reports all
-// errors and tries again.
+// Until it has written its first incremental backup, Follow returns any error that a retry cannot mend. After that it
+// reports all errors and tries again.
 func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions) error {
 	if err := o.Validate(); err != nil {
 		return err
@@ -61,50 +63,54 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 
 // backupProcess is the state of one call of Follow, whose goroutine owns it.
 //
-// Each step writes one delta:
+// Each step writes one incremental backup (delta):
 //
-//  1. If the process has no epoch, it claims one and finds the newest delta (follow_takeover.go).
-//  2. It reads the settings and users, and then makes a cut.
-//  3. It writes the changes since the previous delta's cut. If the stores no longer have them, it begins a new chain.
-//  4. It writes the manifest, and then checks that no other process has claimed a higher epoch.
-//  5. It hands the cut to maintenance if a base is due, and otherwise releases it.
+//  1. If the process has no directory of its own yet, it reserves one and finds the newest delta
+//     (follow_takeover.go).
+//  2. It reads the settings and users, and then takes a consistent snapshot (cut).
+//  3. It writes the changes since the previous delta's cut. If the stores no longer have them, it begins a new series
+//     of deltas.
+//  4. It writes the manifest, and then checks that no other process has taken over.
+//  5. It hands the cut to maintenance if a full backup is due, and otherwise releases it.
 //
 // No file name is ever used twice. If the write of a manifest fails, the file may still appear later, so the process
-// gives up its epoch and claims a new one. Bases, checks and pruning run on another goroutine, and never delay a
-// delta.
+// gives up its directory and reserves a new one. Full backups, checks of the files and pruning run on another
+// goroutine, and never delay a delta.
 type backupProcess struct {
 	from        FollowSource
 	to          Location
 	options     FollowOptions
 	maintenance maintenance
 
-	// epoch names the directory to which this process writes. It is empty while the process has to claim a new epoch.
+	// epoch names the directory to which this process writes. It is empty if the process must reserve a new directory
+	// before its next write.
 	epoch string
-	// head is the newest delta, to which the next delta will link. It is nil in an empty location. Until the current
-	// epoch has a delta, it belongs to an earlier epoch.
+	// head is the newest incremental backup, on which the next one will build. An earlier backup process may have
+	// written it. It is nil in an empty location.
 	head *Delta
-	// attached has the attachments as they were last stored in this epoch. A delta stores only the attachments that
-	// have changed since.
+	// attached holds the settings, namespaces and users that were last saved in the current backup directory,
+	// p.epoch. The next incremental backup saves only those that differ from this copy.
 	attached Attachments
-	// known has the attachments as they were last read from the cluster. A new epoch and its bases use them while no
-	// placement driver answers.
+	// known has the settings, namespaces and users as they were last read from the cluster. Backups use these values
+	// while no placement driver answers.
 	known Attachments
 
-	// began is when the last step began.
+	// began is when the last attempt to write an incremental backup began.
 	began time.Time
-	// written is the time of the last delta that this process has written, or zero.
+	// written is the time of the last incremental backup that this process has written, or zero.
 	written time.Time
 	// reported is when FollowOptions.Report or FollowOptions.Idle was last called.
 	reported time.Time
 	// mayHavePredecessor says that another backup process may still be writing to the location. This process must
 	// then wait before it takes over.
 	mayHavePredecessor bool
-	// extraWait is added to the wait for a predecessor. It grows each time another process takes over from this
-	// process.
+	// extraWait is how much longer than usual this process waits before it concludes that another backup process has
+	// stopped. It grows each time another process takes over from this one.
 	extraWait time.Duration
 }
 
-// status returns the status to report after a step. The argument is the step's error, or nil.
+// status returns the status to report. The argument is the error of the last attempt to write an incremental backup,
+// or nil.
 func (p *backupProcess) status(err error) Status {
 	m := &p.maintenance
 	return Status{
@@ -120,7 +126,8 @@ func (p *backupProcess) idle(ctx context.Context, d time.Duration) {
 		if time.Since(p.reported) >= idleInterval {
 			report, hadBase := p.options.Idle, p.maintenance.hasBase()
 			p.maintenance.collect()
-			// Report the change now, because the next delta and its report may be an hour away.
+			// If the backup has become restorable or has stopped being so, report that now. The next regular report
+			// may be an hour away.
 			if p.maintenance.hasBase() != hadBase {
 				report = p.options.Report
 			}
@@ -131,7 +138,7 @@ func (p *backupProcess) idle(ctx context.Context, d time.Duration) {
 	}
 }
 
-// step writes one delta.
+// step writes one incremental backup.
 func (p *backupProcess) step(ctx context.Context) error {
 	if p.epoch == "" {
 		if err := p.takeOver(ctx); err != nil {
@@ -144,13 +151,15 @@ func (p *backupProcess) step(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("make a cut: %w", err)
 	}
-	if p.head != nil && !cut.Time.After(p.head.Time) { // another router's clock may be behind
+	// Keep the times of the backups ascending. This snapshot may come from another router, whose clock is behind.
+	if p.head != nil && !cut.Time.After(p.head.Time) {
 		cut.Time = p.head.Time.Add(time.Millisecond)
 	}
 	stopHolding := holdCut(ctx, p.from, cut.Token, renewCutEvery)
 	err = p.extendOrBeginChain(ctx, cut, attached)
 	stopHolding()
-	// The epoch's directory was removed. The process must claim a new epoch to get a directory again.
+	// If this process's directory has been removed, clear its name, so that the next attempt reserves a new
+	// directory.
 	if errors.Is(err, fs.ErrNotExist) {
 		p.epoch = ""
 	}
@@ -160,7 +169,8 @@ func (p *backupProcess) step(ctx context.Context) error {
 	return err
 }
 
-// readAttachments returns the current attachments. An attachment that cannot be read keeps its last known contents.
+// readAttachments returns the cluster's current settings, namespaces and users. For any of these that cannot be read,
+// it returns the last known contents.
 func (p *backupProcess) readAttachments(ctx context.Context) Attachments {
 	if p.known == nil {
 		p.known = Attachments{}
@@ -169,8 +179,9 @@ func (p *backupProcess) readAttachments(ctx context.Context) Attachments {
 	return p.known
 }
 
-// extendOrBeginChain writes a delta that links to the newest delta. It begins a new chain instead if the stores no
-// longer have all changes since the newest delta, or if the excluded namespaces have changed.
+// extendOrBeginChain adds an incremental backup to the current chain (unbroken series of backups). It begins a new
+// chain instead if the stores no longer have all changes since the previous backup, or if the excluded namespaces
+// have changed.
 func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, attached Attachments) error {
 	if p.head != nil && !slices.Equal(p.head.Excluded, p.options.Excluded) {
 		return p.beginChain(ctx, cut, attached, "--exclude-namespace has changed")
@@ -182,8 +193,10 @@ func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, 
 	return err
 }
 
-// beginChain writes the first delta of a new chain, and keeps the files of the old chain. A new chain always gets a
-// new epoch directory, so that a reader finds the chain's beginning without reading every manifest.
+// beginChain writes the first backup of a new chain (unbroken series of incremental backups). brokenBy says why the
+// old chain cannot continue. The old chain's files are kept.
+//
+// Each chain starts in a new directory. So a reader can find the start of a chain without reading every manifest.
 func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
 	if err := p.options.ConfirmCluster(ctx); err != nil {
 		return err
@@ -201,8 +214,11 @@ func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached
 	return p.writeDelta(ctx, cut, attached, brokenBy)
 }
 
-// writeDelta writes the delta of a cut, and stores it in p.head. If there is no earlier delta, or the argument
-// brokenBy is not empty, the new delta is the first of a chain and has no changes.
+// writeDelta writes a delta (incremental backup), and stores it in p.head. The delta normally holds the changes
+// between the previous delta and the given cut (consistent snapshot).
+//
+// The delta starts a new series if there is no previous one, or if brokenBy gives a reason to start over. It then
+// holds no changes, and only marks the point from which later deltas continue.
 func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
 	d := &Delta{
 		Cluster: p.options.Cluster, Excluded: p.options.Excluded, Number: 1, Time: cut.Time.UTC(), IntervalMs: p.options.Every.Milliseconds(),
@@ -230,7 +246,9 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 		return errors.Join(err, files.removeFiles(ctx))
 	}
 	if err := p.commit(ctx, d); err != nil {
-		p.epoch = "" // the manifest may exist, or appear later, so its name cannot be used again
+		// Give up this process's directory (its epoch), so that the retry reserves a new one. The failed write may
+		// still create the manifest, so the retry must not use the same path.
+		p.epoch = ""
 		return err
 	}
 	maps.Copy(p.attached, changed)
@@ -241,7 +259,8 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 	return nil
 }
 
-// commit writes the manifest of a delta. It then fails with errSuperseded if another process has taken over.
+// commit completes an incremental backup by writing its manifest. It then fails with errSuperseded if another backup
+// process has taken over the location.
 func (p *backupProcess) commit(ctx context.Context, d *Delta) error {
 	text, err := d.encode(p.epoch)
 	if err != nil {

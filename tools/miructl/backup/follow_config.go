@@ -12,94 +12,107 @@ const (
 	DefaultEvery     = 10 * time.Second
 	DefaultKeep      = 7 * 24 * time.Hour
 	DefaultBaseEvery = 24 * time.Hour
-	// minEvery is the shortest interval of deltas. A shard that has paused writes for 5 ms refuses cuts for the next
-	// 95 ms (B5).
+	// minEvery is the shortest interval between incremental backups. Each backup takes a snapshot, which briefly
+	// pauses writes. Shards limit these pauses: after one of 5 ms, a shard refuses further snapshots for 95 ms (B5).
 	minEvery = 100 * time.Millisecond
-	// maxEvery is the longest interval of deltas. It is well within the time for which shards keep their history (B8).
+	// maxEvery is the longest interval between incremental backups. It is well within the time for which shards keep
+	// their history of changes (B8).
 	maxEvery = time.Hour
 
-	// idleInterval is the longest time for which a backup process waits without calling FollowOptions.Report or
+	// idleInterval is how often a waiting backup process shows that it is alive, by calling FollowOptions.Report or
 	// FollowOptions.Idle.
 	idleInterval = DefaultEvery
 
-	// maxRetryPause bounds the time between a failed delta and the next attempt.
+	// maxRetryPause bounds the time between a failed incremental backup and the next attempt.
 	maxRetryPause = 10 * time.Second
-	// maxBasePause bounds the time between a failed base and the next attempt. That pause starts at the interval of
-	// the deltas, and doubles.
+	// maxBasePause bounds the time between a failed full backup and the next attempt. That pause starts at the
+	// interval of the incremental backups, and doubles with each failure.
 	maxBasePause = 30 * time.Minute
-	// maxExtraWait bounds the additional time that a backup process waits before a takeover, after other processes
-	// have taken over from it.
+	// maxExtraWait caps the backoff between two backup processes that compete for one location. Each time a process
+	// is replaced by the other, it waits longer before it takes over again.
 	maxExtraWait = 10 * time.Minute
 
-	// prunesPerBase is how often pruning is tried between two bases. Each attempt lists the whole location.
+	// prunesPerBase is how many times pruning is tried in the interval between two full backups (bases). Each attempt
+	// lists the whole location.
 	prunesPerBase = 24
-	// checkIntervals and checkPausePerName give the pause between two checks of the inventory:
+	// The backup process regularly lists its files to check that none is lost. These constants set the pause after
+	// each check:
 	//
-	//	checkIntervals*min(Every, DefaultEvery) + checkPausePerName*(number of listed names)
+	//	checkIntervals*min(Every, DefaultEvery) + checkPausePerName*(number of files listed)
 	//
-	// S3 lists 1,000 names per request, so that averages one request in 5 s, however large the location is.
+	// S3 lists 1,000 files per request, so the checks average one request in 5 s, however large the location is.
 	checkIntervals    = 3
 	checkPausePerName = 5 * time.Millisecond
-	// checksumBytesPerSecond limits what the checks download to compare checksums, to 5.3 GiB a day. Each file is
-	// charged at least one second.
+	// checksumBytesPerSecond is the average rate at which a backup process downloads its own files to verify their
+	// checksums. It amounts to 5.3 GiB a day. Each file also counts as one extra second, so at most one file per
+	// second is downloaded on average.
 	checksumBytesPerSecond = 64 << 10
-	// maxChecksumCredit bounds the burst of one check. A check may catch up on at most this much time in which
-	// checksumBytesPerSecond was not used.
+	// A backup process downloads its files at a limited rate to verify their checksums. After a pause, it may catch
+	// up in one burst. maxChecksumCredit is the most time that it may make up for.
 	maxChecksumCredit = 15 * time.Minute
 )
 
 // FollowOptions say what Follow writes and keeps.
 type FollowOptions struct {
-	// Options configure the bases. Their fields Cluster, Excluded and Recipients also apply to the deltas.
+	// Options configure the full backups. Their fields Cluster, Excluded and Recipients also apply to the incremental
+	// backups.
 	Options
-	// Every is the interval of the deltas, and BaseEvery is the interval of the bases. BaseEvery defaults to a day, or
-	// to Keep if that is less.
+	// Every is the interval between incremental backups, and BaseEvery is the interval between full backups.
+	// BaseEvery defaults to a day, or to Keep if that is less.
 	Every, BaseEvery time.Duration
 	// Keep is how far back a restore can go.
 	Keep time.Duration
-	// Users says that the callback Attach also reads the users. If Users is false, Follow refuses a location that
-	// holds users.
+	// Users says that the backup includes the cluster's users. If it is false, Follow refuses to continue a backup
+	// that has users, because the saved users would become outdated.
 	Users bool
 
-	// ConfirmCluster, if set, fails unless the source still belongs to the cluster named in Options.Cluster. Follow
-	// calls it before beginning a new chain. The usual reason for a new chain is the error that the history of
-	// changes is gone, but a router that has joined another cluster returns that error too.
+	// ConfirmCluster, if set, must fail unless the routers still belong to the cluster named in Options.Cluster.
+	// Follow calls it before starting a new series of incremental backups.
+	//
+	// Follow starts a new series when a router says that the needed changes are no longer stored (HISTORY_GONE). But
+	// a router that has joined another cluster gives the same answer. Without this check, Follow would then back up
+	// the wrong cluster.
 	ConfirmCluster func(context.Context) error
-	// Attach, if set, reads the settings and users before each delta. An attachment that it leaves out counts as
-	// unchanged.
+	// Attach, if set, reads the settings and users before each incremental backup. Anything missing from its result
+	// counts as unchanged.
 	Attach func(context.Context) Attachments
-	// AccessRevision, if set, returns a revision of the access policy. The results of Attach must already include all
-	// changes up to that revision.
+	// AccessRevision, if set, returns a revision of the access policy to record in the incremental backup. The users
+	// and namespaces that FollowOptions.Attach has returned must be at least as new as that revision.
 	AccessRevision func() uint64
-	// Report, if set, is called after each delta and each failure. It is also called if Status.HasBase changes during
-	// a long wait between two deltas.
+	// Report, if set, receives the status after each incremental backup and each failure. It is also called during a
+	// long wait between two backups, if a restore has become possible or impossible (Status.HasBase).
 	Report func(context.Context, Status)
-	// Idle, if set, is called every 10 s while the process waits as a spare, or for the time of its next delta.
+	// Idle, if set, is called every 10 s while the process waits for its next incremental backup, or for another
+	// backup process to stop.
 	Idle func(context.Context, Status)
-	// Log, if set, gets a message for each base, pruning and takeover. Like Warn, it is called from two goroutines.
+	// Log, if set, receives a message when Follow writes a full backup, prunes files, or takes over from another
+	// backup process. Both Log and Warn must be safe for concurrent use.
 	Log func(message string)
 }
 
 // Status describes the progress of a backup process.
 type Status struct {
-	// Newest is the last delta that the process has written, or else the delta that it continues from. It is nil if
-	// there is neither.
+	// Newest is the newest incremental backup that this process has written or has found at the location. It is nil
+	// if there is none.
 	Newest *Delta
-	// HasBase says that the newest delta can be restored, because a complete base precedes it.
+	// HasBase is true if there is a usable base (full backup) for the newest incremental backup. Without one, the
+	// newest state cannot be restored.
 	HasBase bool
-	// Written is the time of the last delta that the process has written itself, or zero.
+	// Written is the time of the last incremental backup that the process has written itself, or zero.
 	Written time.Time
-	// NeedsFormerKey says that a restore of the newest delta reads files that were written for other recipients than
-	// the current ones.
+	// NeedsFormerKey is true if restoring the newest state needs files that were written before the encryption keys
+	// were changed.
 	NeedsFormerKey bool
-	// Err is the error of the last delta, base or check, or nil.
+	// Err is set if one of three tasks has failed in its latest attempt: the incremental backup, the full backup, or
+	// the check for lost files.
 	Err error
-	// Gap is the newest period that the process knows cannot be restored. It is zero if there is none.
+	// Gap is the latest known period that the backup does not cover. A restore cannot reach any time within it. Gap
+	// is zero if there is no such period.
 	Gap Gap
 }
 
-// Gap describes a period that cannot be restored, because a chain has ended or a file is damaged. End is the end of
-// that period.
+// Gap describes a period that cannot be restored, because the series of incremental backups was interrupted or a file
+// is damaged. End is the end of that period.
 type Gap struct {
 	End   time.Time
 	Cause string

@@ -6,32 +6,32 @@ import (
 	"time"
 )
 
-// inventory lists the files that a restore to the present needs: those of the newest base, and of the deltas from that
-// base on.
+// inventory lists the files that a restore to the present needs: those of the newest full backup, and of the
+// incremental backups (deltas) since then.
 //
-// A lifecycle rule, a script or a bad disk may remove or change one of these files, which makes all later deltas
-// useless. The backup process therefore compares the inventory with the location regularly, and writes a new base if a
-// file is lost.
+// An S3 lifecycle rule, a script or a bad disk may remove or change one of these files, which makes all later deltas
+// useless. The backup process therefore compares the inventory with the location regularly, and writes a new full
+// backup if a file is lost.
 //
-// A check reads the manifest of each new delta, and lists each epoch once to find missing and truncated files. It also
-// compares the checksums of some files at a limited rate, and the next check continues where it has stopped. The
-// maintenance job owns the inventory while it runs.
+// A check reads the manifest of each new delta, and lists each directory once to find missing and truncated files. It
+// also compares the checksums of some files at a limited rate, and the next check continues where it has stopped.
+// During a check, the goroutine that runs it owns the inventory.
 type inventory struct {
 	root Location
 	base Base
-	// epochs maps the name of each epoch to the files of its deltas that the inventory has read so far.
+	// epochs maps each epoch (the directory of one backup process) to the files of its incremental backups. It has
+	// only the backups up to the number in.last.
 	epochs map[string][]File
-	// last is the number of the newest delta whose files are listed in the field epochs.
+	// last is the number of the newest incremental backup whose files have been added to this inventory.
 	last uint64
 	// unread has the files whose checksums are still to be compared in the current pass over all files.
 	unread []neededFiles
-	// readUntil limits the rate at which files are read for their checksums. Reading a file advances this time by one
-	// second, plus the file's size divided by checksumBytesPerSecond. Reading stops once this time has reached the
-	// present.
+	// readUntil is when the downloads so far would end if they ran at the permitted rate. The next file may be
+	// downloaded to verify its checksum only after this time. Each file adds 1 + size/checksumBytesPerSecond seconds.
 	readUntil time.Time
 }
 
-// neededFiles lists the files of the inventory that lie in one directory.
+// neededFiles lists the files in one directory that a restore needs.
 type neededFiles struct {
 	at    Location
 	files []File
@@ -41,8 +41,8 @@ func newInventory(root Location, base Base) *inventory {
 	return &inventory{root: root, base: base, epochs: map[string][]File{}, last: base.Number - 1, readUntil: time.Now()}
 }
 
-// check fails with ErrDamaged if a file that a restore to the newest delta needs is missing or changed. It returns how
-// many names it has listed.
+// check verifies the files that are needed to restore the newest state. It fails with ErrDamaged if one is missing or
+// changed. It returns how many file names it has listed.
 func (in *inventory) check(ctx context.Context, newest Link) (listed int, err error) {
 	if err := in.checkBase(ctx); err != nil {
 		return 0, err
@@ -75,8 +75,8 @@ func (in *inventory) checkBase(ctx context.Context) error {
 	return err
 }
 
-// addDeltas adds the files of all new deltas. It starts at the given delta, and follows the links back to the last
-// delta that the inventory already has.
+// addDeltas adds the files of all new incremental backups to the list of files to check. It starts at the given
+// backup, and walks back to the last one that is already listed.
 func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 	added := map[string][]File{}
 	for link := newest; link.Number > in.last; {
@@ -88,7 +88,9 @@ func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 			return damage(d.at, deltaName(d.Number), "another delta has replaced it")
 		}
 		added[link.Epoch] = append(added[link.Epoch], d.manifest)
-		if d.Number > in.base.Number { // The changes of the delta with the base's number are already in the base.
+		// Add the data files only if this incremental backup is newer than the full backup. If their numbers are
+		// equal, both come from the same snapshot, and the full backup already includes the changes.
+		if d.Number > in.base.Number {
 			added[link.Epoch] = append(added[link.Epoch], d.files()...)
 		}
 		link = d.Previous
@@ -100,8 +102,8 @@ func (in *inventory) addDeltas(ctx context.Context, newest Link) error {
 	return nil
 }
 
-// compareSums compares the checksums of as many files as the rate allows. It also stops when it completes a pass over
-// all files, and the next call begins a new pass.
+// compareSums downloads backup files and verifies their checksums, as many as checksumBytesPerSecond allows. Each
+// call continues where the previous one stopped. After the last file, the next call starts over.
 func (in *inventory) compareSums(ctx context.Context) error {
 	now := time.Now()
 	if earliest := now.Add(-maxChecksumCredit); in.readUntil.Before(earliest) {

@@ -13,10 +13,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// maintenance does the background work of a backup process: it writes bases, checks the inventory, and prunes.
+// maintenance does the background work of a backup process: it writes full backups, checks for lost files, and prunes
+// old files.
 //
-// A base may take hours, and the deltas must go on meanwhile. So the work runs as a job on its own goroutine, one job
-// at a time. After each delta, startDueJob collects the result of the last job and starts the next one that is due.
+// A full backup may take hours, and the incremental backups must go on meanwhile. So the work runs as a job on its
+// own goroutine, one job at a time. After each incremental backup, startDueJob collects the result of the last job
+// and starts the next one that is due.
 //
 // The goroutine of the backup process owns all fields that change. A job does not write them, but returns a function
 // that records its result, and collect calls that function.
@@ -25,47 +27,51 @@ type maintenance struct {
 	to      Location
 	options FollowOptions
 
-	// job is the running job, or nil.
+	// job is the background work in progress, such as a full backup, or nil.
 	job *maintenanceJob
-	// chainBegin is the time of the current chain's first delta.
+	// chainBegin is when the current chain (unbroken series of incremental backups) began.
 	chainBegin time.Time
-	// inventory lists the files that a restore from the newest base needs, and the field baseTime is that base's
-	// time. Both are zero while the newest delta cannot be restored.
+	// inventory lists the files needed to restore from the newest full backup. baseTime is the time of that full
+	// backup. Both are zero while there is no usable full backup, or a needed file is lost.
 	inventory *inventory
 	baseTime  time.Time
-	// ownKeysFrom is the number of the delta from which on all deltas are encrypted for the recipients of this
-	// process.
+	// ownKeysFrom is the number of the first incremental backup since the encryption keys last changed. That backup
+	// and all later ones are encrypted for this process's public keys.
 	ownKeysFrom uint64
-	// stale says that the newest base, or a delta after it, is encrypted for other recipients. A new base is then due.
+	// stale is true if the encryption keys have changed since the newest full backup. A new full backup is then due.
 	stale bool
-	// err is the error of the last attempt to write a base, or nil.
+	// err is the error of the last attempt to write a full backup, or nil.
 	err error
-	// pause is the current backoff after a failed base.
+	// pause is the current backoff after a failed full backup.
 	pause time.Duration
-	// baseAfter is the earliest time at which the next base may begin.
+	// baseAfter is the earliest time at which the next full backup may begin.
 	baseAfter time.Time
 	// pruned is when pruning was last started.
 	pruned time.Time
 
-	// damage is the damage that a check has found, until a new base mends it. checkErr is the error that kept the last
-	// check from completing.
+	// damage is the error for a missing or corrupt backup file. It stays set until a new full backup makes that file
+	// unnecessary. checkErr is the error that kept the last check of the files from completing.
 	damage, checkErr error
-	// checkAfter is the earliest time at which the next check may begin.
+	// checkAfter is the earliest time at which the next check for missing or corrupt backup files may begin.
 	checkAfter time.Time
 	// gap is the newest period that cannot be restored.
 	gap Gap
 }
 
-// maintenanceJob is a goroutine that writes a base or checks the inventory, and may prune afterwards.
+// maintenanceJob is a goroutine that does background work for a continuous backup. It first writes a full backup or
+// checks for lost files, if either is due. It then prunes old files, if pruning is due.
 type maintenanceJob struct {
 	cancel context.CancelFunc
-	// result receives a function that records the result of the base or the check.
+	// result delivers the outcome of the full backup or of the check for lost files. The outcome is a function that
+	// updates the fields of "maintenance". Only the main goroutine of the backup process may call it.
 	result chan func()
-	// ended is closed when the whole job has ended, including the pruning.
+	// ended is closed when the background goroutine exits. That can be later than its result, because the goroutine
+	// may go on to prune old files.
 	ended chan struct{}
 }
 
-// adopt resets the state for the chain that the backup process continues or has just begun.
+// adopt resets m so that it writes full backups and checks files for the given chain. A chain is an unbroken series
+// of incremental backups. The backup process calls adopt when it continues an existing chain or begins a new one.
 func (m *maintenance) adopt(c *Chain) {
 	m.chainBegin, m.baseAfter = c.First.Time, time.Time{}
 	m.inventory, m.baseTime = nil, time.Time{}
@@ -81,7 +87,7 @@ func (m *maintenance) adopt(c *Chain) {
 	}
 }
 
-// useBase records a base as the newest base, and starts a new inventory of the files that a restore from it needs.
+// useBase records b as the newest full backup, and starts a new list of the files that a restore from it needs.
 func (m *maintenance) useBase(b Base) {
 	m.inventory, m.baseTime = newInventory(m.to, b), b.Time
 	m.stale, m.damage = b.Number < m.ownKeysFrom, nil
@@ -89,9 +95,11 @@ func (m *maintenance) useBase(b Base) {
 
 func (m *maintenance) hasBase() bool { return m.inventory != nil }
 
-// startDueJob is called after each delta. Unless a background job is running, it starts the work that is due: a base,
-// a check or pruning. It reports whether it has started a base. In that case the job releases the cut, and the caller
-// must not.
+// startDueJob is called after each incremental backup. Unless background work is already running, it starts what is
+// due: a full backup, a check for lost files, or pruning.
+//
+// It returns true if it has started a full backup. The full backup then owns the given cut (snapshot), and will
+// release it. If the result is false, the caller must release the cut.
 func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) (writesBase bool) {
 	m.collect()
 	if m.job != nil {
@@ -128,8 +136,8 @@ func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut,
 	return writesBase
 }
 
-// collect records the background job's result if that is ready, and forgets the job once the job has ended. It does
-// not wait.
+// collect polls the background work in m.job, such as a full backup, without waiting. If a result is ready, collect
+// records it. If the work has ended, collect sets m.job to nil.
 func (m *maintenance) collect() {
 	job := m.job
 	if job == nil {
@@ -148,7 +156,8 @@ func (m *maintenance) collect() {
 	}
 }
 
-// noteBase records the result of writing the base of a delta.
+// noteBase records the result of writing a base (a full backup). The argument d is the incremental backup that was
+// made from the same consistent snapshot.
 func (m *maintenance) noteBase(d *Delta, err error) {
 	m.err = err
 	if err != nil {
@@ -158,7 +167,9 @@ func (m *maintenance) noteBase(d *Delta, err error) {
 		return
 	}
 	m.pause = 0
-	if d.Time.Before(m.chainBegin) { // the base's chain has ended while the base was written
+	// If a new chain (unbroken series of incremental backups) began while this full backup was being written, ignore
+	// the full backup. It belongs to the old chain.
+	if d.Time.Before(m.chainBegin) {
 		return
 	}
 	if m.damage != nil {
@@ -168,7 +179,7 @@ func (m *maintenance) noteBase(d *Delta, err error) {
 }
 
 // noteCheck records the result of a check of the backup's files, and schedules the next check. It ignores the result
-// if a new base has replaced the checked inventory.
+// if the checked files are no longer the ones needed, for example after a new full backup.
 func (m *maintenance) noteCheck(checked *inventory, listed int, err error) {
 	m.checkAfter = time.Now().Add(checkIntervals*min(m.options.Every, DefaultEvery) + time.Duration(listed)*checkPausePerName)
 	m.checkErr = nil
@@ -182,14 +193,15 @@ func (m *maintenance) noteCheck(checked *inventory, listed int, err error) {
 	}
 }
 
-// noteDamage records that the newest delta cannot be restored, which makes a new base due.
+// noteDamage records that a missing or corrupt file prevents a restore of the newest state. A new full backup is then
+// due.
 func (m *maintenance) noteDamage(err error) {
 	m.options.Warn("a new base is needed: " + err.Error())
 	m.damage = err
 	m.inventory, m.baseTime = nil, time.Time{}
 }
 
-// stop cancels the running job and waits for it. An incomplete base removes its files.
+// stop cancels the background work and waits for it to end. A cancelled full backup removes its files.
 func (m *maintenance) stop() {
 	if m.job != nil {
 		m.job.cancel()
@@ -198,7 +210,8 @@ func (m *maintenance) stop() {
 	}
 }
 
-// writeBase writes a full backup from the cut of a delta, and releases the cut. It runs on the job's goroutine.
+// writeBase writes a full backup from the same snapshot (cut) as the incremental backup d, and releases that
+// snapshot. It runs on the background goroutine.
 func (m *maintenance) writeBase(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) error {
 	o, to := m.options.Options, d.at.Sub(baseName(d.Number))
 	o.Attachments, o.Shards = attached, len(cut.Positions)
@@ -217,11 +230,12 @@ func (m *maintenance) writeBase(ctx context.Context, d *Delta, cut client.Cut, a
 	return nil
 }
 
-// singleCut is a Cutter that returns one existing cut and then fails. A base cannot start over with another cut,
-// because it must match its delta.
+// singleCut makes a full backup use the snapshot (cut) of an incremental backup. Its CreateCut returns that snapshot
+// once, and fails afterwards. The full backup thus cannot start over with a new snapshot, which would match no
+// incremental backup.
 type singleCut struct {
 	FollowSource
-	// cut is nil once CreateCut has returned it.
+	// cut is the consistent snapshot that the first call of CreateCut returns. It is nil afterwards.
 	cut *client.Cut
 }
 
@@ -234,9 +248,9 @@ func (g *singleCut) CreateCut(context.Context) (client.Cut, error) {
 	return *cut, nil
 }
 
-// prune removes the files that no restore within the period FollowOptions.Keep needs. It runs on the job's goroutine.
-// It counts that period back from this machine's time or the newest delta's time, whichever is earlier, so that a
-// clock that jumps ahead removes nothing.
+// prune removes the backup files that are not needed for the retention period, FollowOptions.Keep. It runs on the
+// background goroutine. The period is counted back from the local time or from the newest backup's time, whichever is
+// earlier. A clock that jumps ahead thus cannot remove files too early.
 func (m *maintenance) prune(ctx context.Context, newest *Delta) {
 	now := slices.MinFunc([]time.Time{time.Now(), newest.Time}, time.Time.Compare)
 	removed, err := Prune(ctx, m.to, now.Add(-m.options.Keep), newest.link.Epoch)

@@ -7,17 +7,19 @@ import (
 	"time"
 )
 
-// Epochs alone keep two backup processes from damaging a chain (B11). The waiting in this file only keeps them from
-// taking over from each other all the time, so that a second process acts as a spare.
+// The code in this file makes a second backup process wait as a spare while the first is working. Otherwise the two
+// would constantly take over from each other. The wait is not needed for safety, because each process writes to its
+// own directory and the older one stops (B11).
 
-// takeOver waits for any predecessor to stop, claims a new epoch, and finds the delta to continue from.
+// takeOver waits for any other backup process to stop, reserves a new directory, and finds the incremental backup to
+// continue from.
 func (p *backupProcess) takeOver(ctx context.Context) error {
 	if p.mayHavePredecessor {
 		if err := p.awaitPredecessor(ctx); err != nil {
 			return err
 		}
-		// Try a cut before claiming an epoch. The claim stops any other backup process, so a process that cannot make
-		// cuts must not get that far.
+		// Test that this process can take a snapshot. Taking over stops any other backup process, so a process that
+		// cannot make backups must fail before that.
 		cut, err := p.from.CreateHeldCut(ctx)
 		if err != nil {
 			return fmt.Errorf("make a cut: %w", err)
@@ -36,7 +38,9 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 	if c == nil && p.head != nil {
 		p.maintenance.noteDamage(fmt.Errorf("%s: %w: all its files are missing", p.to, ErrDamaged))
 	}
-	if c != nil && p.head != nil && c.Last.link.Epoch != p.head.link.Epoch { // another process may have stored newer attachments
+	// If another process has written backups meanwhile, forget the cached settings and users. That process may have
+	// saved newer ones.
+	if c != nil && p.head != nil && c.Last.link.Epoch != p.head.link.Epoch {
 		p.known = nil
 	}
 	p.epoch, p.attached, p.head = epoch, Attachments{}, nil
@@ -52,8 +56,9 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 	return nil
 }
 
-// newestChain returns the location's newest chain, or nil if it has none. It fails if this process must not continue
-// that chain, as for a backup of another cluster.
+// newestChain returns the location's newest chain (unbroken series of incremental backups), or nil if there is none.
+// It fails if this backup process must not continue the chain. For example, the chain may be the backup of another
+// cluster.
 func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
 	single, err := p.to.List(ctx, ownFile.MatchString)
 	if err != nil {
@@ -78,8 +83,8 @@ func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
 	}
 }
 
-// awaitPredecessor waits until the previous backup process seems to have stopped. That is when no new delta has
-// appeared for clearly longer than that process's interval.
+// awaitPredecessor waits until the previous backup process seems to have stopped. That process counts as stopped once
+// its next incremental backup is overdue by a safety margin.
 func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	c, err := p.newestChain(ctx)
 	if c == nil {
@@ -88,7 +93,10 @@ func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	interval := c.Last.Interval()
 	patience := interval + min(interval, time.Minute) + time.Second + p.extraWait
 	wait := min(patience, time.Until(c.Last.Time.Add(patience)))
-	if p.extraWait > 0 { // a wrong clock on this machine may have caused the last takeover
+	// The wait above is counted from the last backup's timestamp, so a wrong clock can make it too short. If another
+	// process has already taken over from this one (extraWait > 0), do not rely on the timestamp. Count the wait from
+	// now instead.
+	if p.extraWait > 0 {
 		wait = patience
 	}
 	if wait > 0 {
@@ -107,8 +115,9 @@ func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	}
 }
 
-// becomeSpare stops writing after another backup process has taken over. Each call doubles p.extraWait, because two
-// processes with slow deltas would otherwise take over from each other for ever.
+// becomeSpare stops writing after another backup process has taken over. Each call doubles p.extraWait, which delays
+// this process's next takeover. Otherwise two slow processes could each conclude that the other has stopped, and take
+// over from each other for ever.
 func (p *backupProcess) becomeSpare() {
 	p.options.Log(errSuperseded.Error())
 	p.maintenance.stop()

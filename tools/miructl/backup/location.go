@@ -16,13 +16,13 @@ import (
 type Location interface {
 	// String returns the location as the user has named it.
 	String() string
-	// PartBytes returns the size at which a part should be closed.
+	// PartBytes returns the size at which a backup should close a data file and begin the next.
 	PartBytes() int64
 	// List returns the size of each entry whose name matches. It sees every write that has
 	// returned, also those of other processes.
 	List(ctx context.Context, match func(name string) bool) (map[string]int64, error)
-	// NamesAfter returns the lowest names that sort after the given name, as many as one request yields, in any
-	// order. The boolean result reports whether higher names may follow.
+	// NamesAfter returns one page of the alphabetical listing, starting after the given name. The names within the
+	// page may be in any order. "more" reports whether further pages may follow.
 	NamesAfter(ctx context.Context, after string) (names []string, more bool, err error)
 	// Open opens a file for reading. The error for a missing file is fs.ErrNotExist.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
@@ -32,8 +32,8 @@ type Location interface {
 	Create(name string) (Writer, error)
 	// Remove removes a file, if it exists.
 	Remove(ctx context.Context, name string) error
-	// Sub returns the location of a subdirectory. In S3, List returns the name of a subdirectory with a slash at the
-	// end.
+	// Sub returns the location of a subdirectory. A caller that gets the name from List should note that in S3 the
+	// name ends with a slash.
 	Sub(name string) Location
 }
 
@@ -50,15 +50,15 @@ type Writer interface {
 // apart from files that scripts add, such as users.json or SHA256SUMS.
 var ownFile = regexp.MustCompile(`^(part-\d{6,}|(manifest\.json|miruvor\.sha256|miruvor-[a-z]+\.json|miruvor-[a-z2-7]+\.claim)(\.tmp)?)$`)
 
-// claim makes this backup the only writer of its location. It writes a file with a random name,
-// and goes on only if a listing then shows no other file of a backup. Of two backups, the one that
-// lists later sees the other's claim, so at most one goes on.
+// claim makes this backup the only writer of its location. It writes a file with a random name, and goes on only if a
+// listing then shows no other file of a backup. Of two backups, the one that lists later sees the other's file, so at
+// most one goes on.
 //
-// This needs no conditional write, which some S3 servers ignore. The claim stays, so that a backup
-// needs no right to delete.
+// This needs no conditional write, which some S3 servers ignore. The file is left in place, so that a backup needs no
+// right to delete.
 func (c *creation) claim(ctx context.Context) error {
 	name := "miruvor-" + strings.ToLower(rand.Text()) + ".claim"
-	// Check before writing the claim too, so that nothing is added to an existing backup.
+	// This first check avoids leaving a .claim file in a location that already holds a backup.
 	if err := c.mustBeAlone(ctx, name); err != nil {
 		return err
 	}
@@ -68,7 +68,8 @@ func (c *creation) claim(ctx context.Context) error {
 	return c.mustBeAlone(ctx, name)
 }
 
-// mustBeAlone fails if the location holds any file of a backup other than this backup's claim.
+// mustBeAlone fails if the location holds any file of another backup. "claim" names the file with which this backup
+// reserves the location, and that file is ignored.
 func (c *creation) mustBeAlone(ctx context.Context, claim string) error {
 	others, err := c.to.List(ctx, func(name string) bool { return name != claim && ownFile.MatchString(name) })
 	if err != nil || len(others) == 0 {

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// These are the format versions of the manifest and the parts. A backup gets the lowest version that can express it,
-// so that older releases restore it if they can (B7).
+// These are the format versions of a backup's manifest and data files. A backup gets the lowest version that supports
+// the features that it uses, so that older releases can restore it where possible (B7).
 const (
 	formatOfStrings       = 1
 	formatWithCollections = 2
@@ -24,7 +24,8 @@ const (
 
 const (
 	manifestName = "manifest.json"
-	// maxManifestBytes bounds the size of a manifest. It allows about 300,000 parts, which hold 9 TiB in S3.
+	// maxManifestBytes limits the size of a manifest. It is enough to list about 300,000 data files, which hold 9 TiB
+	// in S3.
 	maxManifestBytes = 64 << 20
 )
 
@@ -36,7 +37,8 @@ var (
 )
 
 // Manifest describes a full backup. It is written last, so its presence marks the backup as complete. Every release
-// refuses a manifest with a field that it does not know, so new information needs an attachment or a new format.
+// refuses a manifest with a field that it does not know, so new information needs a separate file (see Attachments)
+// or a new format.
 type Manifest struct {
 	Format  uint32 `json:"format"`
 	Cluster string `json:"cluster"`
@@ -53,23 +55,25 @@ type Manifest struct {
 	Expiring int64 `json:"expiring"`
 	// Bytes is the total size of the keys and values.
 	Bytes int64 `json:"bytes"`
-	// Stored is the total size of the parts as files.
+	// Stored is the total size of the data files, after compression.
 	Stored int64  `json:"stored"`
 	Files  []File `json:"files"`
-	// EncryptedFor is the fingerprint of the recipients, and is empty if the backup is not encrypted.
+	// EncryptedFor is a hash of the public keys for which the backup is encrypted. It is empty without encryption.
 	EncryptedFor string `json:"encrypted_for,omitempty"`
 	// Excluded are the namespaces whose keys are left out.
 	Excluded Excluded `json:"excluded_namespaces,omitempty"`
 
-	// Identities decrypt the files. The caller sets them.
+	// Identities are the secret keys that decrypt the backup's files. They are not stored in the manifest, so the
+	// caller sets them.
 	Identities Identities `json:"-"`
 
 	// sum is the SHA-256 of the manifest's file.
 	sum string
 }
 
-// File describes one stored file, usually a part. The field Keys counts the keys whose first record is in the part.
-// The field Bytes is the size of the part's keys and values, and the field Stored is the size of the file.
+// File describes one file of a backup, usually a data file. "Keys" is the number of its keys. A collection that spans
+// several files counts only in the first. "Bytes" is the uncompressed size of the keys and values, and "Stored" is
+// the size of the file itself.
 type File struct {
 	Name   string `json:"name"`
 	Keys   int64  `json:"keys"`

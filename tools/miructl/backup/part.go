@@ -35,14 +35,15 @@ func checksum(head, packed []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head, table), table, packed)
 }
 
-// part writes one file of records. It collects records into blocks, compresses each block, and encrypts the stream if
-// there are recipients. One goroutine owns it.
+// part writes one data file of a backup. It collects records into blocks, compresses each block, and encrypts the
+// output if public keys are given. One goroutine owns it.
 type part struct {
 	file Writer
-	// blocks receives the compressed blocks. It encrypts them, and passes the result to the part's Write.
+	// blocks is the writer for the compressed blocks. It encrypts them if required, and passes the result to
+	// part.Write.
 	blocks io.WriteCloser
 	sum    hash.Hash
-	// entry is the part's entry in the manifest. It counts what has been written so far.
+	// entry describes this data file for the manifest. Its counts grow as the file is written.
 	entry File
 	// raw has the encoded records of the current block.
 	raw     []byte
@@ -112,7 +113,7 @@ func (p *part) flush() error {
 	return err
 }
 
-// finish makes the part durable and returns its manifest entry.
+// finish makes the data file durable, and returns its entry for the manifest.
 func (p *part) finish(ctx context.Context) (File, error) {
 	err := p.flush()
 	if err == nil {
@@ -126,18 +127,18 @@ func (p *part) finish(ctx context.Context) (File, error) {
 	return p.entry, p.file.Commit(ctx)
 }
 
-// abandon closes an incomplete part.
+// abandon closes the data file without completing it.
 func (p *part) abandon() { p.file.Abandon() }
 
 // sizeOf returns the bytes of a record's key and value.
 func sizeOf(r *kvpb.Record) int64 { return int64(len(r.Key) + len(r.Value)) }
 
-// Reader reads the records of a part. It checks every length before use, and reports an
-// invalid record as damage.
+// Reader reads the records in one data file of a backup. It checks every length before use, and reports an invalid
+// record as ErrDamaged.
 type Reader struct {
 	from  io.Reader
 	begun bool
-	// at is the offset in the part at which the next block begins.
+	// at is the offset of the next block in the decrypted data file.
 	at      int64
 	packed  bytes.Buffer
 	raw     bytes.Buffer
@@ -146,7 +147,7 @@ type Reader struct {
 	last []byte
 }
 
-// NewReader returns a Reader for the decrypted bytes of a part.
+// NewReader returns a Reader for one data file of a backup. The input must already be decrypted.
 func NewReader(from io.Reader) *Reader {
 	return &Reader{from: from, inflate: flate.NewReader(nil)}
 }

@@ -16,41 +16,43 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// Point is the state of all keys at one delta of a chain. It consists of a base and the deltas after it, and
-// implements Contents.
+// Point is a restore point: the state of all keys at one moment of a continuous backup. It consists of a full backup
+// (the base) and the incremental backups after it, called deltas. It implements Contents.
 //
-// Replaying the deltas into a cluster would expose old values and deleted keys, and would break the rules for keys
-// that already exist. So a point merges base and deltas on this machine, and a restore writes only the result:
+// Replaying the deltas into a cluster would expose old values and deleted keys, and the restore could not tell its
+// own earlier writes from keys that already existed. So a point merges base and deltas on this machine, and a restore
+// writes only the result:
 //
-//  1. The records of all deltas are sorted by key into a temporary file, each key's in the order of their deltas.
+//  1. The records of all deltas are sorted into a temporary file, by key and then from oldest to newest.
 //  2. The base, which is already sorted, is streamed and merged with that file, once for each pass of the restore.
 //
 // If verification finds the base damaged, the point switches to an older base, which leads to the same state. The
 // caller must call Close to remove the temporary file.
 type Point struct {
 	Base Base
-	// Last is the delta whose cut is restored. It may be older than the chain's last delta.
+	// Last is the last incremental backup that the restore includes. The location may have newer ones.
 	Last *Delta
-	// ShiftMs is added to all expiries.
+	// ShiftMs postpones all restored expiries by this many milliseconds. A restore can use it to give each key the
+	// TTL that it had at the time of the backup.
 	ShiftMs uint64
-	// Warn, if set, is called when the point switches from a damaged base to an older base, and when Hold cannot
-	// protect the point's files from pruning.
+	// Warn, if set, is called when a corrupt full backup makes the restore use an older one. It is also called when
+	// Hold cannot protect the needed files from pruning.
 	Warn func(message string)
 
 	chain *Chain
-	// deltas lists the deltas after the base, up to and including the delta in the field Last.
+	// deltas lists the incremental backups to apply on top of the full backup, up to and including Last.
 	deltas []*Delta
-	// sorted holds the sorted records of the deltas. It is nil until they are first read.
+	// sorted holds the sorted records of the incremental backups. It is nil until they are first read.
 	sorted *sorter
 }
 
-// PointAt returns the newest point of the chains that is not later than the given time.
+// PointAt returns the newest restorable state at or before the given time.
 func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error) {
 	for _, c := range slices.Backward(chains) {
 		if len(c.Bases) > 0 && !c.Bases[0].Time.After(at) {
 			return c.pointAt(ctx, at)
 		}
-		// If the time falls into a damaged chain, fail rather than restore from an older chain.
+		// If the backups that cover the requested time are corrupt, fail rather than restore an older state.
 		if err := c.errNoBase(); !c.First.Time.After(at) && errors.Is(err, ErrDamaged) {
 			return nil, err
 		}
@@ -63,8 +65,10 @@ func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error)
 	return nil, fmt.Errorf("%w yet: the first base is not complete", ErrNoBackup)
 }
 
-// pointAt returns the chain's newest point that is not later than the given time. It fails if the chain ends with
-// damaged deltas and the time is after the last readable delta, because a damaged delta might be the right point.
+// pointAt returns the newest restorable state in c at or before the given time.
+//
+// There may be corrupt incremental backups after c.Last, and they might hold the requested state. In that case,
+// pointAt fails for any time after c.Last.
 func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
 	p, err := c.point(ctx, c.Last.Number, at)
 	if err == nil && c.damagedEnd != nil && at.After(c.Last.Time) {
@@ -73,22 +77,23 @@ func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
 	return p, err
 }
 
-// withLastTime extends the error about an unusable delta with the last time that can still be restored.
+// withLastTime adds a hint to the error about an unusable incremental backup. The hint gives the time of the previous
+// backup, to which a restore is still possible.
 func withLastTime(err error, last *Delta) error {
 	return fmt.Errorf("%w; the last time before it is %s", err, last.Time.Format(TimeFormat))
 }
 
-// TimeFormat prints the time of a delta with milliseconds, so that a restore to the printed time reaches exactly that
-// delta.
+// TimeFormat prints the time of an incremental backup with milliseconds, so that a restore to the printed time
+// reaches exactly that backup.
 const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
 
-// Point returns the point at the chain's delta with this number.
+// Point returns the restorable state as of the incremental backup with the given number.
 func (c *Chain) Point(ctx context.Context, number uint64) (*Point, error) {
 	return c.point(ctx, number, c.Last.Time)
 }
 
-// point returns the point at the newest delta whose number and time do not exceed the given bounds. It starts from
-// the newest base within these bounds.
+// point returns the newest restorable state within two limits: a highest backup number and a latest time. It picks
+// the newest full backup within these limits, and adds the incremental backups that follow.
 func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, error) {
 	var base Base
 	for _, b := range c.Bases {
@@ -103,7 +108,8 @@ func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, e
 	return p, c.explainPruned(ctx, base, err)
 }
 
-// pointFrom is like Chain.point, but starts from a given base.
+// pointFrom builds a restore point from the given full backup and the incremental backups after it. It includes no
+// backup with a higher number or a later time than the given ones.
 func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.Time) (*Point, error) {
 	p := &Point{Base: base, chain: c}
 	for d, err := range c.deltas(ctx, p.Base.Number, last) {
@@ -117,7 +123,9 @@ func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.T
 		case d.Time.After(at):
 			return p, nil
 		case p.Last != nil:
-			p.Last.Positions = nil // the positions of all deltas would take most of the memory
+			// To save memory, drop the previous incremental backup's Positions, which has an entry for every shard.
+			// Only the newest backup keeps that list.
+			p.Last.Positions = nil
 			p.deltas = append(p.deltas, d)
 		}
 		p.Last = d
@@ -128,7 +136,8 @@ func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.T
 	return p, nil
 }
 
-// mustMatch fails with ErrDamaged if a delta has the number of the base, but belongs to another cut.
+// mustMatch checks that a full backup and an incremental backup with the same number come from the same snapshot. It
+// fails with ErrDamaged if they do not.
 func (b Base) mustMatch(d *Delta) error {
 	if d.Number == b.Number && (!d.Time.Equal(b.Time) || d.Cluster != b.Manifest.Cluster) {
 		return damage(b.At, manifestName, "it is not of the cut of "+deltaName(d.Number))
@@ -136,8 +145,8 @@ func (b Base) mustMatch(d *Delta) error {
 	return nil
 }
 
-// deltas yields the manifests with the numbers [first, last], in order. It checks that each manifest links to its
-// predecessor, and stops at the first error.
+// deltas yields the manifests of the incremental backups with the numbers [first, last], in order. It checks that
+// each manifest links to its predecessor, and stops at the first error.
 func (c *Chain) deltas(ctx context.Context, first, last uint64) iter.Seq2[*Delta, error] {
 	return func(yield func(*Delta, error) bool) {
 		var previous *Delta
@@ -165,7 +174,8 @@ func (c *Chain) deltas(ctx context.Context, first, last uint64) iter.Seq2[*Delta
 	}
 }
 
-// Verify reads and checks all bases and deltas of the chain. It counts the deltas in done.Records.
+// Verify reads and checks all full and incremental backups in c. It reports progress by adding one to done.Records
+// for each incremental backup.
 func (c *Chain) Verify(ctx context.Context, done *bulk.Progress) error {
 	err := c.verify(ctx, done)
 	if len(c.Bases) == 0 {
@@ -212,11 +222,11 @@ func (c *Chain) verifyDeltas(ctx context.Context, deltas []*Delta, done *bulk.Pr
 	return nil
 }
 
-// Deltas returns the number of deltas between the base and the point.
+// Deltas returns how many incremental backups a restore applies on top of the full backup.
 func (p *Point) Deltas() int { return len(p.deltas) }
 
-// Bytes estimates the total size of the point's keys and values. A key that several deltas change counts several
-// times.
+// Bytes estimates the total size of the keys and values to restore. A key that several incremental backups change
+// counts several times.
 func (p *Point) Bytes() int64 {
 	bytes := p.Base.Manifest.Bytes
 	for _, d := range p.deltas {
@@ -225,7 +235,7 @@ func (p *Point) Bytes() int64 {
 	return bytes
 }
 
-// Attachments returns the settings and users as they were at the point.
+// Attachments returns the settings and users as they were at the time that is restored.
 func (p *Point) Attachments(ctx context.Context) (Attachments, error) {
 	attached, err := p.readAttachments(ctx)
 	return attached, p.chain.explainPruned(ctx, p.Base, err)
@@ -246,7 +256,7 @@ func (p *Point) readAttachments(ctx context.Context) (Attachments, error) {
 	return attached, nil
 }
 
-// Close removes the temporary file.
+// Close removes the temporary file in which the records of the incremental backups were sorted.
 func (p *Point) Close() {
 	if p.sorted != nil {
 		p.sorted.close()
@@ -254,7 +264,8 @@ func (p *Point) Close() {
 	}
 }
 
-// verify reads the whole point. If the base is damaged, it switches to the next older base and tries again.
+// verify reads all data that the restore needs. If the full backup is corrupt, it switches to the next older full
+// backup and tries again.
 func (p *Point) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
 	if err := p.sortDeltas(ctx, done); err != nil {
 		return p.chain.explainPruned(ctx, p.Base, err)
@@ -279,7 +290,7 @@ func (p *Point) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Pr
 	return nil
 }
 
-// olderBase returns the newest base of the chain that precedes the point's current base.
+// olderBase returns the base (full backup) that precedes p.Base in p.chain, if there is one.
 func (p *Point) olderBase() (_ Base, found bool) {
 	for _, b := range slices.Backward(p.chain.Bases) {
 		if b.Number < p.Base.Number {
@@ -289,8 +300,9 @@ func (p *Point) olderBase() (_ Base, found bool) {
 	return Base{}, false
 }
 
-// verifyMerged reads all records of the base merged with its deltas, and counts them in the given Progress. It notes
-// the keys of collections in the given Probes.
+// verifyMerged checks that the incremental backups can be applied to the full backup, by reading all resulting
+// records. It also collects sample keys of collections in "probes". The restore later uses them to test whether the
+// cluster supports collections.
 func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
 	for r, err := range p.records(ctx) {
 		if err != nil {
@@ -305,7 +317,7 @@ func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, probes *b
 	return nil
 }
 
-// sortDeltas sorts the records of the deltas into the temporary file, unless that is already done.
+// sortDeltas sorts the records of the incremental backups into the temporary file, unless that is already done.
 func (p *Point) sortDeltas(ctx context.Context, done *bulk.Progress) error {
 	if p.sorted != nil {
 		return nil

@@ -37,8 +37,8 @@ func (c *cursor) pop() *kvpb.Record {
 // isAt reports whether the current record has this key.
 func (c *cursor) isAt(key []byte) bool { return c.record != nil && bytes.Equal(c.record.Key, key) }
 
-// mergeChanges applies changes to the records of a base, and emits the result. Both inputs must ascend by key, and the
-// changes of one key must be in the order of their deltas.
+// mergeChanges applies changes to the records of a full backup, and emits the result. Both inputs must ascend by key,
+// and the changes of one key must be ordered from oldest to newest.
 func mergeChanges(baseRecords, changeRecords iter.Seq2[*kvpb.Record, error], emit func(*kvpb.Record) error) error {
 	base, changes := newCursor(baseRecords), newCursor(changeRecords)
 	defer base.stop()
@@ -59,16 +59,20 @@ func mergeChanges(baseRecords, changeRecords iter.Seq2[*kvpb.Record, error], emi
 	return cmp.Or(base.err, changes.err)
 }
 
-// mergeKey emits the final state of the key of the current change, and advances both cursors past that key.
+// mergeKey computes the final value of one key, and emits its records. The first cursor reads the full backup, and
+// the second reads the changes from the incremental backups. The key is the one at which the second cursor stands.
+// mergeKey advances both cursors past this key.
 func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Record) error) error {
 	key := changes.record.Key
 	state := keyState{elements: elements}
 	if base.isAt(key) {
 		state.version = base.record.Version
 	}
-	// An edit may expect another version than the key has so far. This is harmless if a later record replaces the
-	// whole key, because the sorter may then have dropped the record that the edit was based on. Otherwise the backup
-	// is damaged.
+	// An edit (a partial change of a collection) applies to one particular version of the key. If the key has another
+	// version, the backup is corrupt.
+	//
+	// There is one exception. If a later record replaces the whole key, sorting may have dropped some of the earlier
+	// records. So remember a mismatch, and report it only if no such record follows.
 	var mismatch error
 	for changes.isAt(key) {
 		r := changes.pop()
@@ -96,8 +100,8 @@ func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Rec
 	return err
 }
 
-// shiftExpiries adds some milliseconds to the expiry of a record, and to the expiries of a hash's fields. The record
-// must have passed checkPiece.
+// shiftExpiries postpones a record's expiry by byMs milliseconds. For a hash, it also postpones the expiries of the
+// fields. The record must already have been validated.
 func shiftExpiries(r *kvpb.Record, byMs uint64) {
 	if r.ExpiryMs != 0 {
 		r.ExpiryMs += byMs

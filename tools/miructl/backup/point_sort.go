@@ -17,23 +17,25 @@ import (
 )
 
 const (
-	// sortBytes is how many bytes of records are sorted in memory before they are written as a run.
+	// sortBytes is how many bytes of records are sorted in memory at a time, before they are written to a temporary
+	// file.
 	sortBytes = 32 << 20
 	// recordBytes estimates the memory of a record without its key and value.
 	recordBytes = 160
 )
 
-// sorter is an external merge sort for the records of deltas. It orders them by key, and keeps the records of one key
-// in the order in which they were added. It writes sorted runs to a temporary file, and merges the runs again for each
-// reader.
+// sorter is an external merge sort for the records of incremental backups. It orders them by key, and keeps the
+// records of one key in the order in which they were added. It writes sorted runs to a temporary file, and merges the
+// runs again for each reader.
 type sorter struct {
 	limit int64
-	// pending has the records of the next sorted run. The field bytes estimates their memory.
+	// pending holds the records that wait to be sorted and written to the temporary file. "bytes" estimates their
+	// memory.
 	pending []*kvpb.Record
 	bytes   int64
-	// spool is the temporary file. It is nil until the first run is written.
+	// spool is the temporary file. It is nil until the first sorted records are written.
 	spool *bulk.Spool
-	// ends has the offset in the file at which each run ends.
+	// ends has the end offset of each sorted batch of records in the temporary file.
 	ends []int64
 }
 
@@ -46,8 +48,8 @@ func (s *sorter) add(r *kvpb.Record) error {
 	return tempError(s.spill())
 }
 
-// spill sorts the pending records and writes them as a run. It drops each record that a later record of the same run
-// replaces.
+// spill sorts the buffered records, and appends them to the temporary file as one batch. It drops a record if a later
+// one in the batch replaces the key's whole value.
 func (s *sorter) spill() (err error) {
 	if len(s.pending) == 0 {
 		return nil
@@ -126,9 +128,10 @@ func (s *sorter) close() {
 	}
 }
 
-// sortedRun reads the records of one run from the temporary file.
+// sortedRun reads one sorted batch of records (a run of the merge sort) from the temporary file.
 type sortedRun struct {
-	// order is the index of the run. Among records with the same key, those of an earlier run come first.
+	// order is the index of this run (sorted batch of records) in the temporary file. Among records with the same
+	// key, those of an earlier run come first.
 	order  int
 	from   *bufio.Reader
 	record *kvpb.Record
@@ -143,7 +146,8 @@ func (r *sortedRun) advance() error {
 	return r.record.UnmarshalVT(body)
 }
 
-// runHeap orders runs by their current records. It implements heap.Interface.
+// runHeap merges runs (sorted batches of records). It is a heap.Interface that keeps the run with the lowest current
+// record on top.
 type runHeap []*sortedRun
 
 func (h runHeap) Len() int      { return len(h) }
@@ -164,7 +168,7 @@ func (h *runHeap) Pop() any {
 func writeFrame(to *bulk.Spool, body []byte) error {
 	head := binary.AppendUvarint(to.AvailableBuffer(), uint64(len(body)))
 	to.End += int64(len(head) + len(body))
-	_, _ = to.Write(head) // a buffered writer returns an error again at the next write
+	_, _ = to.Write(head) // If this write fails, the buffered writer returns the same error below.
 	_, err := to.Write(body)
 	return err
 }

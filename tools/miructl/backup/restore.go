@@ -42,8 +42,8 @@ type RestoreOptions struct {
 	// StringsOnly leaves out the collections. It allows a restore into a cluster whose feature level is too low for
 	// collections.
 	StringsOnly bool
-	// Selection says which keys are restored, and under which names. If Merge is not set, only the prefixes that the
-	// restore writes to must be empty.
+	// Selection says which keys are restored, and under which names. Unless Merge is set, the cluster must have no
+	// keys under the prefixes that the restore writes to. Keys under other prefixes do not matter.
 	Selection Selection
 	// DryRun makes Restore run all checks and count the outcomes, but write nothing.
 	DryRun bool
@@ -52,10 +52,12 @@ type RestoreOptions struct {
 	// Checked, if set, runs after all checks and before the first write, also in a dry run. Its
 	// error ends the restore.
 	Checked func(context.Context) error
-	// Differs, if set, is called for each existing key that the policy Skip keeps although the backup has other
-	// contents for that key. It is called concurrently.
+	// Differs, if set, makes the restore compare the existing keys that it skips with the backup. It is called for
+	// each key whose value differs. The calls may be concurrent.
 	Differs func(key []byte)
-	// Selected, if set, is called with the new key of each selected record, once per pass and from a single goroutine.
+	// Selected, if set, is called for each record that matches Selection. It gets the key after any renaming. A
+	// restore may read the backup several times, so the same key may be passed repeatedly. All calls come from one
+	// goroutine.
 	Selected func(key []byte)
 }
 
@@ -75,15 +77,16 @@ func (o RestoreOptions) withDefaults() RestoreOptions {
 // Replaces reports whether the restore may overwrite values that the cluster holds.
 func (o RestoreOptions) Replaces() bool { return o.Merge && o.Existing == Overwrite && !o.DryRun }
 
-// surveys reports whether the restore needs a survey: a pass before the first write that finds the keys which the
-// cluster already holds.
+// surveys reports whether the restore needs a survey before it writes anything. A survey reads the whole backup, and
+// checks which of its keys already exist in the cluster.
 func (o RestoreOptions) surveys() bool { return o.DryRun || o.Existing == Fail }
 
-// compares reports whether existing keys are compared with the backup.
+// The method "compares" reports whether the restore must compare the values of existing keys with the backup. It must
+// do so if it skips these keys, and o.Differs asks for the differences.
 func (o RestoreOptions) compares() bool { return o.Differs != nil && o.Existing == Skip }
 
-// Passes returns how many times Restore reads the whole backup: once to verify it, once for a survey if it needs
-// one, and once to write unless DryRun is set.
+// Passes returns how many times Restore reads the whole backup: once to verify it, once to look for existing keys if
+// the options require that, and once to write unless DryRun is set.
 func (o RestoreOptions) Passes() int64 {
 	passes := int64(1)
 	if o.surveys() {
@@ -99,7 +102,8 @@ func (o RestoreOptions) Passes() int64 {
 type Restored struct {
 	// Written counts the keys that were written, or that a dry run would write.
 	Written int64 `json:"written"`
-	// Existing counts the keys that the cluster was found to hold. With Overwrite, only a dry run checks that.
+	// Existing counts the backup's keys that already existed in the cluster. With the policy Overwrite, they are
+	// counted only in a dry run.
 	Existing int64 `json:"existing"`
 	// Expired counts the keys that had already expired by this machine's clock, and were not written.
 	Expired int64 `json:"expired"`
@@ -107,7 +111,8 @@ type Restored struct {
 	LeftOut int64 `json:"collections_left_out,omitempty"`
 	// NotSelected counts the keys outside the Selection.
 	NotSelected int64 `json:"not_selected,omitempty"`
-	// Unknown counts the keys that may or may not be written, or are half loaded. It is 0 unless Restore fails.
+	// Unknown counts the keys whose write had an unknown outcome, and the collections that were only partly written.
+	// It is 0 unless Restore fails.
 	Unknown int64 `json:"-"`
 }
 
@@ -152,32 +157,34 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 	return r.counted(), err
 }
 
-// restoration is the state of a running restore. A restore passes over the backup up to three times:
+// restoration is the state of a running restore. A restore reads the backup up to three times:
 //
 //  1. It verifies all files, so that a damaged backup changes nothing.
-//  2. For a dry run or the policy Fail, it surveys which keys the cluster already holds.
+//  2. In a dry run, or if existing keys are an error, it checks which keys the cluster already holds.
 //  3. It writes the keys.
 //
-// In the last two passes one goroutine reads the backup. It groups strings and collections of one piece into batches,
-// which run concurrently, so the counters are atomic. It handles the pieces of a larger collection itself and in
-// order, and so owns the fields whose names begin with large.
+// In the last two passes one goroutine reads the backup. It groups strings and small collections into batches, which
+// run concurrently, so the counters are atomic. If a collection spans several records, that goroutine handles them
+// itself and in order. It therefore owns the fields whose names begin with "large".
 //
-// An Applier and a Standby also use a restoration, for its batches and retries.
+// The types Applier and Standby also use a restoration, for its batches and retries.
 type restoration struct {
 	to      Sink
 	options RestoreOptions
 	done    *bulk.Progress
-	// large is the load of the most recent collection that has several pieces.
+	// A large collection spans several records of the backup. The field "large" holds the progress of the one that is
+	// currently being written.
 	large *bulk.CollectionLoad
-	// largeExists is true if the survey pass has found that the cluster holds the key of the current multi-piece
-	// collection.
+	// largeExists is true if the cluster already holds the large collection whose records are being read. It is set
+	// in the pass that looks for existing keys.
 	largeExists bool
-	// largeDigest is the digest of the pieces read so far of the current multi-piece collection. It is used only if
-	// the restore keeps the cluster's key and compares it with the backup.
+	// largeDigest is a running hash of the large collection that is being read from the backup. The restore may skip
+	// the collection because the cluster already has its key. It then uses the hash to tell whether the two values
+	// differ.
 	largeDigest bulk.Digest
 
 	written, existing, expired, leftOut, notSelected, unknown atomic.Int64
-	// conflict is the first key of the backup that the cluster was found to hold.
+	// conflict is the first key that was found to exist in both the backup and the cluster.
 	conflict atomic.Pointer[[]byte]
 }
 
@@ -228,9 +235,9 @@ func (r *restoration) mustBeEmpty(ctx context.Context) error {
 	})
 }
 
-// batches makes one pass over the records. It counts and skips the records that are not selected or have expired. It
-// groups the other records into batches, and passes the batches to the first callback concurrently. If a collection
-// has several pieces, each piece goes to the second callback instead, in order.
+// batches reads all records once, groups them into batches, and calls "do" for the batches concurrently. If a
+// collection spans several records, they go to doLarge instead, one by one and in order. Records that are not
+// selected or have expired are only counted.
 //
 // An error stops the reading. It does not cancel the running calls, because their outcomes would then be unknown.
 func (r *restoration) batches(ctx context.Context, from recordSource,
@@ -278,15 +285,16 @@ func (r *restoration) batches(ctx context.Context, from recordSource,
 	if stopped == nil {
 		open.finish()
 	}
-	// Prefer the batch's error to the cancellation that it caused.
+	// Prefer the error of a failed batch to the error that has stopped the loop above. A failed batch cancels the
+	// reading, so the loop's error may only say "canceled".
 	if err := group.Wait(); err != nil {
 		return err
 	}
 	return stopped
 }
 
-// selected returns the record under its new name. A record outside the selection is only counted, and the result is
-// nil.
+// selected applies the restore's key filter and renaming to a record. If the filter rejects the record, it counts the
+// record and returns nil.
 func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
 	renamed, err := r.options.Selection.apply(record)
 	if renamed == nil {
@@ -297,7 +305,9 @@ func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
 	if r.options.Selected != nil {
 		r.options.Selected(renamed.Key)
 	}
-	r.done.Bytes.Add(sizeOf(record) - sizeOf(renamed)) // progress counts the backup's bytes
+	// Progress is measured in bytes of the backup's original records. Later code adds the size of the renamed record,
+	// so add the difference here.
+	r.done.Bytes.Add(sizeOf(record) - sizeOf(renamed))
 	return renamed, nil
 }
 
@@ -307,7 +317,8 @@ func (r *restoration) progress(record *kvpb.Record) {
 	r.done.Bytes.Add(sizeOf(record))
 }
 
-// survey counts the keys of a batch that the cluster holds, and compares them with the backup if that was asked for.
+// survey counts the keys of a batch that already exist in the cluster, and writes nothing. If RestoreOptions.Differs
+// asks for it, survey also compares their values with the backup.
 func (r *restoration) survey(ctx context.Context, batch []*kvpb.Record) error {
 	existing, err := r.countExisting(ctx, batch)
 	if err != nil {
@@ -319,8 +330,8 @@ func (r *restoration) survey(ctx context.Context, batch []*kvpb.Record) error {
 	return r.compareKept(ctx, existing)
 }
 
-// countExisting counts the outcomes that writing a batch would have, and returns the records whose keys the cluster
-// holds.
+// countExisting returns the records whose keys already exist in the cluster. It writes nothing, but counts the keys
+// that exist and those that a restore would write.
 func (r *restoration) countExisting(ctx context.Context, batch []*kvpb.Record) (existing []*kvpb.Record, err error) {
 	exists, err := r.findExisting(ctx, batch)
 	if err != nil {
@@ -362,21 +373,23 @@ func keysOf(records []*kvpb.Record) [][]byte {
 	return keys
 }
 
-// Contents is what a restore writes: either a full backup (see Manifest.In) or a Point of a chain.
+// Contents is the data that a restore writes. Manifest.In provides it for a single full backup, and Point provides it
+// for one moment of a continuous backup.
 type Contents interface {
-	// verify reads and checks all files. It adds some keys of collections to the given Probes. The restore uses these
-	// keys to test the cluster's feature level.
+	// verify reads and checks all files. It also collects sample keys of collections in "probes". The restore uses
+	// them to test whether the cluster supports collections.
 	verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error
 	recordSource
 }
 
 // recordSource is a sequence of records that can be read several times.
 type recordSource interface {
-	// records yields the records, and stops at the first error. The pieces of a collection are consecutive.
+	// records yields the records, and stops at the first error. If a collection spans several records, they are
+	// consecutive.
 	records(ctx context.Context) iter.Seq2[*kvpb.Record, error]
 }
 
-// In returns the contents of the backup at a location.
+// In combines the manifest with the location of its files, so that the full backup can be passed to Restore.
 func (m Manifest) In(at Location) Contents { return fullBackup{m, at} }
 
 // fullBackup implements Contents for a single backup.

@@ -12,17 +12,18 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// After a mistaken deletion, applications create their busiest keys again at once. A restore with the policy Skip
-// keeps these new keys, so their old contents stay lost. The restore therefore compares each kept key with the
-// backup, and reports the keys that differ. It ignores the expiry of a key, which applications renew without changing
-// any data.
+// The code in this file tells the user which existing keys differ from the backup. Suppose that keys were deleted by
+// mistake. Applications create their busiest keys again at once. A restore with `--existing skip` keeps these new
+// keys, so their old contents stay lost. The restore therefore compares each kept key with the backup. It ignores a
+// key's expiry, which applications renew without changing any data.
 
-// valuesAtOnce bounds how many values are read from the cluster in one call. The cluster's values may be far larger
-// than those in the backup.
+// valuesAtOnce bounds how many values are read from the cluster in one call, to be compared with the backup. It is
+// small because the reply's size cannot be predicted: a value in the cluster may be far larger than in the backup.
 const valuesAtOnce = 32
 
-// compareKept compares records with the existing keys that the restore has kept, and reports those that differ. It
-// takes strings and collections of one piece.
+// With `--existing skip`, a restore keeps the keys that already exist in the cluster. compareKept compares such keys
+// with the backup, and calls r.options.Differs for each key that differs. It handles strings, and collections that
+// fit into one record.
 func (r *restoration) compareKept(ctx context.Context, kept []*kvpb.Record) error {
 	if !r.options.compares() {
 		return nil
@@ -53,8 +54,11 @@ func (r *restoration) compareKept(ctx context.Context, kept []*kvpb.Record) erro
 	})
 }
 
-// compareKeptPiece is like compareKept, but for a collection with several pieces. It is called for each piece, and
-// compares when it gets the last. Only the goroutine that reads the backup calls it.
+// compareKeptPiece checks whether a large collection in the cluster differs from the backup. It is used when the
+// restore skips an existing key.
+//
+// The backup stores the collection in pieces, one per record. Each call adds one piece to a checksum, and the last
+// call does the comparison. All calls come from the goroutine that reads the backup.
 func (r *restoration) compareKeptPiece(ctx context.Context, record *kvpb.Record) error {
 	if !r.options.compares() {
 		return nil
@@ -70,8 +74,8 @@ func (r *restoration) compareKeptPiece(ctx context.Context, record *kvpb.Record)
 	return r.compareCollection(ctx, record.Key, r.largeDigest)
 }
 
-// compareCollection reads a collection from the cluster. It reports the key if the collection's digest differs from
-// the digest of the backup's copy.
+// compareCollection checks whether a collection in the cluster matches the backup, by comparing digests (checksums).
+// If they differ, it calls r.options.Differs with the key.
 func (r *restoration) compareCollection(ctx context.Context, key []byte, saved bulk.Digest) error {
 	equal, err := bulk.Retry(ctx, r.retries(), r.done, func() (bool, error) {
 		var held bulk.Digest

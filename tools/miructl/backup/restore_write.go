@@ -13,14 +13,14 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// pendingWrite is a record of a batch that is not known to be written yet.
+// pendingWrite is a record of the backup whose write has not been confirmed yet.
 type pendingWrite struct {
 	*kvpb.Record
 	// uncertain says that an earlier attempt had an unknown outcome, and so may have written the record.
 	uncertain bool
 }
 
-// write writes a batch of strings. It retries the unwritten records until all are done or an error is final.
+// write writes a batch of records with string values. It retries the failed writes, unless an error is not retryable.
 func (r *restoration) write(ctx context.Context, batch []*kvpb.Record) error {
 	left := make([]pendingWrite, len(batch))
 	for i, record := range batch {
@@ -64,7 +64,8 @@ func (r *restoration) attempt(ctx context.Context, batch []pendingWrite) (left [
 			applied, err = r.resolveExisting(ctx, p)
 		}
 		if err != nil {
-			// A refusal does not resolve an earlier unknown outcome.
+			// Remember whether any attempt may have written the key. If this attempt was refused, an earlier attempt
+			// may still have succeeded.
 			p.uncertain = p.uncertain || !errors.Is(err, client.ErrRefused) && !errors.Is(err, ErrConflict)
 			left = append(left, p)
 			first = moreSevere(first, fmt.Errorf("write key %q: %w", p.Key, err))
@@ -81,8 +82,8 @@ func (r *restoration) attempt(ctx context.Context, batch []pendingWrite) (left [
 	return left, kept, first
 }
 
-// moreSevere chooses which of two errors to report. It prefers a final error to a retryable error, and otherwise
-// returns the first. The first error may be nil.
+// moreSevere chooses which of two errors to report. If exactly one of them is not retryable, it returns that one.
+// Otherwise it returns the first, or the second if the first is nil.
 func moreSevere(a, b error) error {
 	if a == nil || bulk.Retryable(a) && !bulk.Retryable(b) {
 		return b
@@ -90,9 +91,12 @@ func moreSevere(a, b error) error {
 	return a
 }
 
-// resolveExisting handles a write that found its key present, and reports whether an earlier attempt of this restore
-// has written the key. The client's session does not help here: it detects duplicates only within one call, and each
-// attempt is a new call.
+// resolveExisting handles a write that was not applied because its key already exists. An earlier attempt with an
+// unknown outcome may have created the key. resolveExisting reports whether that happened, by reading the key and
+// comparing it with the record.
+//
+// The client's own detection of duplicate writes does not help here. It treats each attempt of the restore as a new
+// write.
 func (r *restoration) resolveExisting(ctx context.Context, p pendingWrite) (ours bool, err error) {
 	if p.uncertain {
 		answers, err := r.readKeys(ctx, []*kvpb.Record{p.Record}, client.WithTypes())
@@ -130,13 +134,13 @@ func (r *restoration) retries() bulk.Options { return bulk.Options{Patience: r.o
 type Sink interface {
 	Source
 	bulk.Collections
-	// Put writes strings. If the argument ifAbsent is true, it writes only the keys that do not exist. It returns one
-	// outcome for each record, or one error for all.
+	// Put writes records with string values. If ifAbsent is true, it writes only the keys that do not exist. It
+	// returns one outcome for each record, or an error if the whole batch has failed.
 	Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool) ([]client.Outcome, error)
 }
 
-// To returns a sink that writes through a client. The client's options must set a timeout for calls that have no
-// deadline.
+// To wraps a client so that a restore can write through it. The client must have a default timeout, because the
+// restore's calls may have no deadline.
 func To(kv *client.Client) DeltaSink { return cluster{kv} }
 
 type cluster struct{ *client.Client }
@@ -165,18 +169,22 @@ func hasExpired(r *kvpb.Record) bool { return r.ExpiryMs != 0 && !expiryOf(r).Af
 func expiryOf(r *kvpb.Record) time.Time { return time.UnixMilli(int64(r.ExpiryMs)) }
 
 const (
-	// batchRecords and batchBytes are the limits of a batch. A single record may exceed batchBytes.
+	// batchRecords and batchBytes limit each batch of records that a restore writes in one call. A single record may
+	// exceed batchBytes.
 	batchRecords = 1024
 	batchBytes   = 1 << 20
 	// batchesInflight bounds the batches that run concurrently.
 	batchesInflight = 8
-	// hashGroups is the number of ranges of hashes. A batcher fills one batch per range, so that a batch touches few shards.
+	// hashGroups is the number of ranges into which the key hashes are divided. Records are collected in one batch
+	// per range, so that a batch touches few shards.
 	hashGroups = 16
 )
 
-// batcher groups records into batches by the range of their hash, because a batch costs a log entry in each shard that
-// it touches. With 256 shards, a restored key cost 124 us of CPU in ungrouped batches of 256 records, 48 us in grouped
-// ones, and 38 us in grouped batches of 1,024.
+// batcher collects records into batches, and puts keys with nearby hashes into the same batch. A batch then touches
+// few shards. That saves work, because a batch costs one Raft log entry in each shard that it touches.
+//
+// With 256 shards, a restored key cost 124 us of CPU in ungrouped batches of 256 records, 48 us in grouped ones, and
+// 38 us in grouped batches of 1,024.
 type batcher struct {
 	send   func([]*kvpb.Record)
 	groups [hashGroups]openBatch
@@ -200,7 +208,7 @@ func (b *batcher) addTo(open *openBatch, r *kvpb.Record) {
 	open.bytes += sizeOf(r)
 }
 
-// finish sends the remaining records of all groups, in as few batches as possible.
+// finish sends the records of all partly filled batches. It combines them into as few batches as possible.
 func (b *batcher) finish() {
 	var rest openBatch
 	for _, group := range b.groups {

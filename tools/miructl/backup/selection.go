@@ -15,11 +15,11 @@ import (
 // Selection says which keys of a backup are restored, and under which names. The zero value restores all keys
 // unchanged.
 type Selection struct {
-	// Prefix selects the keys that begin with it. ToPrefix replaces that prefix in the restored keys. If the field To
-	// names a namespace, both prefixes apply to the keys within each Redis database.
+	// Prefix selects the keys to restore. ToPrefix takes the place of Prefix in the restored keys. In a restore into
+	// a named namespace, both apply to the key names within each Redis database.
 	Prefix, ToPrefix []byte
-	// From is the name of the backup's namespace whose keys are restored, whichever layout that namespace had. An
-	// empty name means the root namespace. From is ignored if the field To is the root.
+	// From is the name of the source namespace in the backup. Only its keys are restored. An empty name means the
+	// root namespace. The field is ignored if the destination (Selection.To) is the root namespace.
 	From string
 	// To is the namespace that receives the keys. If it is the root namespace, keys stay in the namespaces that they
 	// have in the backup.
@@ -28,7 +28,8 @@ type Selection struct {
 	Except []keyspace.Namespace
 }
 
-// apply returns a record under its new name, or nil if the record is not selected. It does not modify its argument.
+// apply prepares a record of the backup for the restore, renaming its key if necessary. It returns nil if the record
+// is not selected. It does not modify its argument.
 func (s Selection) apply(r *kvpb.Record) (*kvpb.Record, error) {
 	key, selected := s.rename(r.Key)
 	switch {
@@ -44,9 +45,12 @@ func (s Selection) apply(r *kvpb.Record) (*kvpb.Record, error) {
 	return renamed, nil
 }
 
-// rename returns the name under which a full key is restored, and whether it is selected at all.
+// rename maps a key of the backup to the key that the restore writes, and reports whether the key is selected at all.
+// Both keys include their namespace and database prefixes.
 func (s Selection) rename(full []byte) (renamed []byte, selected bool) {
-	n, key, _ := keyspace.NamespaceOf(full) // the root, if the prefix names no namespace
+	// NamespaceOf fails if the key has a malformed namespace prefix. Ignore that, and treat it as a key of the root
+	// namespace.
+	n, key, _ := keyspace.NamespaceOf(full)
 	var before []byte
 	switch db, inDatabase, hasDatabase := n.Split(full); {
 	case slices.Contains(s.Except, n):
@@ -57,9 +61,14 @@ func (s Selection) rename(full []byte) (renamed []byte, selected bool) {
 		return nil, false
 	case hasDatabase:
 		before, key = s.To.Database(db).Prefix(), inDatabase
-	case n.IsRoot(): // the key was written before the cluster supported Redis databases
+	// In the root namespace, a prefix such as "__db:3__:" selects a Redis database. If a key starts with "__db:" but
+	// names no valid database, put the whole key into database 0. The key may have been written before "__db:" was
+	// reserved.
+	case n.IsRoot():
 		before, key = s.To.Database(0).Prefix(), full
-	default: // gRPC and HTTP can write keys that are outside all Redis databases
+	// If a key belongs to no Redis database, change only its namespace. Clients can write such keys through gRPC and
+	// HTTP.
+	default:
 		before = s.To.Prefix()
 	}
 	rest, selected := bytes.CutPrefix(key, s.Prefix)
@@ -81,8 +90,8 @@ func (s Selection) targets() [][]byte {
 	return all
 }
 
-// probes renames the keys with which a restore tests the cluster's feature level, so that they lie under a prefix
-// that the restore writes to. The caller may have permissions only there.
+// probes returns the keys that a restore reads to test whether the cluster supports collections. It puts one of the
+// restore's destination prefixes before each given key, because the user may lack permission to read keys elsewhere.
 func (s Selection) probes(keys [][]byte) (moved [][]byte) {
 	targets := s.targets()
 	for _, key := range keys {

@@ -44,8 +44,8 @@ type Change struct {
 	Note    string  `json:"note,omitempty"`
 }
 
-// MarshalJSON writes the outcome Skipped as NotApplied with the flag "skipped", because scripts look for NotApplied to
-// find everything that a restore has left out.
+// MarshalJSON encodes a Change. It writes the outcome Skipped as NotApplied, and adds "skipped": true. Users' shell
+// scripts can thus find everything that a restore has left out by looking for NotApplied.
 func (c Change) MarshalJSON() ([]byte, error) {
 	type fields Change
 	view := struct {
@@ -58,31 +58,36 @@ func (c Change) MarshalJSON() ([]byte, error) {
 	return json.Marshal(view)
 }
 
-// Settings is the attachment with a cluster's settings.
+// Settings holds a cluster's settings, which a backup stores as a JSON document beside the keys.
 type Settings struct {
-	// Dynamic has the settings of `miructl config`, except those in the field Fixed.
+	// Dynamic has the settings of `miructl config` that a restore may change.
 	Dynamic []Setting `json:"dynamic"`
-	// Fixed has the settings that a restore only compares and never changes: the durability and the read mode.
+	// Fixed has the settings that a restore only compares and never changes: the durability settings, and whether
+	// leaders serve reads under a lease.
 	Fixed adminview.Settled `json:"fixed"`
 }
 
-// Setting is a dynamic setting with its value and its default. A restore skips a setting that had its default value,
-// so that the defaults of a newer release apply.
+// Setting is one setting of `miructl config`, with its value and its default. A restore skips a setting that had its
+// default value at the time of the backup, so that the defaults of a newer release apply.
 type Setting struct {
 	Name    string `json:"name"`
 	Value   string `json:"value"`
 	Default string `json:"default"`
 }
 
-// SettingsOf builds the attachment from the placement driver's responses.
+// SettingsOf converts two responses of the placement driver into the Settings for a backup.
 func SettingsOf(config *pdpb.GetConfigResponse, cluster *pdpb.ClusterStatusResponse) Settings {
 	all := Settings{Fixed: adminview.ClusterOf(cluster).Settled}
 	for _, s := range config.Settings {
 		if isFixed(s.Name) {
-			continue // an older release would fail to restore this setting from Settings.Dynamic
+			// Skip the settings for durability and lease reads, which are saved in Settings.Fixed. An older miructl
+			// tries to restore everything in Settings.Dynamic, and would fail on these settings.
+			continue
 		}
 		value := s.Value
-		if s.Name == replicasSetting && cluster.ReplicasWanted > 0 { // if the setting is unset, a flag of the driver decides
+		// Save the number of replicas that is in effect. If the setting is unset, that number comes from a flag of
+		// the placement driver.
+		if s.Name == replicasSetting && cluster.ReplicasWanted > 0 {
 			value = fmt.Sprint(cluster.ReplicasWanted)
 		}
 		all.Dynamic = append(all.Dynamic, Setting{s.Name, value, s.DefaultValue})
@@ -100,14 +105,15 @@ type SettingsTarget struct {
 	// Settings are the cluster's current settings.
 	Settings Settings
 	Stores   []*pdpb.StoreStatus
-	// Risky reports whether a value needs an administrator's confirmation.
+	// Risky reports whether changing the named setting to the given value needs an administrator's confirmation.
 	Risky func(name, value string) bool
 	// Set changes a setting.
 	Set func(ctx context.Context, name, value string) error
 }
 
-// Restore applies each saved setting that the target still has at its default and is able to satisfy. It returns all
-// differences, also those that it has not applied.
+// Restore applies the backup's settings to the target cluster. It changes only settings that still have their default
+// value there, and skips values that do not suit the cluster, such as more replicas than stores. It returns all
+// differences, including those that it has not applied.
 func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	current := map[string]Setting{}
 	for _, setting := range to.Settings.Dynamic {
@@ -115,7 +121,8 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	}
 	left := slices.DeleteFunc(slices.Clone(s.Dynamic), func(setting Setting) bool {
 		own, known := current[setting.Name]
-		// Dynamic may hold a setting that is fixed, if the miructl that made the backup did not treat it as fixed.
+		// A restore must never change the settings for durability or for lease reads. Another release of miructl may
+		// have saved them in s.Dynamic, so isFixed filters them out here.
 		return isFixed(setting.Name) || setting.Value == setting.Default || known && setting.Value == own.Value
 	})
 	// One setting may become valid only after another has been set. The loop therefore retries the failed settings
@@ -138,14 +145,15 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 	}
 }
 
-// apply sets one saved setting in the cluster, and updates the map of current settings. It does neither if
-// [SettingsTarget.objection] gives a reason not to.
+// apply restores one setting to the cluster, and records the new value in the map "current". If the setting does not
+// suit this cluster, apply changes nothing, and the result says why.
 func (to SettingsTarget) apply(ctx context.Context, s Setting, current map[string]Setting) Change {
 	what := fmt.Sprintf("setting %s=%s", s.Name, s.Value)
 	if why := to.objection(s, current); why != "" {
 		return Change{what, NotApplied, why}
 	}
-	// An empty value would reset the setting to its default. Only a list can be empty, and "," is the empty list.
+	// Sending an empty value would reset the setting to its default. So send "," instead, which means the empty list.
+	// Only lists can have an empty value.
 	switch err := to.Set(ctx, s.Name, cmp.Or(s.Value, ",")); {
 	case pdclient.Refused(err):
 		return Change{what, NotApplied, status.Convert(err).Message()}
@@ -180,7 +188,7 @@ func (to SettingsTarget) objection(s Setting, current map[string]Setting) string
 }
 
 // lacksStores returns the reason why the stores cannot hold the given number of replicas of a shard, or "" if they
-// can. If a label is given, the stores of the replicas must all differ in that label.
+// can. If a label such as "zone" is given, each replica needs a store with a different value of that label.
 func (to SettingsTarget) lacksStores(replicas int, label string) string {
 	stores, domains := 0, map[string]bool{}
 	for _, s := range to.Stores {
@@ -204,8 +212,9 @@ func (to SettingsTarget) lacksStores(replicas int, label string) string {
 	return ""
 }
 
-// fixedChanges reports the differences in the fixed settings, which a restore leaves to the administrator. The right
-// durability and read mode depend on the cluster's machines, and not on its data.
+// fixedChanges lists the settings for durability and for lease reads that differ between the cluster and the backup.
+// A restore does not change these settings, because their right values depend on the cluster's machines rather than
+// its data.
 func fixedChanges(saved, own adminview.Settled) (changes []Change) {
 	compare := func(flag, setting string, saved, own any) {
 		if saved != own {

@@ -17,24 +17,24 @@ import (
 var (
 	// ErrPromoted says that the cluster was a standby, and has been promoted since.
 	ErrPromoted = errors.New("the cluster has been promoted")
-	// ErrTakenOver says that another process applies the deltas.
+	// ErrTakenOver says that another process has taken over the work of applying the primary's backup to the standby.
 	ErrTakenOver = errors.New("another miructl standby follow has taken the cluster over: run only one")
 	// ErrNoStandby says that the cluster is not a standby, or cannot become a standby.
 	ErrNoStandby = errors.New("the cluster is no usable standby")
-	// ErrDiverged says that the standby may hold acknowledged writes that the primary has lost. A reload would discard
-	// them, so the operator must decide.
+	// ErrDiverged says that the standby may hold acknowledged writes that the primary has lost. Loading the primary's
+	// backup again would discard these writes, so an administrator must decide.
 	ErrDiverged = errors.New("the primary was recovered, and may lack writes that the standby has: miructl standby reload discards them")
 
 	errPromoting = errors.New("a promotion has begun: if it was interrupted, run miructl standby promote again")
 )
 
 const (
-	// standbyPolls is how many times a standby looks for the next delta during one interval between deltas.
+	// standbyPolls is how many times per backup interval a standby looks for the next incremental backup.
 	standbyPolls = 10
 	// standbyRetry is the pause before a standby retries after a failure.
 	standbyRetry = time.Second
-	// maxGapRetry bounds the pause between two attempts to get past a gap in the chain. That pause doubles, because
-	// each attempt may read a whole base.
+	// A standby keeps retrying if it meets a gap (a missing or corrupt incremental backup). Each retry is expensive,
+	// because it may read a full backup. So the pause between retries doubles each time, up to maxGapRetry.
 	maxGapRetry = 30 * time.Second
 )
 
@@ -43,13 +43,14 @@ type StandbyOptions struct {
 	// Cluster is the ID of the standby cluster.
 	Cluster    string
 	Identities Identities
-	// Attached applies the users and namespaces that have changed with a delta. It must call its argument confirm
-	// between reading the cluster's policy and replacing that policy. That call fails if another process has taken
-	// over.
+	// Attached copies the backup's attachments (the primary's users and namespaces) to the standby cluster. It is
+	// called when they have changed. It must first read the cluster's access policy, then call confirm(), and only
+	// then write the new policy. confirm() fails if another miructl process has taken over the standby.
 	Attached func(ctx context.Context, changed Attachments, confirm func() error) error
-	// Report is called with the status after each delta and each failure.
+	// Report is called with the standby's status after each applied incremental backup, and after each failure.
 	Report func(context.Context, StandbyStatus)
-	// Log, if set, is told why a reload begins, and which namespaces a load leaves without keys.
+	// Log, if set, receives messages for the user: why the standby loads all keys again, and which namespaces will be
+	// empty because the backup leaves them out.
 	Log func(message string)
 	// Progress counts the records and bytes that are read and written.
 	Progress *bulk.Progress
@@ -57,14 +58,14 @@ type StandbyOptions struct {
 
 // StandbyStatus describes the progress of a standby.
 type StandbyStatus struct {
-	// Delta is the number of the last completely applied delta, and Time is the time of its cut. Both are zero until
-	// the first state is loaded.
+	// Delta is the number of the last incremental backup that was completely applied, and Time is when that backup
+	// was taken. Both are zero until the standby has finished its initial load.
 	Delta uint64
 	Time  time.Time
-	// Interval is the interval at which the primary's backup process writes deltas.
+	// Interval is the configured time between two incremental backups of the primary.
 	Interval time.Duration
-	// Reloading says that the cluster holds a mixture of an older and a newer state. Delta is then zero, and Time
-	// belongs to the newer state.
+	// Reloading says that all keys are being loaded again from the backup, so the cluster holds a mixture of old and
+	// new data. Meanwhile, StandbyStatus.Delta is zero, and StandbyStatus.Time is when the new data was backed up.
 	Reloading bool
 	// Err is the error that has kept the standby from advancing, or nil.
 	Err error
@@ -72,36 +73,38 @@ type StandbyStatus struct {
 	Stopped bool
 }
 
-// Standby applies the deltas of another cluster's continuous backup to a cluster that refuses the writes of clients
-// (B12 to B15). Only one goroutine may use it.
+// Standby keeps a read-only cluster up to date by applying the deltas (incremental backups) of another cluster, under
+// the rules B12 to B15. Only one goroutine may use it.
 //
-// The process may be killed at any time, and a second one may be started by mistake. So the progress is not stored in
-// the process, but as a note in the mode of each shard. Any process can continue from there, and the progress cannot
-// outlive the data that it describes.
+// The miructl process that runs it may be killed at any time, and a second process may be started by mistake. So the
+// progress is stored in each shard's mode, the record that says who may write to the shard. Any process can continue
+// from there. If a shard loses its data, it loses the progress too, so the two always agree.
 //
-// Each change of the mode increments the mode epoch, and each write carries the mode epoch that all shards have last
-// accepted from this process. The shards therefore refuse the writes of every earlier process, and this process's own
-// delayed writes. The steps are:
+// Each change of the mode increments a counter, the mode epoch. Each write carries the last epoch that this process
+// has set on all shards, and a shard refuses a write with an outdated epoch. That stops the writes of every earlier
+// process, and this process's own delayed writes. The steps are:
 //
-//  1. claim reads the modes, and sets a mode that names this process as the owner.
-//  2. finishLoad loads the newest state of the chain, unless that was done before (standby_load.go).
-//  3. advance applies the next delta. Before the first write it raises the shards' versions above those of the delta,
-//     and after the last it records the progress. If the next delta is lost, passGap loads a newer base.
+//  1. Standby.claim reads the modes, and sets a mode that names this process as the owner.
+//  2. finishLoad loads all keys from the backup, unless that was done before (standby_load.go).
+//  3. advance applies the next delta. It first makes the shards assign higher key versions than those in the delta,
+//     then writes the keys, and then records the progress. If the next delta is lost, passGap loads a newer full
+//     backup.
 //
-// Any failure leads back to step 1. A promotion takes the same steps until no delta is left, and then makes the shards
-// writable.
+// Any failure leads back to step 1. A promotion takes the same steps until no delta is left, and then makes the
+// shards writable.
 type Standby struct {
 	from    Location
 	options StandbyOptions
-	// owner is this process's random ID. It appears in each standbyNote that the process stores in the shards.
+	// owner is this process's random ID. The process stores it in the shards together with the standby's progress, to
+	// show which process controls the standby.
 	owner string
 	sink  *standbySink
 
-	// hasClaimed is set once Standby.claim has succeeded. If the shards later have a note with a different owner,
-	// another process has replaced this process.
+	// hasClaimed is set once this process has recorded itself in the shards as the standby's owner. If the shards
+	// later name a different owner, another process has taken over.
 	hasClaimed bool
-	// note is the record of the standby's progress that this process has last read from the shards or written to
-	// them.
+	// note says how far the standby has got in applying the backup. It is this process's latest copy of the record
+	// that the shards store.
 	note standbyNote
 	tail *Tail
 }
@@ -115,8 +118,8 @@ func NewStandby(kv *client.Client, from Location, o StandbyOptions) *Standby {
 	return &Standby{from: from, options: o, owner: rand.Text()[:12], sink: &standbySink{Client: kv}}
 }
 
-// Follow applies deltas until ctx ends. It retries after most failures, and returns an error only if it cannot
-// continue.
+// Follow applies the primary's incremental backups as they appear, until ctx ends. It retries after most failures,
+// and returns an error only if it cannot continue.
 func (s *Standby) Follow(ctx context.Context) error {
 	for pause := standbyRetry; ; {
 		before := s.note.At
@@ -128,8 +131,8 @@ func (s *Standby) Follow(ctx context.Context) error {
 			return err
 		}
 		stopped := errors.Is(err, ErrDiverged) || errors.Is(err, ErrNoStandby)
-		// The cluster has not become a standby yet, so the command may be a mistake. Fail at once, without a report
-		// that would stay in `cluster health`.
+		// If the cluster is not a standby yet and a retry cannot help, give up without calling s.report. The user may
+		// have run the command by mistake. A reported error would then stay visible in `cluster health`.
 		if s.note.Primary == "" && !bulk.Retryable(err) {
 			return err
 		}
@@ -162,8 +165,8 @@ func (s *Standby) follow(ctx context.Context) error {
 	return nil
 }
 
-// claim takes the standby over for this process. It reads the progress from the shards, and sets a new mode, which
-// makes the shards refuse the writes of every earlier process.
+// claim makes this process the only writer of the standby cluster. It reads the standby's progress from the shards,
+// and records itself there as the owner. The shards then refuse the writes of every earlier process.
 func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	found, err := readStandby(ctx, s.sink.Client)
 	switch {
@@ -200,8 +203,8 @@ func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	return nil
 }
 
-// advanceOrReload brings the cluster to a newer state by a first load, the next delta or a reload. It fails with
-// ErrNoDelta if there is no newer state yet.
+// advanceOrReload applies the next incremental backup. It loads all keys instead if that backup is lost, or if a full
+// load is still unfinished. It fails with ErrNoDelta if there is nothing new to apply yet.
 func (s *Standby) advanceOrReload(ctx context.Context) error {
 	if !s.note.Seeded {
 		return s.finishLoad(ctx)
@@ -213,15 +216,16 @@ func (s *Standby) advanceOrReload(ctx context.Context) error {
 	return err
 }
 
-// advance applies the next delta, or fails with ErrNoDelta.
+// advance applies the next incremental backup. It fails with ErrNoDelta if that backup does not exist yet.
 func (s *Standby) advance(ctx context.Context) error {
 	d, err := s.tail.Next(ctx)
 	if err != nil {
 		return err
 	}
 	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, Checked: func(ctx context.Context) error { return s.touch(ctx, d) }}
-	// The cluster has exactly the previous delta's state only if no key of this delta has been written yet. Otherwise
-	// the edit of a collection might already be applied.
+	// The incremental backup d can contain edits of collections, and each edit must be applied exactly once. On the
+	// first attempt, tell the applier that the cluster matches d.Previous, so that it applies the edits directly. On
+	// later attempts, it rebuilds those collections from the backup files instead.
 	if d.Number > s.note.Touched {
 		applier.applied = d.Previous
 	}
@@ -231,8 +235,10 @@ func (s *Standby) advance(ctx context.Context) error {
 	return s.complete(ctx, d)
 }
 
-// touch runs before the first write of a delta's keys. It applies the delta's users and namespaces, records that the
-// delta may be partly applied, and raises the shards' versions.
+// touch prepares the standby for the keys of the incremental backup d. It first applies d's users and namespaces. It
+// then stores two facts in the shards:
+//   - The writing of d has begun.
+//   - Future key versions must be higher than any version in d.
 func (s *Standby) touch(ctx context.Context, d *Delta) error {
 	if err := s.attach(ctx, d.Attachments); err != nil || len(d.Batches) == 0 {
 		return err
@@ -242,7 +248,8 @@ func (s *Standby) touch(ctx context.Context, d *Delta) error {
 	return s.setNote(ctx, note)
 }
 
-// attach reads attachments. If there are any, it passes them to StandbyOptions.Attached.
+// attach reads the documents that a backup stores beside its keys, such as the list of users. If there are any, it
+// calls StandbyOptions.Attached to apply them.
 func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attachments, error)) error {
 	changed, err := read(ctx)
 	if err != nil || len(changed) == 0 {
@@ -251,7 +258,8 @@ func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attach
 	return s.options.Attached(ctx, changed, func() error { return s.setNote(ctx, s.note) })
 }
 
-// complete records in the shards that a delta is completely applied, and reports the new status.
+// complete is called once the incremental backup d is fully applied. It saves that progress in the shards, and
+// reports the new status.
 func (s *Standby) complete(ctx context.Context, d *Delta) error {
 	note := s.note.at(d)
 	note.Seeded, note.Reloading = true, false
@@ -263,7 +271,8 @@ func (s *Standby) complete(ctx context.Context, d *Delta) error {
 	return nil
 }
 
-// setNote stores the standby's progress in the mode of all shards, and increments the mode's epoch.
+// setNote stores the standby's progress in all shards. It also increments the fencing token of the standby's writes
+// (Mode.Epoch), so the shards refuse any earlier write that arrives late.
 func (s *Standby) setNote(ctx context.Context, note standbyNote) error {
 	if err := s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_STANDBY, note); err != nil {
 		return err
@@ -278,11 +287,11 @@ func (s *Standby) report(ctx context.Context, err error, stopped bool) {
 	s.options.Report(ctx, status)
 }
 
-// Status returns the progress as this process has last read or written it.
+// Status returns the standby's progress from this process's memory. It does not ask the cluster.
 func (s *Standby) Status() StandbyStatus { return s.note.status() }
 
-// Excluded returns the namespaces whose keys the backup leaves out, as of the standby's current delta. It reads that
-// delta's manifest from the location.
+// Excluded returns the namespaces whose keys the backup leaves out. It reads the list from the manifest of the
+// incremental backup that the standby has reached.
 func (s *Standby) Excluded(ctx context.Context) (Excluded, error) {
 	d, err := readDelta(ctx, s.from, s.note.At.Epoch, s.note.At.Number, nil)
 	if err != nil {

@@ -13,19 +13,19 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// A standby loads the newest state of a location when it starts. It reloads to get past a gap in the chain (B15).
-// A reload:
+// A new standby loads the newest state of the primary's backup. If an incremental backup is lost later, the standby
+// reloads, which means that it loads all keys again (B15). A reload:
 //
-//  1. reads all files, so that a damaged backup leaves the cluster as it is;
-//  2. marks all shards as reloading, so that a promotion does not accept the mixed state unasked;
-//  3. deletes the keys that the state lacks, copies the users, and writes all keys;
-//  4. records the new state in the shards, which removes the mark.
+//   1. reads all files first, so that a corrupt backup leaves the cluster as it is;
+//   2. marks all shards as reloading, so that a mixture of old and new data is not promoted by accident;
+//   3. deletes the keys that the backup lacks, copies the users, and writes all keys;
+//   4. records the progress in the shards, which removes the mark.
 //
-// Step 3 has the same result whatever the cluster holds. So a process that finds the mark on any shard starts
-// again, from the state that is then the newest.
+// Step 3 has the same result whatever the cluster holds. So a process that finds the mark on any shard starts the
+// reload again, with the backup's newest state at that time.
 
-// Reload replaces the contents of a standby or a read-only cluster by the newest state of the location. The cluster is
-// a standby of that location afterwards.
+// Reload replaces the contents of a standby or a read-only cluster with the newest state of the backup. Afterwards
+// the cluster is a standby that follows this backup.
 func (s *Standby) Reload(ctx context.Context) error {
 	if _, err := s.readReplaceable(ctx); err != nil {
 		return err
@@ -50,9 +50,9 @@ func (s *Standby) Reload(ctx context.Context) error {
 	})
 }
 
-// readReplaceable reads the modes of the shards, and fails if clients may be writing the cluster. There is one
-// exception: in a standby, a shard that is writable because no mode was ever set on it has lost its data, and is
-// accepted.
+// readReplaceable reads the state of the shards, and checks that the cluster's keys may be replaced from a backup. It
+// fails if any shard accepts writes from clients. The exception is a standby's shard that has lost its data. Such a
+// shard is writable only because it has forgotten that it belongs to a standby.
 func (s *Standby) readReplaceable(ctx context.Context) (standbyState, error) {
 	modes, err := s.sink.SetMode(ctx, nil, 0)
 	if err != nil {
@@ -67,8 +67,8 @@ func (s *Standby) readReplaceable(ctx context.Context) (standbyState, error) {
 	return found, err
 }
 
-// firstPoint returns the newest state of a location that the cluster has not followed so far. It refuses the cluster's
-// own backup.
+// firstPoint returns the restore point from which a new standby loads its data: the newest usable point of the
+// primary's backup. It fails if the backup was taken from the standby cluster itself.
 func (s *Standby) firstPoint(ctx context.Context) (*Point, error) {
 	chains, err := ReadChains(ctx, s.from, s.options.Identities)
 	if err != nil {
@@ -84,8 +84,9 @@ func (s *Standby) firstPoint(ctx context.Context) (*Point, error) {
 	return chain.newestPoint(ctx)
 }
 
-// newestPoint returns the newest point that is certain to stay in the chain. A backup process that is just taking
-// over may replace the last delta (B11), so newestPoint uses that delta only if a base was made from it.
+// newestPoint returns the newest restore point that is certain to stay in the backup. The last incremental backup may
+// still be replaced when a new backup process takes over (B11). So newestPoint chooses the second-to-last one, or the
+// newest base (full backup), whichever is later.
 func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	if len(c.Bases) == 0 {
 		return nil, c.errNoBase()
@@ -93,8 +94,8 @@ func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	return c.Point(ctx, max(c.Last.Number-1, c.Bases[len(c.Bases)-1].Number))
 }
 
-// firstNote returns the note with which a new cluster becomes a standby. It first checks that the backup can be
-// decrypted and that the cluster is empty, so that a wrong command does not make a cluster read-only.
+// firstNote returns the initial progress record for a cluster that becomes a standby. It first checks that the backup
+// can be decrypted and that the cluster is empty, so that a wrong command does not make a cluster read-only.
 func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	point, err := s.firstPoint(ctx)
 	if err != nil {
@@ -110,9 +111,12 @@ func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	return standbyNote{Primary: point.Last.Cluster}.at(point.Last), nil
 }
 
-// finishLoad completes the load that the shards' standbyNote announces. An interrupted first load continues towards
-// the same delta as before, so that no key written so far must be deleted. If there is a newer base, or if a reload
-// was interrupted, finishLoad reloads instead.
+// finishLoad copies all keys from the backup to the standby, possibly after an interrupted attempt.
+//
+// Normally it uses the restore point that is saved in the shards. The keys from the interrupted attempt are then
+// still correct. It starts over with the newest restore point in two cases:
+//   - A newer full backup exists.
+//   - The interrupted attempt was a reload, which replaces the standby's existing data.
 func (s *Standby) finishLoad(ctx context.Context) error {
 	chains, err := s.chainsOfPrimary(ctx)
 	if err != nil {
@@ -134,13 +138,14 @@ func (s *Standby) finishLoad(ctx context.Context) error {
 	return s.load(ctx, point, func(context.Context) error { return nil })
 }
 
-// isGap reports whether an error means that the next delta is lost, damaged or pruned.
+// isGap reports whether an error means that the next incremental backup is lost, corrupt or already deleted.
 func isGap(err error) bool {
 	return errors.Is(err, ErrChainEnded) || errors.Is(err, ErrDamaged) || errors.Is(err, ErrPruned)
 }
 
-// passGap gets past a gap in the chain by reloading from a base that is newer than the standby's state. It refuses if
-// that may discard acknowledged writes.
+// passGap lets a standby continue although its next incremental backup is missing or corrupt. It loads all keys
+// again, starting from a full backup that is newer than the standby's data. It refuses if the primary may have lost
+// writes, because the standby may then hold their only copy.
 func (s *Standby) passGap(ctx context.Context, gap error) error {
 	chains, err := s.chainsOfPrimary(ctx)
 	if err != nil {
@@ -157,8 +162,8 @@ func (s *Standby) passGap(ctx context.Context, gap error) error {
 	return s.reload(ctx, chain)
 }
 
-// chainsOfPrimary returns the chains of the location. It fails if there is no chain, or if a chain belongs to another
-// cluster than the standby's primary.
+// chainsOfPrimary returns the backup's chains, which are unbroken series of incremental backups. It fails if there is
+// no chain, or if a chain belongs to a cluster other than the standby's primary.
 func (s *Standby) chainsOfPrimary(ctx context.Context) ([]*Chain, error) {
 	chains, err := ReadChains(ctx, s.from, s.options.Identities)
 	if len(chains) == 0 {
@@ -173,7 +178,8 @@ func (s *Standby) chainsOfPrimary(ctx context.Context) ([]*Chain, error) {
 	return chains, nil
 }
 
-// newestWithBase returns the newest chain that has a complete base, or nil.
+// newestWithBase returns the newest chain that has a base (a finished full backup), or nil. A chain is an unbroken
+// series of incremental backups.
 func newestWithBase(chains []*Chain) *Chain {
 	for _, c := range slices.Backward(chains) {
 		if len(c.Bases) > 0 {
@@ -183,12 +189,18 @@ func newestWithBase(chains []*Chain) *Chain {
 	return nil
 }
 
-// primaryMayLackWrites reports whether the primary was recovered or rolled back after the standby's last delta.
-// Delta.BrokenBy is not enough to decide that, because it describes only one shard and may have been pruned. The
-// method therefore also compares Delta.recoveries of the standby's state and of the backup.
+// primaryMayLackWrites reports whether the primary may have lost writes that the standby has. That can happen if the
+// primary was recovered or rolled back since the standby's last update.
+//
+// Such an event starts a new chain (an unbroken series of incremental backups). The method looks for two signs of it:
+//  1. A new chain's first file names such a cause in Delta.BrokenBy. This sign can be missing: BrokenBy describes
+//     only one shard, and old files get deleted.
+//  2. Delta.recoveries has changed. This fingerprint changes with every recovery.
 func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) bool {
 	newest, at := chains[len(chains)-1], s.note.At
-	if newest.has(at) { // a loss of writes would have ended the chain
+	// If the primary loses writes, its backup starts a new chain (an unbroken series of incremental backups). So if
+	// the standby has already reached the newest chain, the primary has all of the standby's writes.
+	if newest.has(at) {
 		return false
 	}
 	for _, c := range chains {
@@ -204,7 +216,8 @@ func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) boo
 	return err != nil || own.recoveries() != newest.Last.recoveries()
 }
 
-// reload replaces the cluster's contents by the newest point of a chain.
+// reload replaces the cluster's contents with the newest restore point of the given chain (an unbroken series of
+// backups).
 func (s *Standby) reload(ctx context.Context, chain *Chain) error {
 	point, err := chain.newestPoint(ctx)
 	if err != nil {
@@ -214,8 +227,8 @@ func (s *Standby) reload(ctx context.Context, chain *Chain) error {
 	return s.load(ctx, point, func(ctx context.Context) error { return s.setNote(ctx, s.note.reloading(point.Last)) })
 }
 
-// load writes the state of a point to the cluster. It runs the callback after it has verified the files, and before
-// the first change.
+// load writes all keys of the given restore point to the standby cluster. It calls mark() after verifying the
+// backup's files and before changing the cluster, so that the caller can record that the load has begun.
 func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Context) error) error {
 	o := RestoreOptions{Merge: true, Existing: Overwrite}
 	o.Checked = func(ctx context.Context) error {
@@ -236,8 +249,8 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 		return s.attach(ctx, func(context.Context) (Attachments, error) { return attached, nil })
 	}
 	restored, err := Restore(ctx, s.sink, point, o, s.options.Progress)
-	// Sweep again. The restore has skipped the records that expired after the first sweep, so their keys still have
-	// old values.
+	// If a key in the backup expires during the restore, the restore skips it. The cluster may still hold an older
+	// value of that key. Sweep again to delete such values.
 	if err == nil && restored.Expired > 0 {
 		err = s.sweep(ctx, point)
 	}
@@ -248,12 +261,12 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	return s.complete(ctx, point.Last)
 }
 
-// sweepKeys is how many keys one scan in Standby.sweep returns. Each scan ends before the backup is read further, so
-// that no scan stays open for long.
+// Standby.sweep scans the cluster to find the keys that the backup lacks. sweepKeys is the number of keys per scan.
+// Each scan finishes before its keys are compared with the backup, so no scan stays open for long.
 const sweepKeys = 8192
 
-// sweep deletes the cluster's keys that are absent or expired in a point. It does nothing unless the cluster is
-// reloading.
+// sweep deletes from the cluster each key that the given restore point lacks, or has only as an expired record. It
+// does nothing during a standby's first load, which starts with an empty cluster.
 func (s *Standby) sweep(ctx context.Context, point *Point) error {
 	if !s.note.Reloading {
 		return nil

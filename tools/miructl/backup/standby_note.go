@@ -12,43 +12,49 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// These are the format versions of a standbyNote.
+// These are the format versions of standbyNote, the record of a standby's progress.
 const (
 	noteFormat = 1
-	// reloadFormat is used only during a reload. Release 0.4 refuses it, which is intended: that release would
-	// complete the load without deleting the surplus keys.
+	// reloadFormat is used during a reload, in which a standby replaces all of its data from the backup. Its purpose
+	// is to stop miructl 0.4, which refuses unknown versions. If that release continued a reload, it would not delete
+	// the keys that the backup lacks.
 	reloadFormat = 2
 )
 
-// standbyNote records the progress of a standby. It is stored as JSON in the mode of each shard, and stays there after
-// a promotion.
+// standbyNote records the progress of a standby. Each shard stores it as JSON in kvpb.Mode.Note, and keeps it even
+// after the standby is promoted.
 type standbyNote struct {
 	Format uint32 `json:"format"`
 	// Primary is the ID of the cluster that the standby copies.
 	Primary string `json:"primary"`
-	// Owner is the random ID of the process that has written the note, so that two processes never set equal modes. A
-	// failed promotion leaves it empty.
+	// Owner is the random ID of the miructl process that wrote this record. If two processes compete for the standby,
+	// the ID shows which of them has won. Owner is cleared after a failed promotion, so that another process can
+	// continue.
 	Owner string `json:"owner,omitempty"`
-	// Promoting says that a promotion has begun.
+	// Promoting is true once a process has begun to turn the standby into a writable cluster.
 	Promoting bool `json:"promoting,omitempty"`
-	// At is the delta whose state the shard has. Unless Seeded is set, the shard is still loading that state.
+	// At identifies the last incremental backup that was applied to the shard. During a full load (Seeded is false),
+	// it identifies the incremental backup at which the load will end.
 	At Link `json:"at"`
-	// Seeded says that a first load or a reload is complete.
+	// Seeded says that the standby has finished loading a full copy of the primary's data.
 	Seeded bool `json:"seeded,omitempty"`
-	// TimeMs and IntervalMs are the time and the interval of the delta that the field At names.
+	// TimeMs is the creation time of the incremental backup that the field "At" identifies. IntervalMs is the
+	// configured time between two incremental backups.
 	TimeMs     int64 `json:"time_ms"`
 	IntervalMs int64 `json:"interval_ms"`
-	// Touched is the number of the newest delta of which some keys may be written.
+	// Touched is the number of the newest incremental backup whose keys the standby may have begun to write.
 	Touched uint64 `json:"touched,omitempty"`
-	// Version is the highest version that the primary is known to have assigned.
+	// Version is the highest key version that the primary is known to have assigned.
 	Version uint64 `json:"version"`
-	// Reloading says that the shard may still hold keys of an earlier state.
+	// Reloading says that all keys are being loaded again from the backup, so the shard may hold a mixture of old and
+	// new data.
 	Reloading bool `json:"reloading,omitempty"`
-	// Recoveries is the result of Delta.recoveries for the delta that the field At names. Release 0.4 leaves it zero.
+	// Recoveries is a fingerprint that changes whenever a shard of the primary is recovered. If a newer backup has a
+	// different fingerprint, the primary may have lost writes. Release 0.4 leaves the field zero.
 	Recoveries uint64 `json:"recovery_sum,omitempty"`
 }
 
-// at returns a copy of the note that refers to a delta.
+// The method "at" returns a copy of n whose position is the given delta (incremental backup).
 func (n standbyNote) at(d *Delta) standbyNote {
 	n.Format, n.At, n.TimeMs, n.IntervalMs = noteFormat, d.link, d.Time.UnixMilli(), d.IntervalMs
 	n.Version = max(n.Version, d.highestVersion())
@@ -56,14 +62,16 @@ func (n standbyNote) at(d *Delta) standbyNote {
 	return n
 }
 
-// reloading returns a copy of the note. The copy says that all keys are being loaded again, as of the given delta.
+// reloading returns a copy of the progress record n for the start of a full reload. The reload replaces all keys with
+// their state at the incremental backup d.
 func (n standbyNote) reloading(d *Delta) standbyNote {
 	n = n.at(d)
 	n.Format, n.Reloading, n.Seeded, n.Touched = reloadFormat, true, false, 0
 	return n
 }
 
-// isBehind reports whether this note describes less progress than another. A reloading note is behind any other.
+// isBehind compares the progress records of two shards, and reports whether n shows less progress. A shard that is
+// reloading all keys from the backup counts as behind any shard that is not.
 func (n standbyNote) isBehind(other standbyNote) bool {
 	if n.Reloading || other.Reloading {
 		return !other.Reloading
@@ -82,22 +90,25 @@ func (n standbyNote) status() StandbyStatus {
 	return s
 }
 
-// standbyState summarizes the modes of all shards. The modes can differ if a process has died while it set them, or if
-// a shard was recovered from an older state.
+// standbyState summarizes what the shards store in kvpb.Mode: who may write, and the standby's progress. The shards
+// can disagree if a process has died while it updated them, or if a shard was recovered from an older state.
 type standbyState struct {
-	// modeEpoch is the highest mode epoch of any shard.
+	// modeEpoch is the highest Mode.Epoch of any shard. That counter grows each time the standby saves its progress.
+	// It also grows when a shard becomes writable or read-only.
 	modeEpoch uint64
-	// note is the progress of the shard that is furthest behind. Its fields Touched and Version, however, are the
-	// highest of all shards.
+	// note is the progress record of the shard that is furthest behind. As an exception, note.Touched and
+	// note.Version are the maximum over all shards.
 	note standbyNote
-	// owners lists the IDs of the processes that have set the modes with the highest epoch.
+	// Each shard stores the ID of the miructl process that controls the standby. owners collects these IDs from the
+	// shards with the highest Mode.Epoch. The IDs can differ if two processes have competed for the standby.
 	owners []string
-	// promoting says that one of the notes with the highest mode epoch announces a promotion.
+	// promoting is true if a process has begun to turn the standby into a writable cluster. Only the most recently
+	// updated shards are consulted, and one of them is enough.
 	promoting bool
-	// promoted says that some shard with a standbyNote is no longer in standby mode. The field following says that
-	// some shard is still in that mode.
+	// promoted is true if some shard has stopped being a standby. "following" is true if some shard still is one.
 	promoted, following bool
-	// lostData says that a shard has no note although a state was loaded, or that two shards name different primaries.
+	// lostData says that some shard seems to have lost the standby's data. Either the shard has no progress record
+	// although the backup was already loaded, or two shards name different primary clusters.
 	lostData bool
 }
 
@@ -140,7 +151,8 @@ func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 	return s, nil
 }
 
-// highestVersion returns an upper bound of the versions of all keys in the delta's cut.
+// highestVersion returns the highest key version that any shard had reached when this incremental backup was taken.
+// No key in the backup has a higher version.
 func (d *Delta) highestVersion() (version uint64) {
 	for _, p := range d.Positions {
 		version = max(version, p[3])
@@ -150,7 +162,8 @@ func (d *Delta) highestVersion() (version uint64) {
 
 // recoveries returns a number that changes whenever a shard of the primary is recovered, and does not change when a
 // shard splits. It is the sum of 2^-generation over all shards, modulo a prime. A recovery raises one generation, and
-// so changes the sum. A split replaces one summand by two of half its value, wherever it cuts.
+// so changes the sum. A split replaces a shard of generation g with two shards of generation g+1, which add up to the
+// same value.
 func (d *Delta) recoveries() uint64 {
 	prime := new(big.Int).SetUint64(1<<64 - 59)
 	half := new(big.Int).ModInverse(big.NewInt(2), prime)

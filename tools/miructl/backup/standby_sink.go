@@ -15,35 +15,42 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// errModeDiffers says that not all shards have accepted a mode.
+// errModeDiffers says that another process has changed a shard's mode, the record of who may write to the shard. The
+// shard therefore does not have the mode that this process has sent.
 var errModeDiffers = errors.New("another process has changed the mode of the cluster")
 
-// standbySink is the DeltaSink through which a standby writes. It reads like any client. Each write carries the mode
-// epoch that all shards have last accepted from this process.
+// standbySink writes the keys of a backup to a standby cluster. Its reads are ordinary client reads. Each write
+// carries a fencing token (Mode.Epoch), which this process has stored in all shards beforehand.
 //
 // A write with an unknown outcome may still be on its way, and could overwrite a later write. The sink therefore
-// raises the mode epoch before the next write, which makes the shards refuse the delayed write (B13).
+// increments the token before the next write, which makes the shards refuse the delayed write (B13).
 type standbySink struct {
 	*client.Client
 
-	// mu guards the fields mode, floor and checked. Writes in flight hold a read lock. A change of the mode epoch
-	// waits for these writes, because they would otherwise fail.
+	// mu guards the next three fields. Each write holds a read lock while it is in flight, so that the fencing token
+	// (mode.Epoch) cannot change meanwhile. The shards would refuse a write with an outdated token.
 	mu sync.RWMutex
-	// mode is the mode that all shards have last accepted.
+	// mode is the record that this process has last stored in all shards. It says who may write to them, and holds
+	// the standby's progress.
 	mode *kvpb.Mode
-	// floor is the version that the shards' next versions must exceed. Each change of the mode carries it.
+	// floor is the highest key version that the primary is known to have assigned. Each SetMode request passes it to
+	// the standby's shards. They then assign only higher versions, and so do not reuse the primary's.
 	floor uint64
-	// checked is when all shards were last seen to have the mode.
+	// checked is when this process last wrote or read the shards' mode. A takeover of the standby by another process
+	// would have been noticed then.
 	checked time.Time
-	// hasUncertainWrite says that a write under the current mode epoch had an unknown outcome.
+	// hasUncertainWrite says that a write had an unknown outcome, and may still take effect. It is cleared once the
+	// shards have a new fencing token, which makes them refuse that write.
 	hasUncertainWrite atomic.Bool
 }
 
-// begin sets the mode epoch that was read from the cluster, so that the next mode gets a higher epoch. No write may
-// be in flight.
+// begin sets the starting value of Mode.Epoch, the fencing token of the standby's writes. The sink will next send
+// modeEpoch+1, and a shard accepts only a token higher than its own. So pass the highest token that any shard has. No
+// write may be in flight.
 func (s *standbySink) begin(modeEpoch uint64) { s.mode = &kvpb.Mode{Epoch: modeEpoch} }
 
-// setMode gives all shards a mode of this kind with a note, under the next mode epoch.
+// setMode puts all shards into the given mode, such as standby or read-write, and stores the note (the standby's
+// progress) in them. It also increments the fencing token Mode.Epoch, so that the shards refuse delayed writes.
 func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note standbyNote) error {
 	text, err := json.Marshal(note)
 	if err != nil {
@@ -55,15 +62,18 @@ func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note stan
 	return s.raiseModeEpoch(ctx, kind, text)
 }
 
-// forgetPromotion removes the note that a former promotion has left in the shards. A read-only shard with that note
-// refuses to become a standby again (B12). No write may be in flight.
+// forgetPromotion lets a promoted cluster become a standby again. Its shards still have the progress record from
+// their time as a standby. While that record exists, they refuse to become a standby (B12). So forgetPromotion
+// removes the record, and leaves the shards read-only. No write may be in flight.
 func (s *standbySink) forgetPromotion(ctx context.Context) error {
 	return s.raiseModeEpoch(ctx, kvpb.ModeKind_MODE_KIND_READ_ONLY, nil)
 }
 
-// raiseModeEpoch sets a mode with the next mode epoch on all shards. If that fails, the sink keeps its old mode, and
-// a retry uses the same number again. A process therefore cannot overtake another process's mode epoch, except
-// through Standby.claim.
+// raiseModeEpoch increments Mode.Epoch, the fencing token of the standby's writes, on all shards. The shards also
+// store the two arguments: who may write, and a note with the standby's progress.
+//
+// After a failure, a retry sends the same token again. If the token grew with each retry, it could overtake the token
+// of a process that has taken over. Only Standby.claim may take control from another process.
 func (s *standbySink) raiseModeEpoch(ctx context.Context, kind kvpb.ModeKind, note []byte) error {
 	next := &kvpb.Mode{Kind: kind, Epoch: s.mode.Epoch + 1, Note: note}
 	if err := setMode(ctx, s.Client, next, s.floor); err != nil {
@@ -74,14 +84,15 @@ func (s *standbySink) raiseModeEpoch(ctx context.Context, kind kvpb.ModeKind, no
 	return nil
 }
 
-// setMode sends a mode to all shards. It fails unless all of them have that mode afterwards.
+// setMode puts all shards into the given mode: writable, read-only or standby. It fails unless all shards have that
+// mode afterwards.
 func setMode(ctx context.Context, kv *client.Client, mode *kvpb.Mode, versionFloor uint64) error {
 	modes, err := kv.SetMode(ctx, mode, versionFloor)
 	return expectMode(mode, modes, err)
 }
 
-// expectMode fails with errModeDiffers unless all shards have reported the expected mode. If it is given an error, it
-// returns that error instead.
+// expectMode checks the results of a call of SetMode. It returns the call's error, if any. Otherwise it fails with
+// errModeDiffers unless all shards have reported the mode "want".
 func expectMode(want *kvpb.Mode, modes []*kvpb.Mode, err error) error {
 	if err == nil && (len(modes) != 1 || !proto.Equal(modes[0], want)) {
 		return errModeDiffers
@@ -89,8 +100,9 @@ func expectMode(want *kvpb.Mode, modes []*kvpb.Mode, err error) error {
 	return err
 }
 
-// checkIfIdle checks that the shards still have the sink's mode, unless that was confirmed within the last two
-// intervals. This is how a standby that gets no deltas learns of a promotion. No write may be in flight.
+// checkIfIdle fails if another process has promoted the standby or taken it over. A busy process needs no such check,
+// because the shards refuse its writes. So the shards are asked only if this process is idle. Idle means that it has
+// not written or read their mode for 2*interval. No write may be in flight.
 func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) error {
 	if time.Since(s.checked) < 2*interval {
 		return nil
@@ -100,7 +112,9 @@ func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) e
 	return expectMode(s.mode, modes, err)
 }
 
-// write runs a writing call under the current mode epoch, and remembers if any of its outcomes is unknown.
+// write lets the callback write to the standby cluster. The requests carry the current fencing token (Mode.Epoch). If
+// the outcome of any request is unknown, the next call first increments the token, so that the request cannot take
+// effect late.
 func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter) ([]client.Outcome, error)) ([]client.Outcome, error) {
 	if err := s.fenceUncertainWrites(ctx); err != nil {
 		return nil, err
@@ -117,7 +131,8 @@ func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter)
 // isUncertain reports whether a write that has ended with the given error may still have taken effect.
 func isUncertain(err error) bool { return err != nil && !errors.Is(err, client.ErrRefused) }
 
-// fenceUncertainWrites raises the mode epoch if an earlier write may still be on its way.
+// fenceUncertainWrites keeps earlier writes with an unknown outcome from taking effect late. If there are any, it
+// increments the fencing token (Mode.Epoch), so that the shards refuse all writes with the old token.
 func (s *standbySink) fenceUncertainWrites(ctx context.Context) error {
 	if !s.hasUncertainWrite.Load() {
 		return nil

@@ -14,25 +14,30 @@ import (
 )
 
 const (
-	// promoteAttempts bounds how often a promotion calls Standby.claim. A running `miructl standby follow` may change
-	// the mode concurrently, which makes that call fail.
+	// promoteAttempts bounds how often a promotion tries to take over the standby. An attempt can fail because a
+	// running `miructl standby follow` records its progress in the shards at the same time.
 	promoteAttempts = 10
-	// switchPoll is the interval at which a planned switch looks for the delta that it waits for.
+	// switchPoll is how often a planned switchover to the standby checks whether the primary's last writes have
+	// reached the backup.
 	switchPoll = 250 * time.Millisecond
 )
 
-// PromoteOptions say what a promotion waits for, and what it accepts.
+// PromoteOptions say how far a standby must catch up before it is made writable.
 type PromoteOptions struct {
-	// Delta, unless it is zero, is the number of a delta that must be applied. The promotion waits for it.
+	// Delta, unless it is zero, is the number of an incremental backup. The promotion waits until that backup exists
+	// and is applied.
 	Delta uint64
-	// Force, if set, makes the promotion succeed even if the remaining deltas cannot be applied, and is then called
-	// with the reason. A forced promotion begins no reload.
+	// Force, if not nil, lets the promotion succeed even if the remaining incremental backups cannot be applied. The
+	// function receives the error that is being ignored. An unforced promotion may load a newer full backup to get
+	// past a lost file; a forced one does not.
 	Force func(why error)
-	// HalfLoaded lets a forced promotion also accept a reload that cannot be completed.
+	// HalfLoaded allows a forced promotion in the middle of a reload that cannot finish. A reload replaces all of the
+	// standby's data from the backup. The promoted cluster therefore has a mixture of old and new data.
 	HalfLoaded bool
 }
 
-// Promote applies the remaining deltas and lets clients write (B14). It can be repeated after any failure.
+// Promote applies the remaining incremental backups, and then lets clients write to the standby cluster (B14). It can
+// be repeated after any failure.
 func (s *Standby) Promote(ctx context.Context, o PromoteOptions) (err error) {
 	for range promoteAttempts {
 		if err = s.promote(ctx, o); !errors.Is(err, errModeDiffers) {
@@ -65,7 +70,8 @@ func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
-// rollForward applies all remaining deltas. If PromoteOptions.Delta names a delta, it also waits for that delta.
+// rollForward applies all remaining incremental backups. If PromoteOptions.Delta names one that does not exist yet,
+// rollForward waits for it.
 func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
 	for ctx.Err() == nil {
 		s.tail.Final = true
@@ -87,8 +93,8 @@ func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
 	return ctx.Err()
 }
 
-// finishPromotion makes the shards writable that an interrupted promotion has left in standby mode. It writes no key,
-// because clients may already have written to the other shards.
+// An interrupted promotion can leave only some shards writable. finishPromotion makes the others writable too.
+// Clients may already have written new values. To avoid overwriting them, it applies nothing more from the backup.
 func (s *Standby) finishPromotion(ctx context.Context) error {
 	found, err := readStandby(ctx, s.sink.Client)
 	if err != nil {
@@ -102,8 +108,9 @@ func (s *Standby) finishPromotion(ctx context.Context) error {
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
-// release gives up this process's ownership of the standby after a failed promotion, so that `miructl standby follow`
-// can continue. If the release fails too, that command reports that a promotion has begun.
+// release cleans up after a failed promotion, so that `miructl standby follow` can continue. It clears Owner and
+// Promoting in the progress record of each shard. It ignores errors, because `miructl standby follow` will report an
+// unfinished promotion.
 func (s *Standby) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
@@ -118,14 +125,16 @@ func (s *Standby) release(ctx context.Context) {
 
 // ClusterMode describes whether the shards of a cluster accept writes.
 type ClusterMode struct {
-	// Kinds lists the distinct modes of the shards. After an interrupted change there can be several.
+	// Kinds lists the distinct modes of the shards: read-write, read-only or standby. After an interrupted change
+	// there can be several.
 	Kinds []kvpb.ModeKind
-	// Primary and Standby are set only if the cluster is a standby.
+	// Primary is the ID of the cluster that this cluster copies, and Standby is the progress of the copying. Both are
+	// set only if this cluster is a standby.
 	Primary string
 	Standby StandbyStatus
 }
 
-// ReadMode asks all shards for their modes.
+// ReadMode asks all shards whether they are read-write, read-only or standby.
 func ReadMode(ctx context.Context, kv *client.Client) (m ClusterMode, err error) {
 	modes, err := kv.SetMode(ctx, nil, 0)
 	if err != nil {
@@ -144,9 +153,11 @@ func ReadMode(ctx context.Context, kv *client.Client) (m ClusterMode, err error)
 }
 
 var (
-	// ErrIsStandby says that only a promotion may change the cluster's mode.
+	// ErrIsStandby is the error for an attempt to make a standby read-only or writable. A standby must be promoted
+	// instead.
 	ErrIsStandby = errors.New("the cluster is a standby: miructl standby promote makes it writable")
-	// ErrPartlyChanged is wrapped by the error of a change of the mode that may have reached some shards.
+	// ErrPartlyChanged says that making the cluster read-only or writable has failed, but may have taken effect on
+	// some shards.
 	ErrPartlyChanged = errors.New("some shards may have the new mode")
 )
 
@@ -161,14 +172,15 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 		if m.Kind == kvpb.ModeKind_MODE_KIND_STANDBY {
 			return ErrIsStandby
 		}
-		// Keep the newest note. If `miructl standby follow` is still running, it learns from the note that the
-		// cluster was promoted.
+		// Make the new epoch higher than that of any shard, and keep the Note of the most recent mode. In a former
+		// standby, the note holds the last progress record. A leftover `miructl standby follow` process needs it to
+		// recognize that the cluster was promoted.
 		if m.Epoch >= next.Epoch {
 			next.Epoch, next.Note = m.Epoch+1, m.Note
 		}
 	}
-	// The placement driver remembers the highest mode epoch, even if all shards have lost their data and report zero.
-	// Using the current time as a lower bound keeps the new epoch above the remembered epoch.
+	// A new mode needs a higher epoch than all earlier modes, including the one that the placement driver remembers.
+	// But if all shards have lost their data, the loop above yields 1. So use the current time as a minimum.
 	next.Epoch = max(next.Epoch, uint64(time.Now().UnixMilli()))
 	if err := setMode(ctx, kv, next, 0); err != nil {
 		return fmt.Errorf("%w: %w", ErrPartlyChanged, err)
@@ -176,8 +188,8 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 	return nil
 }
 
-// NewestDelta returns the last delta of a location. It fails unless the location is the continuous backup of this
-// cluster.
+// NewestDelta returns the last delta (incremental backup) at a location. It fails unless the location holds the
+// continuous backup of the cluster with the given ID.
 func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, error) {
 	chains, err := ReadChains(ctx, at, nil)
 	switch {
@@ -189,9 +201,12 @@ func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, erro
 	return chains[len(chains)-1].Last, nil
 }
 
-// AwaitDelta waits for a delta that has all writes up to now, and all changes of the access policy up to the given
-// revision. It compares the versions of the shards, and so depends on no clock. The search starts at the given delta,
-// which must be a result of NewestDelta.
+// AwaitDelta waits until the continuous backup has caught up with the cluster. It returns a delta (incremental
+// backup) that meets two conditions:
+//   - It covers all writes made before the call. This test compares key versions, and so needs no clock.
+//   - It has at least the given revision of the access policy.
+//
+// The search starts at the delta "known", which must come from NewestDelta.
 func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delta, accessRevision uint64) (*Delta, error) {
 	tail := &Tail{At: at, After: known.link}
 	d, err := tail.skipAll(ctx)
@@ -204,7 +219,7 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 	if err != nil {
 		return nil, err
 	}
-	_ = kv.ReleaseCut(ctx, now.Token) // an unreleased cut expires
+	_ = kv.ReleaseCut(ctx, now.Token) // An error is ignored, because the cut (a snapshot of all shards) expires by itself.
 	for !d.covers(now.Positions) || !d.hasAccess(accessRevision, newest) {
 		switch next, err := tail.Next(ctx); {
 		case ctx.Err() != nil:
@@ -220,11 +235,11 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 	return d, nil
 }
 
-// hasAccess reports whether the delta has all changes of the access policy up to a revision. The argument newest is
-// the number of the last delta that existed after that revision was read.
+// hasAccess reports whether the delta (incremental backup) d has at least the given revision of the access policy.
 //
-// A delta of release 0.4 names no revision. It counts only if it surely began after the revision was read. Delta
-// newest+1 does not count, because it may already have been in progress.
+// A delta of release 0.4 records no revision, so its number decides. When the caller read the revision, the last
+// finished delta had the number "newest". Delta newest+1 may already have been in progress. Only later deltas are
+// certain to have the revision.
 func (d *Delta) hasAccess(revision, newest uint64) bool {
 	if d.AccessRevision == nil {
 		return d.Number > newest+1
@@ -232,7 +247,8 @@ func (d *Delta) hasAccess(revision, newest uint64) bool {
 	return *d.AccessRevision >= revision
 }
 
-// covers reports whether the delta's cut has at least the version of each position, in every range of hashes.
+// covers reports whether the incremental backup d has reached all given positions. A position is a shard's hash
+// range, with the version of that shard's latest write.
 func (d *Delta) covers(positions []*kvpb.CutPosition) bool {
 	for _, want := range positions {
 		for _, has := range d.Positions {

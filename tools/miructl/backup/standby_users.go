@@ -10,13 +10,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// MirrorPolicy changes a standby's access policy (the first argument) to match the saved policy of its primary.
-// Unlike MergeUsers it also removes users and roles, because revoked secrets would otherwise work on the standby. The
-// caller's own user and roles stay as they are. If the argument hasUsers is false, it copies only the namespaces and
-// the root namespace's setting for keyspace events.
+// MirrorPolicy changes a standby's access policy, "into", to match the policy in its primary's backup. It also
+// removes users and roles, so that revoked secrets stop working on the standby. The user who runs the command, and
+// that user's roles, stay unchanged. If hasUsers is false, it copies only the namespaces and the root namespace's
+// setting for keyspace events.
 //
-// Dropping a namespace takes two changes of the policy, because the first change must mark the namespace as being
-// removed. If the boolean result is false, the caller must store the policy and call MirrorPolicy again.
+// Dropping a namespace takes two calls, because the namespace must first be marked as being removed. If "complete" is
+// false, the caller must store the policy and call MirrorPolicy again.
 func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) (changes []Change, complete bool) {
 	complete = mirrorNamespaces(into, saved)
 	into.KeyspaceEvents = saved.KeyspaceEvents
@@ -27,12 +27,12 @@ func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) 
 	into.Users = slices.DeleteFunc(into.Users, func(u *pdpb.User) bool { return u != own })
 	into.Roles = slices.DeleteFunc(into.Roles, func(r *pdpb.AccessRole) bool { return !slices.Contains(own.GetRoles(), r.Name) })
 	into.Quota = saved.Quota
-	// If the primary has removed a namespace and created it again, its users are added only by the next call, once
-	// the old namespace is gone.
+	// Leave out the users whose namespace the standby is still removing. The backup has such users if the primary has
+	// removed a namespace and then created a new one with the same name. The next call of MirrorPolicy adds them.
 	usable := &pdpb.AccessPolicy{Namespaces: slices.DeleteFunc(slices.Clone(into.Namespaces), (*pdpb.Namespace).GetRemoving)}
 	saved = proto.CloneOf(saved)
 	saved.Users = slices.DeleteFunc(saved.Users, func(u *pdpb.User) bool { return !namespacesExist(u, usable) })
-	changes, _ = MergeUsers(into, saved, Overwrite, caller) // only the policy Fail can cause an error
+	changes, _ = MergeUsers(into, saved, Overwrite, caller) // MergeUsers never fails with Overwrite
 	sortByName(into.Users)
 	sortByName(into.Roles)
 	return changes, complete

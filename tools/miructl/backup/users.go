@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ErrUserConflict says that the cluster has a user, role or quota of the backup.
+// ErrUserConflict says that a user, role or quota in the backup already exists in the cluster.
 var ErrUserConflict = errors.New("the cluster has a user, role or quota of the backup")
 
 // Caller identifies the administrator who runs a restore, so that the restore does not lock them out.
@@ -23,11 +23,11 @@ type Caller struct {
 	Certificate *x509.Certificate
 }
 
-// MergeUsers adds the users, roles and quotas of a backup to a cluster's policy, and returns all differences. The
-// argument existing decides what happens to an item that the cluster already has, as it does for keys.
+// MergeUsers adds the users, roles and quotas of a backup to a cluster's access policy, and returns all differences.
+// If the cluster already has an item, "existing" says whether to skip it, overwrite it, or fail.
 //
-// MergeUsers cannot lock out the caller: it removes nothing, does not turn authentication on, leaves the caller's
-// user and roles as they are, and gives the caller's certificate to no other user.
+// MergeUsers cannot lock out the user who runs the restore. It removes nothing, does not turn authentication on,
+// leaves that user and its roles unchanged, and gives its certificate to no other user.
 func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller) ([]Change, error) {
 	m := &merge{existing: existing}
 	own := access.Find(into.Users, caller.User)
@@ -75,9 +75,9 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 	return m.changes, m.conflict
 }
 
-// MergeTokens adds the tokens of some saved users to the cluster's users with the same names, and changes nothing else
-// about them. A restore of one namespace uses it to bring back the tokens that were removed together with that
-// namespace.
+// MergeTokens copies the tokens of the given users from a backup to the cluster's users with the same names. It
+// changes nothing else. Removing a namespace also removes the tokens for it, so a restore of that namespace uses
+// MergeTokens to bring them back.
 func MergeTokens(into *pdpb.AccessPolicy, holders []*pdpb.User, existing Existing) ([]Change, error) {
 	m := &merge{existing: existing}
 	for _, holder := range holders {
@@ -90,7 +90,8 @@ func MergeTokens(into *pdpb.AccessPolicy, holders []*pdpb.User, existing Existin
 			case user.Namespace != "":
 				m.decline(what, "the cluster's user with this name belongs to a namespace")
 			case proto.Equal(old, token):
-			// Replacing the token would send the applications that use it to another namespace.
+			// If the cluster has a token with this ID for another namespace, keep that token. Replacing it would send
+			// the applications that use it to the wrong namespace.
 			case old != nil && old.Namespace != token.Namespace:
 				m.decline(what, "the user has a token with this ID for other keys")
 			case m.admit(what, old != nil):
@@ -119,7 +120,8 @@ func findToken(of *pdpb.User, id string) *pdpb.Secret {
 type merge struct {
 	existing Existing
 	changes  []Change
-	// conflict is set if the policy is Fail and the cluster has an item of the backup.
+	// conflict is the error for an item of the backup that already exists in the cluster. It is set only with
+	// `--existing fail`.
 	conflict error
 }
 
@@ -128,8 +130,8 @@ func (m *merge) decline(what, why string) {
 	m.changes = append(m.changes, Change{what, NotApplied, why})
 }
 
-// admit reports whether an item of the backup is to be stored, and records that decision. The boolean argument says
-// whether the cluster has an item with the same name.
+// admit decides whether to restore an item of the backup, such as a user or a role, and adds the decision to
+// m.changes. "exists" says whether the cluster has an item with the same name.
 func (m *merge) admit(what string, exists bool) bool {
 	switch {
 	case !exists:
@@ -145,8 +147,8 @@ func (m *merge) admit(what string, exists bool) bool {
 	return false
 }
 
-// keepCaller records that the caller's user stays unchanged. It also reports each saved token that the user therefore
-// does not get back, because an application may depend on that token.
+// A restore never changes the user who runs it. keepCaller lists that user as skipped in the restore's report. It
+// also lists each of the user's tokens that is not restored, because an application may depend on it.
 func (m *merge) keepCaller(what string, own, saved *pdpb.User) {
 	m.changes = append(m.changes, Change{what, Skipped, "you are this user, so it keeps its present secrets and rights"})
 	for _, token := range saved.Tokens {
@@ -156,7 +158,8 @@ func (m *merge) keepCaller(what string, own, saved *pdpb.User) {
 	}
 }
 
-// mergeNamespaces gives the namespaces that exist in both policies the quotas and options of the backup.
+// mergeNamespaces restores the quotas and options of each namespace that exists both in the cluster and in the
+// backup.
 func (m *merge) mergeNamespaces(into, saved *pdpb.AccessPolicy) {
 	for _, n := range saved.Namespaces {
 		own := access.Find(into.Namespaces, n.Name)
@@ -174,8 +177,8 @@ func (m *merge) mergeNamespaces(into, saved *pdpb.AccessPolicy) {
 	}
 }
 
-// mergeQuota applies the saved quota of a namespace. It never makes the namespace evict more keys than before, even
-// with Overwrite. A namespace that the restore has created has the saved quota already.
+// mergeQuota restores the quota of a namespace from the backup. It refuses a quota that could evict more keys than
+// the current one. Even `--existing overwrite` does not override that refusal.
 func (m *merge) mergeQuota(own *pdpb.Namespace, saved *pdpb.Quota) {
 	what, exists := "quota of namespace "+own.Name, proto.Size(own.Quota) > 0
 	conflicts := exists && m.existing == Fail
@@ -190,8 +193,8 @@ func (m *merge) mergeQuota(own *pdpb.Namespace, saved *pdpb.Quota) {
 	}
 }
 
-// evictsMore reports whether a new quota, compared with the current quota, turns eviction on, extends eviction to
-// keys without a TTL, or lowers a limit of a cache.
+// evictsMore reports whether a new quota may evict keys that the current quota keeps. That is so if it turns eviction
+// on, extends eviction to keys without a TTL, or lowers a limit while eviction is on.
 func evictsMore(next, current *pdpb.Quota) bool {
 	if !access.Evicts(next) {
 		return false
@@ -201,8 +204,8 @@ func evictsMore(next, current *pdpb.Quota) bool {
 	return widens || lowers(next.StorageBytes, current.GetStorageBytes()) || lowers(next.Keys, current.GetKeys())
 }
 
-// mergeEvents copies the saved notify-keyspace-events of the root or of a namespace to *own, which is the cluster's
-// value. It replaces an existing value only with Overwrite.
+// mergeEvents restores one namespace's setting notify-keyspace-events. It copies the saved value to *own, which is
+// the cluster's value. An existing value is replaced only if m.existing is Overwrite.
 func (m *merge) mergeEvents(of string, own **string, saved *string) {
 	if saved == nil || *own != nil && **own == *saved {
 		return
@@ -212,8 +215,9 @@ func (m *merge) mergeEvents(of string, own **string, saved *string) {
 	}
 }
 
-// keptCertificates maps each certificate name to the cluster's user that has it, for the users that the backup does
-// not replace. A cluster refuses a policy in which two users share a certificate name.
+// keptCertificates returns the client certificate names that are already taken, each mapped to its user. It leaves
+// out the users that the restore will replace. A restored user must not get a taken name, because a name can identify
+// only one user.
 func keptCertificates(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller) map[string]string {
 	holders := map[string]string{}
 	for _, user := range into.Users {
@@ -227,7 +231,8 @@ func keptCertificates(into, saved *pdpb.AccessPolicy, existing Existing, caller 
 	return holders
 }
 
-// namespacesExist reports whether a policy has the namespace of a user, and those of all its tokens.
+// namespacesExist reports whether the access policy contains every namespace that the user or any of its tokens
+// belongs to.
 func namespacesExist(user *pdpb.User, in *pdpb.AccessPolicy) bool {
 	exists := func(name string) bool { return name == "" || access.Find(in.Namespaces, name) != nil }
 	return exists(user.Namespace) && !slices.ContainsFunc(user.Tokens, func(s *pdpb.Secret) bool { return !exists(s.Namespace) })

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// Check compares the presence and size of each part with the manifest, and returns the verified
-// attachments. It reads no part.
+// Check verifies that each data file in the manifest exists and has the right size, without reading these files. It
+// also verifies and returns the backup's attachments (JSON documents such as settings and users).
 func (m Manifest) Check(ctx context.Context, at Location) (Attachments, error) {
 	sizes, err := at.List(ctx, ownFile.MatchString)
 	if err != nil {
@@ -43,7 +43,8 @@ func compareSizes(at Location, files []File, sizes map[string]int64) error {
 	return nil
 }
 
-// Unlock is like Check, but also decrypts the attachments.
+// Unlock checks the backup with Check, and returns its attachments, decrypted if necessary. Attachments are the JSON
+// documents beside the keys, such as settings and users.
 func (m Manifest) Unlock(ctx context.Context, at Location) (Attachments, error) {
 	attached, err := m.Check(ctx, at)
 	switch {
@@ -63,8 +64,8 @@ func damage(at Location, name, how string) error {
 	return fmt.Errorf("%s: %w: %s", pathOf(at, name), ErrDamaged, how)
 }
 
-// Verify reads the whole backup and compares it with the manifest. Without a secret key, it can only compare the
-// checksums of an encrypted backup.
+// Verify reads the whole backup and compares it with the manifest. If the backup is encrypted and no secret key was
+// given, it checks only the files' sizes and checksums.
 func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) error {
 	if !m.isLocked() {
 		return m.verify(ctx, at, done, new(bulk.Probes))
@@ -78,8 +79,8 @@ func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) 
 // isLocked reports whether the backup is encrypted and the caller has given no secret key.
 func (m Manifest) isLocked() bool { return m.EncryptedFor != "" && len(m.Identities) == 0 }
 
-// readParts reads each part and compares it with its entry in the manifest. If the parts cannot be decrypted, it
-// compares only their checksums.
+// readParts reads each data file of the backup, and compares it with its entry in the manifest. If the files cannot
+// be decrypted, it compares only their checksums.
 func (m Manifest) readParts(ctx context.Context, at Location) error {
 	if m.isLocked() {
 		for _, f := range m.Files {
@@ -148,7 +149,7 @@ func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, 
 	return nil
 }
 
-// records yields all records in key order and stops at the first error. A part is checked
+// records yields all records of the backup in key order, and stops at the first error. Each data file is checked
 // against the manifest only after its records were yielded.
 func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
@@ -185,8 +186,8 @@ func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Reco
 // errStopped ends the reading of records when the consumer of an iterator has stopped.
 var errStopped = errors.New("the caller stopped reading")
 
-// explain adds the name of a part to the error from reading it. Decryption cannot tell damage from a wrong key, so for
-// an encrypted part it compares the checksum first.
+// explain adds the file's name to an error from reading a data file. Decryption fails in the same way for a corrupt
+// file and for a wrong key, so explain compares the checksum of an encrypted file to tell the two apart.
 func (m Manifest) explain(ctx context.Context, at Location, f File, err error) error {
 	if m.EncryptedFor != "" {
 		if damaged := f.compareSum(ctx, at); errors.Is(damaged, ErrDamaged) {
@@ -196,8 +197,8 @@ func (m Manifest) explain(ctx context.Context, at Location, f File, err error) e
 	return fmt.Errorf("%s: %w", pathOf(at, f.Name), err)
 }
 
-// readPart passes each record of a part to the callback. It then compares the part's totals and checksum with the
-// part's entry in the manifest.
+// readPart passes each record of one data file to the callback. It then compares the file's key count, sizes and
+// checksum with the manifest.
 func (m Manifest) readPart(ctx context.Context, at Location, f File, visit func(*kvpb.Record) error) error {
 	file, err := at.Open(ctx, f.Name)
 	if errors.Is(err, fs.ErrNotExist) {

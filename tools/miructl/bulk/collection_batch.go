@@ -14,26 +14,27 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// Small collections are written and read in batches, because a call costs far more than their data. A batch
-// handles only the common outcomes. A key with any other outcome is retried with calls of its own, as are all keys
-// if the cluster does not support batches.
+// Small collections are written and read in batches, because the overhead of a request is far larger than the cost of
+// their data. A batch handles only the common cases. A key that it leaves unresolved is retried with requests of its
+// own. If the cluster does not support batches, all keys are handled in that way.
 
 const (
-	// batchWords bounds the total number of words (fields, values, members and scores) in a batch of loads. A
-	// router needs about 150 bytes to decode a word, and refuses a request that needs more than 12 MiB.
+	// batchWords bounds the total number of strings (fields, values, members and scores) in one request that writes
+	// several collections. A router needs about 150 bytes of memory to decode each string, and refuses a request that
+	// needs more than 12 MiB.
 	batchWords = 32 << 10
-	// singlesInflight bounds the calls for single keys that one batch runs at a time.
+	// singlesInflight bounds the concurrent requests when the keys of a batch must be handled individually.
 	singlesInflight = 16
 )
 
-// WholeLoad is the load of a collection that has one piece.
+// WholeLoad is the write of a collection that is small enough for one request. Piece holds all of its elements.
 type WholeLoad struct {
 	*CollectionLoad
 	Piece client.Piece
 }
 
-// LoadAll writes up to 1,024 collections of one piece each, in as few calls as possible. Their total size should be
-// at most a few MiB. The field To must be the same in all loads.
+// LoadAll writes up to 1,024 small collections in as few calls as possible. Their total size should be at most a few
+// MiB. All of them must use the same client (CollectionLoad.To).
 func LoadAll(ctx context.Context, loads []WholeLoad) error {
 	var batch []WholeLoad
 	words := 0
@@ -70,7 +71,8 @@ func wordsIn(p client.Piece) (words int) {
 	return words
 }
 
-// loadBatch sends the loads in one call. A load that needs another attempt keeps the outcome Unfinished.
+// loadBatch writes several small collections in one call. If a collection needs another attempt, its Outcome stays
+// Unfinished.
 func loadBatch(ctx context.Context, batch []WholeLoad) error {
 	if len(batch) == 0 {
 		return nil
@@ -104,15 +106,16 @@ func loadBatch(ctx context.Context, batch []WholeLoad) error {
 	return keepExisting(ctx, existing)
 }
 
-// isDenied reports whether a batch was refused for lack of permission. Such a batch is not retried key by key,
-// because that would write only some of its keys.
+// isDenied reports whether a batch was refused for lack of permission. The caller then gives up. A retry key by key
+// would write the permitted keys, and so leave the batch partly written.
 func isDenied(err error) bool {
 	failed, ok := errors.AsType[*client.Error](err)
 	return ok && failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED
 }
 
-// keepExisting inspects the keys that a batch has found to exist, and sets the outcome Kept unless a key is gone
-// or half loaded.
+// keepExisting handles the loads that wrote nothing because their keys already existed. It sets their Outcome to
+// Kept. But a key may be gone by now, or hold a half-written collection. The Outcome then stays Unfinished, so that
+// the load is repeated.
 func keepExisting(ctx context.Context, loads []WholeLoad) error {
 	if len(loads) == 0 {
 		return nil
@@ -130,7 +133,8 @@ func keepExisting(ctx context.Context, loads []WholeLoad) error {
 	return err
 }
 
-// InspectAll is Inspect, with retries, for up to 1,024 keys.
+// InspectAll describes what the cluster holds under each of up to 1,024 keys, as Inspect does for one key. It retries
+// failed reads.
 func InspectAll(ctx context.Context, in Collections, keys [][]byte, o Options, done *Progress) ([]Held, error) {
 	held := make([]Held, len(keys))
 	var open []int
@@ -170,8 +174,8 @@ func DumpSmall(ctx context.Context, in Collections, keys [][]byte) []client.Answ
 	return answers
 }
 
-// Singly passes each item to the callback, with a few calls running concurrently. After an error it starts no further
-// call. It does not cancel running calls, because their outcomes would be unknown.
+// Singly calls the callback once for each item, with up to singlesInflight calls running concurrently. After an error
+// it starts no further call. It lets running calls finish, because a cancelled write would have an unknown outcome.
 func Singly[T any](items []T, do func(T) error) error {
 	var group errgroup.Group
 	var failed atomic.Bool

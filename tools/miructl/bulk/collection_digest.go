@@ -10,16 +10,16 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Digest is a checksum of a collection's elements that does not depend on how the elements are divided into pieces.
-// Their order counts only in a list. The checksum leaves out the times of a stream's consumers and pending entries,
-// because an import computes those times from its own clock.
+// Digest is a checksum of a collection's elements. It is the same however the collection was divided into chunks. The
+// order of the elements matters only for a list. For a stream, the timestamps of consumers and pending entries are
+// left out. An import recomputes those from its own clock.
 type Digest struct {
 	Type     client.Type
 	Elements uint64
 	Sum      uint64
 }
 
-// Add adds the elements of the collection's next piece to the digest.
+// Add adds the next chunk of the collection's elements to the digest.
 func (d *Digest) Add(p client.Piece) {
 	d.Type = p.Type
 	var text []byte
@@ -39,14 +39,15 @@ func (d *Digest) Add(p client.Piece) {
 	}
 }
 
-// isTime reports whether an element of a dumped stream holds a time at the given index. The argument tag is the
-// element's first word, which says what kind of element it is.
+// Client.Dump returns each consumer and each pending entry of a stream as a list of strings. The first string is a
+// tag that names the kind of list. isTime reports whether a list with the given tag has a timestamp at the index
+// "word".
 func isTime(tag string, word int) bool {
 	const seen, active, delivered = 3, 4, 4
 	return tag == collection.StreamConsumer && (word == seen || word == active) || tag == collection.StreamPending && word == delivered
 }
 
-// String completes the phrase "the key holds".
+// String describes the collection for messages, in words that can follow "the key holds".
 func (d Digest) String() string {
 	return fmt.Sprintf("a %v of %s with checksum %016x", d.Type, plural.Of(d.Elements, "element"), d.Sum)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// Collections is the part of a client with which collections are written and read.
+// Collections has the client's methods for reading and writing collections.
 type Collections interface {
 	Reader
 	Dump(ctx context.Context, key []byte, from client.Source) iter.Seq2[client.Piece, error]
@@ -27,8 +27,8 @@ type Collections interface {
 // Outcome is the result of loading a collection.
 type Outcome uint8
 
-// The outcomes of a CollectionLoad. Once the outcome is Kept (an existing key was left unchanged) or Expired, the
-// load ignores the remaining pieces.
+// These are the outcomes of writing one collection. Kept means that an existing key was left unchanged. After Kept or
+// Expired, the collection's remaining elements are ignored.
 const (
 	Unfinished Outcome = iota
 	Written
@@ -37,37 +37,41 @@ const (
 )
 
 const (
-	// maxTakeovers bounds how often a load sends a collection's first piece while other writes keep changing the key.
+	// maxTakeovers is how many times a load tries to take over a key by writing the first chunk of a collection to
+	// it. That write is conditional, and fails if another write has changed the key meanwhile.
 	maxTakeovers = 16
-	// clockSlack is how far the cluster's clock may be ahead of this machine's, so that a key seems to expire early.
+	// clockSlack is how far the cluster's clock may be ahead of this machine's. A collection can thus expire earlier
+	// than a load expects. If it vanishes at most clockSlack before its expiry time, the load counts it as expired.
 	clockSlack = time.Minute
 )
 
 var errDisturbed = errors.New("another client wrote the key while it was loaded")
 
-// CollectionLoad writes one collection, piece by piece, and holds no piece after its write.
+// CollectionLoad writes one collection in pieces, which are chunks of its elements. It does not keep written pieces
+// in memory.
 //
 // Each piece is written on condition that the key still has the version from the previous piece. A piece can
 // therefore be sent again after an unknown outcome, and an attempt that arrives late has no effect. The expiry is
-// sent with the first piece, so that an abandoned load expires too.
+// sent with the first piece, so that the key expires even if the load is abandoned.
 type CollectionLoad struct {
 	To     Collections
 	Key    []byte
 	Expiry time.Time
-	// KeepExisting makes the load leave an existing key unchanged, unless the key holds a half-loaded collection.
+	// KeepExisting makes the load leave an existing key unchanged. A collection that an earlier load has written only
+	// in part is still replaced.
 	KeepExisting bool
 	Options      Options
-	// Done is the Progress in which the load counts its retries.
+	// Done holds the progress counters, to which this load adds its retries.
 	Done *Progress
 
 	Outcome Outcome
-	// Touched is set once a piece may have been stored.
+	// Touched is set once the load may have written anything to the key.
 	Touched bool
 
-	version uint64 // the key's version after the last piece
+	version uint64 // the key's version after this load's latest write
 }
 
-// Add writes the next piece.
+// Add writes the next chunk of the collection's elements.
 func (l *CollectionLoad) Add(ctx context.Context, p client.Piece) (err error) {
 	switch {
 	case l.Outcome != Unfinished:
@@ -99,7 +103,8 @@ func (l *CollectionLoad) expiry() []client.WriteOption {
 	return []client.WriteOption{client.ExpireAt(l.Expiry)}
 }
 
-// begin writes the collection's first piece, unless the key exists and the field KeepExisting protects it.
+// begin writes the first chunk of the collection's elements. If l.KeepExisting is set, it leaves an existing key
+// unchanged, unless that key holds the remains of an interrupted load.
 func (l *CollectionLoad) begin(ctx context.Context, p client.Piece) error {
 	if p.Last && !l.KeepExisting {
 		_, _, err := l.send(ctx, p, l.expiry()...)
@@ -119,7 +124,8 @@ func (l *CollectionLoad) begin(ctx context.Context, p client.Piece) error {
 			condition = client.IfAbsent()
 		case !l.KeepExisting || held.HalfLoaded():
 			condition = client.IfVersion(held.Version)
-		// An earlier attempt with an unknown outcome has written the collection.
+		// If an earlier attempt had an unknown outcome, and the key now holds exactly this collection, assume that
+		// the attempt has succeeded.
 		case l.Touched && p.Last && held.equals(p, l.Expiry):
 			return nil
 		default:
@@ -130,10 +136,12 @@ func (l *CollectionLoad) begin(ctx context.Context, p client.Piece) error {
 	return errDisturbed
 }
 
-// proceed writes a piece other than the collection's first.
+// proceed writes the second or a later chunk of the collection's elements.
 func (l *CollectionLoad) proceed(ctx context.Context, p client.Piece) error {
 	inDoubt := false
-	if l.version != 0 { // Version 0 means that the key had already expired when its first piece was written.
+	// Skip the write if the version is 0, which means that the key had already expired when the first chunk was
+	// written.
+	if l.version != 0 {
 		applied, unknown, err := l.send(ctx, p, client.IfVersion(l.version))
 		if applied || err != nil {
 			return err
@@ -148,15 +156,16 @@ func (l *CollectionLoad) proceed(ctx context.Context, p client.Piece) error {
 		l.Outcome = Expired
 		return nil
 	case inDoubt && held.Type == p.Type && held.HalfLoaded() != p.Last:
-		// Assume that an earlier attempt with an unknown outcome has stored the piece. If it has not, the next piece
-		// has the wrong offset, and the store refuses it.
+		// An earlier attempt to write this chunk had an unknown outcome. Assume that it succeeded. If it did not, the
+		// store will refuse the next chunk for its wrong offset. The last chunk has no such check.
 		l.version = held.Version
 		return nil
 	}
 	return errDisturbed
 }
 
-// send writes a piece, with retries. Its second result is true if a failed attempt may have stored the piece.
+// send writes one chunk of the collection's elements, with retries. "unknown" is true if a failed attempt may have
+// stored the chunk.
 func (l *CollectionLoad) send(ctx context.Context, p client.Piece, options ...client.WriteOption) (applied, unknown bool, err error) {
 	w, err := Retry(ctx, l.Options, l.Done, func() (client.Write, error) {
 		w, err := l.To.Load(ctx, l.Key, p, options...)
@@ -174,17 +183,21 @@ func (l *CollectionLoad) inspect(ctx context.Context) (Held, error) {
 	return Retry(ctx, l.Options, l.Done, func() (Held, error) { return Inspect(ctx, l.To, l.Key) })
 }
 
-// Held describes a key of the cluster, as Inspect has found it.
+// Held describes what the cluster holds under one key. Inspect returns it.
 type Held struct {
 	Found bool
 	client.Record
-	// first is the collection's first piece. It is nil if the collection is only half loaded.
+	// first is the first chunk of the collection's elements. It is nil if the key holds no collection, or if a load
+	// of the collection has begun but not finished.
 	first *client.Piece
 }
 
-// Inspect describes a key without reading a string's value. It reads the key's version first, and then checks whether
-// the key holds a half-loaded collection. If the collection's load completes in between, the returned version is
-// stale, so a write that is conditional on that version fails.
+// Inspect returns a key's type and version, and whether the key holds a partly loaded collection. It does not read a
+// string's value.
+//
+// Callers overwrite a partly loaded collection, on condition that it still has the returned version. Another load may
+// complete the collection at any moment. So Inspect reads the version first. A later completion then changes the
+// version, and the caller's write fails.
 func Inspect(ctx context.Context, in Collections, key []byte) (Held, error) {
 	answer := in.BatchGet(ctx, [][]byte{key}, client.OmitValue())[0]
 	held := Held{Found: answer.Found, Record: answer.Record}
@@ -192,7 +205,8 @@ func Inspect(ctx context.Context, in Collections, key []byte) (Held, error) {
 		return held, answer.Err
 	}
 	for p, err := range in.Dump(ctx, key, client.Source{}) {
-		if errors.Is(err, client.ErrWrongType) { // a string has replaced the collection meanwhile
+		// A wrong type means that a string has replaced the collection since the read above.
+		if errors.Is(err, client.ErrWrongType) {
 			held.Type = client.TypeString
 			return held, nil
 		}
@@ -202,7 +216,7 @@ func Inspect(ctx context.Context, in Collections, key []byte) (Held, error) {
 	return held, nil
 }
 
-// HalfLoaded reports whether the key is a collection that waits for more pieces.
+// HalfLoaded reports whether the key holds a collection whose load has begun but not finished.
 func (h Held) HalfLoaded() bool { return h.Type != client.TypeString && h.first == nil }
 
 func (h Held) equals(whole client.Piece, expiry time.Time) bool {
@@ -215,21 +229,22 @@ func (h Held) equals(whole client.Piece, expiry time.Time) bool {
 	return has == want
 }
 
-// Probes are some keys of the collections that are to be written. Reading these keys shows whether the cluster
-// supports collections. Shards adopt a feature level one by one, so the list holds enough keys to reach every shard
-// of most clusters.
+// Probes is a sample of keys for testing whether the cluster supports collections. A shard without that support
+// refuses a Dump of any key. After an upgrade, the shards gain the support one by one, so one key would not be
+// enough. The sample is large enough to reach every shard of most clusters.
 type Probes [][]byte
 
 const maxProbes = 64
 
-// Note adds a key, unless the list already has maxProbes keys.
+// Note adds a key to the sample p, unless p already has maxProbes keys.
 func (p *Probes) Note(key []byte) {
 	if len(*p) < maxProbes {
 		*p = append(*p, key)
 	}
 }
 
-// Check fails if the cluster cannot hold collections. It only reads.
+// Check fails if the cluster does not support collections yet. It finds out by trying to read each sample key as a
+// collection, and writes nothing.
 func (p Probes) Check(ctx context.Context, to Collections, o Options, done *Progress) error {
 	for _, key := range p {
 		_, err := Retry(ctx, o, done, func() (client.Piece, error) {

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// AppendPiece encodes a piece, without its version and expiry.
+// AppendPiece encodes a chunk of a collection's elements, and appends it to b. The key's version and expiry are left
+// out.
 func AppendPiece(b []byte, p client.Piece) []byte {
 	whole := collection.Piece{Type: collection.Type(p.Type), Offset: p.Offset, Last: p.Last, Elements: make([]collection.Element, len(p.Elements))}
 	for i, e := range p.Elements {
@@ -20,7 +21,7 @@ func AppendPiece(b []byte, p client.Piece) []byte {
 	return collection.AppendPiece(b, &whole)
 }
 
-// ParsePiece decodes a piece of a collection. The elements of the result share memory with the argument.
+// ParsePiece decodes a chunk of a collection's elements. The returned elements share memory with b.
 func ParsePiece(b []byte) (client.Piece, error) {
 	p, err := collection.ParsePiece(b)
 	return PieceOf(p), err
@@ -39,18 +40,18 @@ func PieceOf(p collection.Piece) client.Piece {
 type Spool struct {
 	*bufio.Writer
 	file *os.File
-	// End is the offset in the file at which AddPiece writes the next piece.
+	// End is the offset in the file at which the next call of AddPiece writes.
 	End int64
 }
 
-// NewSpool creates the file in $TMPDIR.
+// NewSpool creates an empty temporary file in $TMPDIR, with a buffered writer.
 func NewSpool() (*Spool, error) {
 	file, err := os.CreateTemp("", "miructl-*")
 	if err != nil {
 		return nil, err
 	}
-	// Unlink the file at once, so that a killed process leaves no copy of the data. Windows refuses that, and
-	// Close removes the file there.
+	// Unlink the file at once, so that a killed process leaves no copy of the data. On Windows this fails for an open
+	// file, and Spool.Close removes the file instead.
 	_ = os.Remove(file.Name())
 	return &Spool{Writer: bufio.NewWriter(file), file: file}, nil
 }
@@ -66,7 +67,7 @@ func (s *Spool) ReadAt(b []byte, at int64) (int, error) { return s.file.ReadAt(b
 
 const lengthBytes = 4
 
-// AddPiece appends a piece with a length prefix.
+// AddPiece appends a chunk of a collection's elements to the file, with a length prefix.
 func (s *Spool) AddPiece(p client.Piece) error {
 	framed := AppendPiece(make([]byte, lengthBytes), p)
 	binary.BigEndian.PutUint32(framed, uint32(len(framed)-lengthBytes))
@@ -75,8 +76,8 @@ func (s *Spool) AddPiece(p client.Piece) error {
 	return err
 }
 
-// Pieces yields the pieces of the collection that begins at the given offset in the file. It stops after the
-// collection's last piece, or after an error.
+// Pieces reads back the collection that begins at the given offset in the file, in the chunks that AddPiece wrote. It
+// stops after the collection's last chunk, or after an error.
 func (s *Spool) Pieces(at int64) iter.Seq2[client.Piece, error] {
 	return func(yield func(client.Piece, error) bool) {
 		from := io.NewSectionReader(s.file, at, s.End-at)

@@ -33,14 +33,14 @@ type Records interface {
 	Bytes() int64
 }
 
-// Options limit the concurrency and the retries of a run.
+// Options limit the concurrency and the retries of a bulk operation, such as Load or Verify.
 type Options struct {
 	// Inflight is how many calls are under way at a time. Default 256.
 	Inflight int
 	// Timeout bounds one attempt. Default 10 s.
 	Timeout time.Duration
-	// Patience bounds the total time of all attempts for one record. Default 1 min. If the cluster has no majority
-	// for longer than that, the run ends with an error.
+	// Patience bounds the total time of all attempts for one record. The default is one minute. If a shard has no
+	// quorum for longer than that, the whole load or verification fails.
 	Patience time.Duration
 	// Unit is the word that error messages use for a position in the file. Default "line".
 	Unit string
@@ -62,19 +62,20 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Progress counts the work of a run. Other goroutines may read it meanwhile.
+// Progress counts the work of a bulk operation, such as Load or Verify. Other goroutines may read it while the
+// operation runs.
 type Progress struct {
-	Records atomic.Int64 // records that are done
+	Records atomic.Int64 // records that were processed, for example written or compared
 	Bytes   atomic.Int64 // bytes that were read from the file
 	Retries atomic.Int64 // repeated attempts, not counting the first attempt of each call
 	Expired atomic.Int64 // records that were skipped because they had expired
-	// Restarts is how often the whole run has started over.
+	// Restarts is how many times the creation of a backup has started over from the beginning.
 	Restarts atomic.Int64
 }
 
 const (
-	// laneDepth is how many records may wait in each lane, which is the queue of one writing goroutine. The buffer
-	// keeps a slow call from blocking the reader of the file at once.
+	// laneDepth is how many records may wait in each lane, which is the queue of one writing goroutine. Without this
+	// buffer, a single slow write would stall the goroutine that reads the file.
 	laneDepth = 16
 	// waitingBytes bounds the total size of the records that Load has read but not yet written.
 	waitingBytes = 64 << 20
@@ -88,8 +89,8 @@ type Stopped struct {
 	// Line is the line at which to resume. All records before that line are written, and some later records may be
 	// written too.
 	Line int
-	// Unknown is the number of records whose write has an unknown outcome. Progress.Records counts only the records
-	// that were certainly written.
+	// Unknown is the number of records that may or may not have been written. They are not included in
+	// Progress.Records.
 	Unknown int
 	// Err is the reason why the record at Stopped.Line was not written.
 	Err error
@@ -173,8 +174,8 @@ func (r numbered) expiry() []client.WriteOption {
 	return nil
 }
 
-// dispatch hands the records to the lanes, which are the queues of the writing goroutines. All records of one key go
-// to the same lane. The goroutines keep receiving after a failure, so a send never blocks for ever.
+// dispatch reads the records, and sends each to the channel (lane) of one writer goroutine. All records of one key go
+// to the same goroutine. The goroutines keep receiving after a failure, so a send never blocks for ever.
 func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered) {
 	seed := maphash.MakeSeed()
 	for !l.stoppedBefore(from.Line() + 1) {
@@ -195,10 +196,11 @@ func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered
 	}
 }
 
-// put writes one record, with retries. It starts no attempt after ctx has ended. The attempts themselves run under
-// the second context, which ends gracePeriod later.
+// put writes one record, with retries. It starts no attempt after ctx has ended. The attempts use the context
+// "calls", which ends gracePeriod after ctx, so that a write in flight can finish.
 func (l *load) put(ctx, calls context.Context, r numbered) {
-	if r.Expiry.Passed(time.Now()) { // Writing an expired record would delete a newer value that the cluster may hold.
+	// Skip an expired record. Writing it would delete any newer value that the cluster holds under its key.
+	if r.Expiry.Passed(time.Now()) {
 		l.done.Expired.Add(1)
 		return
 	}
@@ -213,7 +215,8 @@ func (l *load) put(ctx, calls context.Context, r numbered) {
 		call, cancel := context.WithTimeout(calls, l.options.Timeout)
 		defer cancel()
 		w, err := l.to.Put(call, r.Key, r.Value, r.expiry()...)
-		// Even if this attempt was refused, an earlier attempt may have written the record.
+		// Once an attempt has had an unknown outcome, the record may have been written. So the flag stays set, even
+		// if later attempts are refused.
 		unknown = unknown || !errors.Is(err, client.ErrRefused)
 		if err != nil && !Retryable(err) {
 			return w, backoff.Permanent(err)
@@ -251,8 +254,8 @@ func retries(o Options) []backoff.RetryOption {
 	return []backoff.RetryOption{backoff.WithBackOff(pauses), backoff.WithMaxElapsedTime(o.Patience)}
 }
 
-// Retryable reports whether another attempt may succeed, according to kvpb's table of error reasons. Even a fault of
-// a store is retryable, because that store stops and another store becomes leader.
+// Retryable reports whether a failed request may succeed if it is sent again. Even an internal fault of a store is
+// retryable, because that store stops and another store becomes leader.
 func Retryable(err error) bool {
 	var e *client.Error
 	return errors.As(err, &e) && kvpb.RowOf(e.Reason).Retry != kvpb.NoRetry

@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// ExplainStop says what a run that ended early has done, and how to resume a load.
+// ExplainStop adds the number of processed records to the error of a Load or Verify that ended early. For a load, it
+// also adds the flags with which the user can resume.
 func ExplainStop(records int64, format kvtext.Format, err error) error {
 	err = fmt.Errorf("stopped after %s: %w", plural.Of(records, "record"), err)
 	var stopped *Stopped
@@ -18,15 +19,17 @@ func ExplainStop(records int64, format kvtext.Format, err error) error {
 		return err
 	}
 	flags := fmt.Sprint("--from-line ", stopped.Line)
-	if format == kvtext.CSV { // A resumed load starts at a later row, from which it may not detect that the file is CSV.
+	// Add the format to the suggested flags. A resumed load starts in the middle of the file, where it might not
+	// detect CSV.
+	if format == kvtext.CSV {
 		flags += " --format csv"
 	}
 	err = fmt.Errorf("%w\nAll records before line %d are written: resume with %s.", err, stopped.Line, flags)
 	return exit.WithUnknown(err, int64(stopped.Unknown))
 }
 
-// ResumeText tells the user with which flags to resume after some keys were written. If the cause is a refusal that a
-// retry would get again, the text says to remove the cause first.
+// ResumeText returns the advice "Resume with FLAGS." for a command that has stopped after writing some keys. If the
+// cause is a permanent refusal, the advice is to remove the cause first.
 func ResumeText(cause error, flags string) string {
 	if errors.Is(cause, client.ErrRefused) && !Retryable(cause) {
 		return fmt.Sprintf("Remove the cause, and then resume with %s.", flags)

@@ -32,11 +32,12 @@ type Difference struct {
 	HasExpiry  time.Time
 }
 
-// MaxDifferences bounds the differences that Verify keeps in memory. A file with more differences is assumed not to
-// be the file that was loaded.
+// MaxDifferences bounds the differences that Verify keeps in memory. If there are more, Verify gives up, because the
+// user has probably named the wrong file or cluster.
 const MaxDifferences = 100_000
 
-// ErrTooManyDifferences ends a comparison early.
+// ErrTooManyDifferences says that the comparison of a file with the cluster was given up, because more than
+// MaxDifferences keys differ.
 var ErrTooManyDifferences = fmt.Errorf("more than %d keys differ: is it the right file, and the right cluster?", MaxDifferences)
 
 // Limits of a batch of reads.
@@ -45,8 +46,8 @@ const (
 	batchBytes   = 1 << 20
 )
 
-// Verify reads the key of every record and returns the differences in file order. If a key is
-// repeated, its last line counts. Records that have expired are skipped, as in Load.
+// Verify compares each record of the file with what the cluster holds under its key, and returns the differences in
+// file order. If a key is repeated, its last line counts. Records that have expired are skipped, as in Load.
 func Verify(ctx context.Context, from Reader, file Records, o Options, done *Progress) ([]Difference, error) {
 	o = o.withDefaults()
 	group, ctx := errgroup.WithContext(ctx)
@@ -85,7 +86,7 @@ type batch struct {
 	isRead  chan struct{}
 }
 
-// cut divides the file's records into batches, and passes each batch to the function emit.
+// cut divides the file's records into batches, and passes each batch to the callback.
 func cut(ctx context.Context, file Records, emit func(*batch) error) error {
 	b := &batch{isRead: make(chan struct{})}
 	for ctx.Err() == nil {
@@ -163,10 +164,13 @@ func (b *batch) readOnce(ctx context.Context, from Reader, o Options, open []int
 	return still, err
 }
 
-// differences holds the mismatches by key. A later line overrides an earlier one.
+// differences collects the keys for which the cluster differs from the file. If a key appears on several lines of the
+// file, only the last line counts.
 type differences struct {
 	byKey map[string]int
-	all   []Difference // all lists the differences. An entry's field Line is zero if a later line has overridden the entry.
+	// all lists the differences. An entry with Line == 0 no longer counts, because a later line of the file has the
+	// same key.
+	all   []Difference
 	count int
 }
 

@@ -13,20 +13,21 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// defaultZone matches the zone names that a plan generates if the administrator has named no zones.
+// defaultZone matches z1, z2 and so on. miructl generates these zone names if the administrator gives none.
 var defaultZone = regexp.MustCompile(`^z[0-9]+$`)
 
-// Found is a machine of a running cluster. The field Description is zero if the machine is down.
+// Found is a machine that `cluster adopt` has found in a running cluster. The field Description is zero if the
+// machine is down.
 type Found struct {
 	Host, Zone  string
 	Description Description
 }
 
-// Adopt rebuilds the administrator's directory from the machines of a running cluster. It creates a new backup key,
-// and begins a rotation to a new CA.
+// Adopt rebuilds the directory that `cluster init` writes, using the machines of a running cluster. It creates a new
+// encryption key for the backup, and begins a rotation to a new CA.
 //
-// The new plan extends the revision history that the machines have, so the bundles of the former directory count as
-// outdated. A machine refuses them once it has installed a bundle of the new plan.
+// It also writes a new bundle (setup file) for each machine. After installing its new bundle, a machine refuses the
+// former directory's bundles as outdated.
 func (d Dir) Adopt(machines []Found, password string, from authority.Dir) (Result, error) {
 	s, err := adoptedState(machines)
 	if err != nil {
@@ -78,7 +79,8 @@ func adoptedState(machines []Found) (State, error) {
 			members = union(members, d.Setup.Members)
 		}
 	}
-	// If a machine is down, the name of its placement driver comes from the member lists of the other machines.
+	// A machine that is down cannot tell the name of its placement driver. Take that name from the other machines'
+	// lists of drivers.
 	for _, member := range members {
 		i := slices.IndexFunc(p.Machines, atHost(hostOf(member)))
 		taken := slices.ContainsFunc(p.Machines, func(m Machine) bool { return m.Driver == nameOf(member) })
@@ -92,7 +94,8 @@ func adoptedState(machines []Found) (State, error) {
 	return s, p.validate()
 }
 
-// adopt merges the description of one machine into the plan that is being rebuilt.
+// `cluster adopt` rebuilds cluster.json from the running machines. This method handles one machine, which d
+// describes. It copies the machine's own settings into m, and the cluster-wide settings into s.
 func (s *State) adopt(m *Machine, d Description) error {
 	p, setup := &s.Plan, d.Setup
 	chain := tlsconfig.Certificates([]byte(setup.Certificate))

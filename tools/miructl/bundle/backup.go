@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// Backup describes the continuous backup.
+// Backup says where the cluster's continuous backup is stored, and for which key it is encrypted.
 type Backup struct {
 	// Location is an absolute directory or s3://BUCKET/PREFIX.
 	Location string `json:"location"`
@@ -26,15 +26,17 @@ type S3 struct {
 	Region   string `json:"region,omitempty"`
 	// CA holds, in PEM, the CA certificates that are trusted instead of the system's.
 	CA string `json:"ca,omitempty"`
-	// If the access keys are empty, the machines authenticate with their instance roles.
+	// These are the credentials for S3. If they are empty, each machine authenticates with its own IAM role.
 	AccessKeyID     string `json:"access_key_id,omitempty"`
 	SecretAccessKey string `json:"secret_access_key,omitempty"`
 }
 
 var (
-	// systemdSyntax matches what systemd would split or expand in a command line or a unit.
+	// systemdSyntax matches the characters that have a special meaning in a systemd unit file, such as spaces,
+	// quotes, $ and %.
 	systemdSyntax = regexp.MustCompile("[\\s\\pC\"'`\\\\$%]")
-	// unquotable matches what a value in single quotes cannot hold.
+	// unquotable matches the characters that a single-quoted value in backup.env cannot hold: unprintable characters,
+	// and the quote itself.
 	unquotable = regexp.MustCompile(`[\pC']`)
 	// unsuitableDirs lists the directories that cannot hold a backup. The systemd unit hides some of them from the
 	// backup service. The others would not survive the loss of the machine's data.
@@ -62,14 +64,15 @@ func (b *Backup) validate() error {
 	return nil
 }
 
-// The roles of machines in the backup.
+// These are the values of Machine.Backup. The main machine runs the continuous backup. The spare machine can take
+// over if the main machine fails.
 const (
 	backupMain  = "main"
 	backupSpare = "spare"
 )
 
-// placeBackup assigns a machine to the main and to the spare backup process, unless the plan has already assigned
-// one. The candidates are the machines with a placement driver, in the order of the drivers' names.
+// placeBackup chooses one machine for the main backup process, and another for the spare process. It keeps any
+// earlier choice. The candidates are the machines with a placement driver, in the order of the drivers' names.
 func (p *Plan) placeBackup() {
 	for _, role := range []string{backupMain, backupSpare} {
 		free := slices.DeleteFunc(p.drivers(), func(m Machine) bool { return m.Backup != "" })
@@ -81,8 +84,9 @@ func (p *Plan) placeBackup() {
 	}
 }
 
-// RunsOn reports whether a machine runs a backup process. The spare runs only for a backup to S3, because a path
-// may lead to a different directory on each machine.
+// RunsOn reports whether m runs a backup process. A backup to S3 runs on a main machine and on a spare machine. A
+// backup to a directory runs only on the main machine. On another machine, the same path might lead to a different
+// directory.
 func (b *Backup) RunsOn(m Machine) bool {
 	return b != nil && (m.Backup == backupMain || m.Backup == backupSpare && b.S3 != nil)
 }

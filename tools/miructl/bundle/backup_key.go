@@ -14,22 +14,23 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// Backup returns the settings of the continuous backup, or nil if the directory's plan has no backup. The error is
-// fs.ErrNotExist if there is no plan.
+// Backup returns the settings of the continuous backup from cluster.json, or nil if no backup is configured. The
+// error is fs.ErrNotExist if that file is missing.
 func (d Dir) Backup() (*Backup, error) {
 	s, err := d.load()
 	return s.Backup, err
 }
 
-// InstalledRecipient returns the backup's public key from this machine's last bundle, even if backup.env was edited
-// since. It returns "" if the key is unknown. Only root can read the file that records the key.
+// InstalledRecipient returns the recipient (the backup's public encryption key) that `cluster install` last set up on
+// this machine. It ignores later manual changes of the backup's settings. It returns "" if the key is unknown, or if
+// the caller is not root.
 func InstalledRecipient() string {
 	r, _ := new(Target).readRecord(recordFile)
 	return r.Recipient
 }
 
-// RotateBackupKey generates a new backup key, and writes bundles that make the machines encrypt the backup with that
-// key.
+// RotateBackupKey generates a new encryption key for the backup, and rewrites the machines' bundles (setup files). A
+// machine uses the new key once it has installed its bundle.
 func (d Dir) RotateBackupKey() (Result, error) {
 	return d.update(func(s *State) (err error) {
 		if s.Backup == nil {
@@ -40,8 +41,9 @@ func (d Dir) RotateBackupKey() (Result, error) {
 	})
 }
 
-// recipient returns the backup's public key. It takes the key from the former plan, or else from the key file, or
-// else creates a new key. Once the plan has the public key, the administrator may keep the secret key file elsewhere.
+// recipient returns the public key for which the backup is encrypted. It takes the key from the previous backup
+// settings, or else from the secret key file, or else creates a key pair. An existing backup thus keeps its key even
+// if the administrator has moved the secret key file elsewhere.
 func (d Dir) recipient(former *Backup) (string, error) {
 	if former != nil {
 		return former.Recipient, nil
@@ -52,8 +54,8 @@ func (d Dir) recipient(former *Backup) (string, error) {
 	return d.addBackupKey()
 }
 
-// addBackupKey generates a key and puts it at the top of the key file. The former keys stay, so that this one file
-// also decrypts all older backups.
+// addBackupKey generates a key pair for encrypting the backup, and returns the public key. It puts the secret key at
+// the top of the file backup.key. The former keys stay, so that this one file also decrypts all older backups.
 func (d Dir) addBackupKey() (recipient string, err error) {
 	former, _, err := d.readBackupKeys()
 	if err != nil {
@@ -67,8 +69,8 @@ func (d Dir) addBackupKey() (recipient string, err error) {
 	return key.Recipient().String(), durable.WriteFile(d.BackupKey(), text, 0o600)
 }
 
-// checkBackupKey fails if the directory has a key file that cannot decrypt the plan's backup. Without this check, an
-// administrator would rely on a file that is useless for a restore.
+// checkBackupKey fails if the directory has a file of secret keys, but none of them can decrypt the given backup.
+// Without this check, an administrator would rely on a file that is useless for a restore.
 func (d Dir) checkBackupKey(b *Backup) error {
 	if b == nil {
 		return nil

@@ -12,12 +12,14 @@ import (
 )
 
 const (
-	// format is the version of bundles and of cluster.json.
+	// format is the current version of the file format, both for cluster.json and for the machines' bundles (setup
+	// files).
 	format = 2
-	// firstFormat is the format of release 0.5. A bundle is written in this format if that release can install the
-	// bundle correctly.
+	// firstFormat is the file format of release 0.5. A machine's bundle (setup file) is still written in this format
+	// if it needs no newer feature. Release 0.5 can then install it.
 	firstFormat = 1
-	// maxBundleBytes bounds a bundle after decompression. The CAs of an S3 server may take 300 KiB.
+	// maxBundleBytes bounds the size of a machine's bundle (setup file) after decompression. The limit is generous,
+	// because the CA certificates for S3 can take 300 KiB.
 	maxBundleBytes = 4 << 20
 )
 
@@ -28,10 +30,10 @@ type Bundle struct {
 	Host      string    `json:"host"`
 	Plan      Plan      `json:"plan"`
 	Revisions Revisions `json:"revisions,omitempty"`
-	// Retired says that the machine was removed from the cluster's plan. Such a bundle stops the machine's services,
-	// and has no secrets.
+	// Retired is true if the machine is being removed from the cluster. The Bundle then has no secrets, and
+	// installing it stops the machine's services.
 	Retired bool `json:"retired,omitempty"`
-	// Stage is set during a rotation of the CA.
+	// Stage is the current step of a CA rotation. It is empty if no rotation is under way.
 	Stage Stage `json:"stage,omitempty"`
 
 	CA            string  `json:"ca"`
@@ -52,7 +54,8 @@ type KeyPair struct {
 	Key  string `json:"key"`
 }
 
-// Read reads and checks a bundle.
+// Read decompresses and parses a bundle file. It fails if the file is corrupt or invalid, or has the format of a
+// newer release.
 func Read(r io.Reader) (*Bundle, error) {
 	unzipped, err := gzip.NewReader(r)
 	if errors.Is(err, gzip.ErrHeader) {

@@ -10,29 +10,30 @@ import (
 // DepartureKind says whether a machine is moved, replaced or retired.
 type DepartureKind string
 
-// The kinds of departures.
+// These are the ways in which a machine can give up its address.
 const (
 	// Move gives a machine a new address. The machine keeps its disks.
 	Move DepartureKind = "move"
-	// Replace gives the roles of a lost machine to an empty one.
+	// Replace substitutes a new, empty machine for a lost one.
 	Replace DepartureKind = "replace"
 	// Retire removes a machine, and gives its roles to other machines of the cluster.
 	Retire DepartureKind = "retire"
 )
 
-// Departure is a change of the plan in which a machine gives up its address (its host): the machine is moved to
-// another address, replaced, or removed.
+// Departure describes a machine that gives up its address, which is in the field Host. The machine is moved to
+// another address, replaced, or removed from the cluster.
 type Departure struct {
 	Kind DepartureKind `json:"kind"`
 	Host string        `json:"host"`
-	// To is the new host. It is empty if the kind is Retire, and may equal the field Host if the kind is Replace.
+	// To is the new address after a move or a replacement. A replacement may reuse the old address. The field is
+	// empty if the machine is removed.
 	To string `json:"to,omitempty"`
 	// Zone is the zone of the replacement machine, if that differs from the zone of the lost machine.
 	Zone string `json:"zone,omitempty"`
 }
 
-// ParseDeparture parses the command-line arguments of a departure: the old host and, optionally, the new host as HOST
-// or HOST=ZONE.
+// ParseDeparture parses the arguments of a command that moves, replaces or retires a machine: the old host and,
+// optionally, the new host as HOST or HOST=ZONE.
 func ParseDeparture(kind DepartureKind, args ...string) (d Departure, err error) {
 	d.Kind = kind
 	if d.Host, err = ParseHost(args[0]); err != nil {
@@ -57,13 +58,13 @@ func ParseDeparture(kind DepartureKind, args ...string) (d Departure, err error)
 	return d, nil
 }
 
-// String returns the command that makes the change.
+// String returns the miructl command line that requests this move, replacement or removal.
 func (d Departure) String() string {
 	return strings.TrimRight(fmt.Sprintf("miructl cluster %s-machine %s %s=%s", d.Kind, d.Host, d.To, d.Zone), " =")
 }
 
-// Depart moves, replaces or removes a machine in the plan, and writes all bundles. The departure counts as unfinished
-// until FinishDeparture is called.
+// Depart records a departure (the move, replacement or removal of a machine) in cluster.json, and rewrites all
+// bundles. The departure counts as unfinished until FinishDeparture is called.
 func (d Dir) Depart(departure Departure) (Result, error) {
 	return d.update(func(s *State) (err error) {
 		*s, err = s.After(departure)
@@ -71,7 +72,8 @@ func (d Dir) Depart(departure Departure) (Result, error) {
 	})
 }
 
-// FinishDeparture records that a departure is complete in the running cluster too, and not only in the plan.
+// FinishDeparture records in cluster.json that the running cluster has completed a departure (the move, replacement
+// or removal of a machine).
 func (d Dir) FinishDeparture(departure Departure) (Result, error) {
 	return d.update(func(s *State) error {
 		s.Unfinished = without(s.Unfinished, []Departure{departure})
@@ -79,13 +81,14 @@ func (d Dir) FinishDeparture(departure Departure) (Result, error) {
 	})
 }
 
-// Has reports whether a departure was already applied to the plan.
+// Has reports whether s already includes the given departure (the move, replacement or removal of a machine).
 func (s State) Has(d Departure) bool {
 	_, stays := s.Plan.Machine(d.Host)
 	return slices.Contains(s.Unfinished, d) || !stays && slices.Contains(s.Plan.Departures, d)
 }
 
-// Hosts lists the hosts that get a bundle: the machines of the plan, and the machines whose removal is unfinished.
+// Hosts lists the addresses of all machines that need a bundle (setup file). That includes the machines that are
+// still being removed. Installing a bundle on those stops their services.
 func (s State) Hosts() []string {
 	hosts := each(s.Plan.Machines, func(m Machine) string { return m.Host })
 	for _, d := range s.Unfinished {
@@ -96,7 +99,7 @@ func (s State) Hosts() []string {
 	return hosts
 }
 
-// After returns the state that follows a departure.
+// After returns a copy of s with the departure d applied, so that d's machine is moved, replaced or removed.
 func (s State) After(d Departure) (State, error) {
 	if s.Has(d) {
 		return s, nil
@@ -131,8 +134,8 @@ func (s State) After(d Departure) (State, error) {
 	return s, nil
 }
 
-// checkVacated refuses to reuse a host while the store of the host's former machine is still in the cluster. That
-// store is identified only by its address, so it could be confused with the store of the new machine.
+// checkVacated refuses to reuse an address while the machine that had it is still being removed from the cluster. The
+// removal finds the old store by its address, and could otherwise pick the new machine's store by mistake.
 func (s State) checkVacated(host string) error {
 	for _, d := range s.Unfinished {
 		if d.Host == host && d.Kind != Move && d.To != d.Host {
@@ -142,8 +145,8 @@ func (s State) checkVacated(host string) error {
 	return nil
 }
 
-// retire removes the machine at an index from the plan. Its placement driver moves to a machine in the zone with the
-// fewest drivers. The driver keeps its name, so that the new process replaces the old member of that name.
+// retire removes p.Machines[at]. If that machine has a placement driver, a machine in the zone with the fewest
+// drivers gets a new one. The new driver has the same name, so that it replaces the old driver in the drivers' group.
 func (p *Plan) retire(at int) error {
 	leaving, survived := p.Machines[at], p.SurvivesZone()
 	p.Machines = slices.Delete(p.Machines, at, at+1)
@@ -161,8 +164,9 @@ func (p *Plan) retire(at int) error {
 	return nil
 }
 
-// leadsTo reports whether the plan's departures may have brought the disks of the first host to the second host.
-// Replacements count as well as moves, because the data disk of a lost machine may be found again.
+// leadsTo reports whether the disks that were once at the address "from" may now be at the address "to". It follows
+// the recorded moves and replacements of machines. Replacements count because a lost machine's data disk may be found
+// again and put into the new machine.
 func (p *Plan) leadsTo(from, to string) bool {
 	hosts := []string{from}
 	for _, d := range p.Departures {

@@ -16,21 +16,23 @@ import (
 
 // Description is a machine's report on what is installed there.
 type Description struct {
-	// Cluster, Host and Revisions come from the last bundle that the machine has installed. They are empty if it has
-	// installed none.
+	// Cluster, Host and Revisions are the values from the last `cluster install` on the machine. They are empty if
+	// that command has never run there.
 	Cluster   string    `json:"cluster"`
 	Host      string    `json:"host"`
 	Revisions Revisions `json:"revisions,omitempty"`
 	// HasHost is true if the address in the field Host still belongs to this machine.
 	HasHost bool `json:"has_host"`
-	// HasDriver says that a bundle has started a placement driver here.
+	// HasDriver is true if `cluster install` has started a placement driver on the machine.
 	HasDriver bool      `json:"has_driver"`
 	Mode      ModeState `json:"mode"`
-	// Setup contains secrets, so Describe fills it in only on request.
+	// Setup holds the machine's settings, from which `cluster adopt` rebuilds cluster.json. They include secrets, so
+	// Describe fills the field in only on request.
 	Setup *Setup `json:"setup,omitempty"`
 }
 
-// Setup is what Dir.Adopt needs from a machine's files to rebuild the plan. It has no private key.
+// Setup holds the settings in a machine's files, from which `cluster adopt` rebuilds cluster.json. It has no private
+// key.
 type Setup struct {
 	// Host is the host name or IP address that the daemons advertise.
 	Host   string `json:"host"`
@@ -45,9 +47,9 @@ type Setup struct {
 	Backup      *Backup  `json:"backup,omitempty"`
 }
 
-// Describe reports what is installed on the machine, and changes nothing. If the argument setup is true, Describe
-// also fills in Description.Setup for Dir.Adopt, and fails if the machine is configured in a way that bundles cannot
-// manage.
+// Describe reports what is installed on the machine, and changes nothing. If "setup" is true, it includes the
+// settings that `cluster adopt` needs to rebuild cluster.json. In that case, it is an error if cluster.json cannot
+// express the machine's configuration.
 func (t *Target) Describe(ctx context.Context, setup bool) (Description, error) {
 	r, err := t.readRecord(recordFile)
 	d := Description{Cluster: r.Cluster, Host: r.Host, Revisions: r.Revisions, HasHost: r.Host != "" && t.Has(ctx, r.Host) == nil}
@@ -92,9 +94,11 @@ func (t *Target) readSetup(ctx context.Context, r record) (*Setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("a plan cannot describe this machine yet. Change %s, and restart the daemons:\n%w", configFile, err)
 	}
-	// The files are parsed and encoded again, so that a private key in one of them is never passed on.
+	// Extract only the certificates from the two files. Copying the files as they are could pass on a private key
+	// that one of them contains.
 	s.Certificate, s.Access.CA = string(authority.Encode(t.certificates(nodeCertFile)...)), string(authority.Encode(t.certificates(caFile)...))
-	// An error is ignored, because the administrator can supply the password instead.
+	// If the password file cannot be read, leave the password empty. The administrator can supply it to `cluster
+	// adopt`.
 	s.Access.Password, _ = access.ReadSecretFile(t.Root + passwordFile)
 	if runs(backupUnit) {
 		s.Backup, err = t.readBackup()
@@ -106,7 +110,8 @@ func advertised(daemon yamledit.Mapping) string {
 	return cmp.Or(daemon.Text("advertise-addr"), daemon.Text("addr"))
 }
 
-// checkLayout names each setting of a daemon that differs from what bundles assume.
+// checkLayout checks that a daemon has the address and the TLS settings that `cluster install` would configure. The
+// error lists each setting that differs.
 func checkLayout(config *yamledit.File, daemon, addr string) (err error) {
 	section := config.Section(daemon)
 	if advertised(section) != addr {

@@ -25,17 +25,17 @@ const (
 // Dir is the directory from which an administrator sets up a cluster:
 //
 //	cluster.json                      the plan and the backup
-//	ca.pem, ca.key                    the authority, as package authority keeps it
+//	ca.pem, ca.key                    the CA's certificate and private key
 //	admin-password, backup.key        secrets
 //	node-HOST.*, backup-client.*      certificates and their keys
 //	HOST.bundle, profile.yaml         derived from the files above
 //
-// The secrets are written first, then cluster.json, and the bundles last. After an interruption, no file therefore
-// exists without those that it depends on.
+// The secrets are written first, then cluster.json, and the bundles (the machines' setup files) last. So even after
+// an interruption, each existing file has the files that it depends on.
 type Dir string
 
-// Options are the options of Dir.Init. If the directory already has a plan, a field that is zero leaves the plan's
-// value unchanged.
+// Options are the options of Dir.Init. If cluster.json already exists, a field that is zero leaves the saved value
+// unchanged.
 type Options struct {
 	Creation  Creation
 	CertHosts []string
@@ -50,21 +50,22 @@ type Result struct {
 	Bundles []Written
 }
 
-// Written describes one bundle.
+// Written describes a newly written bundle, the file from which one machine is set up.
 type Written struct {
 	File     string    `json:"file"`
 	Host     string    `json:"host"`
 	Zone     string    `json:"zone"`
 	Services []string  `json:"services"`
 	Expires  time.Time `json:"expires,omitzero"`
-	// Combined says that the service of the store runs the router too.
+	// Combined is true if the machine runs its router inside the store's process.
 	Combined bool `json:"combined,omitempty"`
-	// Retired says that the machine is being removed from the cluster, so the bundle stops the machine's services.
+	// Retired is true if the machine is being removed from the cluster. Installing this file then stops the machine's
+	// services.
 	Retired bool `json:"retired,omitempty"`
 }
 
-// Init plans a cluster of machines, each given as HOST or HOST=ZONE, and writes their bundles. It reuses the CA and
-// the secrets that exist in the directory, and creates any that are missing.
+// Init plans a new cluster, and writes a bundle (setup file) for each machine. Each machine is given as HOST or
+// HOST=ZONE. Init reuses the CA and the secrets in d, and creates any that are missing.
 func (d Dir) Init(machines []string, o Options) (Result, error) {
 	plan, err := newPlan(machines, o)
 	if err != nil {
@@ -104,7 +105,8 @@ func (d Dir) Init(machines []string, o Options) (Result, error) {
 	return d.write(s, d.issuer())
 }
 
-// Add adds machines with a store and a router each. The result lists only their bundles.
+// Add adds machines to cluster.json. Each will run a store and a router. The result lists the bundles (setup files)
+// of the new machines only.
 func (d Dir) Add(machines []string) (Result, error) {
 	var added []string
 	result, err := d.update(func(s *State) error {
@@ -121,7 +123,7 @@ func (d Dir) Add(machines []string) (Result, error) {
 	return result, err
 }
 
-// Renew writes all bundles again, with new certificates and keys.
+// Renew issues new certificates and keys, and rewrites each machine's bundle (setup file) to include them.
 func (d Dir) Renew(v authority.Validity) (Result, error) {
 	return d.updateWith(issuer{dir: d, validity: v, renew: true}, func(s *State) error {
 		if s.Rotation.Stage == TrustBoth {
@@ -131,13 +133,13 @@ func (d Dir) Renew(v authority.Validity) (Result, error) {
 	})
 }
 
-// Bundles brings all bundles up to date.
+// Bundles regenerates each machine's bundle (setup file) from cluster.json and the other files in d.
 func (d Dir) Bundles() (Result, error) { return d.update(func(*State) error { return nil }) }
 
 // CA returns the path of the file with the CA certificates that clients must trust.
 func (d Dir) CA() string { return authority.Dir(d).CA() }
 
-// Profile returns the path of the directory's miructl profile, which is meant for use on the administrator's machine.
+// Profile returns the path of the profile, a file of connection settings for miructl on the administrator's machine.
 func (d Dir) Profile() string { return d.path("profile.yaml") }
 
 // BackupKey returns the path of the file with the secret keys that a restore needs. The newest key is first in that
@@ -152,7 +154,8 @@ func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
 
 func (d Dir) issuer() issuer { return issuer{dir: d, validity: authority.Days(CertificateDays)} }
 
-// update changes the state, and writes the bundles.
+// update lets the callback change the content of cluster.json. It then saves that file, and rewrites each machine's
+// bundle (setup file).
 func (d Dir) update(change func(*State) error) (Result, error) {
 	return d.updateWith(d.issuer(), change)
 }
@@ -176,8 +179,9 @@ func (d Dir) updateWith(certs issuer, change func(*State) error) (Result, error)
 	return d.write(s, certs)
 }
 
-// loadOrCreate returns the directory's state. If the directory has no state yet, it creates a state for the given
-// plan. It refuses a directory that has a different plan, because the bundles of that plan may already be installed.
+// loadOrCreate reads cluster.json. If the file is missing, it returns a new State for the given plan (the list of
+// machines and their roles). It fails if the file has a different plan, because the bundles for that plan may already
+// be installed.
 func (d Dir) loadOrCreate(plan Plan) (State, error) {
 	s, err := d.load()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -203,8 +207,9 @@ func (d Dir) loadOrCreate(plan Plan) (State, error) {
 	return s, nil
 }
 
-// checkNoBundles refuses a directory that has bundles but has lost its plan. A new plan would get a new ID, so the
-// machines would treat the new bundles as belonging to another cluster.
+// checkNoBundles is called when cluster.json is missing. It fails if d still has bundles (the machines' setup files),
+// because those may already be installed. A new cluster.json would get a new random ID. To the existing machines, it
+// would look like a different cluster.
 func (d Dir) checkNoBundles() error {
 	entries, err := os.ReadDir(string(d))
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".bundle" }) {

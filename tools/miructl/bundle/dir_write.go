@@ -17,7 +17,8 @@ type Access struct {
 	Password  string   `json:"password"`
 }
 
-// Access returns the plan's endpoints, with the CA and the administrator's password from the directory.
+// Access returns what an administrator needs to connect to the cluster: its endpoints, its CA certificate and the
+// password of the user admin.
 func (d Dir) Access(p *Plan) (Access, error) {
 	ca, err := tlsconfig.ReadPEM(d.CA())
 	if err != nil {
@@ -30,8 +31,8 @@ func (d Dir) Access(p *Plan) (Access, error) {
 	return Access{Endpoints: p.endpoints(), CA: string(ca), Password: password}, nil
 }
 
-// write saves the state, and writes all bundles. It issues the certificates first, so that the plan stays
-// unchanged if that fails.
+// write saves s as cluster.json, and writes each machine's bundle (setup file). It issues the certificates first, so
+// that cluster.json stays unchanged if that fails.
 func (d Dir) write(s State, certs issuer) (Result, error) {
 	a, err := d.Access(&s.Plan)
 	if err != nil {
@@ -67,9 +68,10 @@ func (d Dir) write(s State, certs issuer) (Result, error) {
 	return result, durable.WriteFile(d.Profile(), []byte(adminProfile(&s.Plan, "ca.pem", "admin-password")), 0o600)
 }
 
-// bundles builds all bundles, in the order in which they should be installed. Machines that are being removed come
-// first, because their placement drivers must stop before the replacement drivers start. Machines with a new address
-// follow, because they are out of service until they have their bundles.
+// bundles builds each machine's bundle (setup file). It returns them in the order of installation:
+//  1. Machines that are being removed. Their placement drivers must stop before the replacement drivers start.
+//  2. Machines with a new address. They are out of service until their bundles are installed.
+//  3. All other machines.
 func (s State) bundles(a Access, certs issuer) (all []Bundle, err error) {
 	common := Bundle{Format: format, Plan: s.Plan, Revisions: s.Revisions, Stage: s.Rotation.Stage}
 	if len(s.Plan.Departures) == 0 && common.Stage == "" {
@@ -111,7 +113,8 @@ func (s State) bundles(a Access, certs issuer) (all []Bundle, err error) {
 	return append(all, others...), nil
 }
 
-// removeDeparted removes the bundles and certificates of the hosts that have left the plan.
+// The directory d has three files per machine, which are named after the machine's address. removeDeparted deletes
+// them after the machine was moved, replaced or removed. It keeps them if the address is in use again.
 func (d Dir) removeDeparted(s State) error {
 	for _, departure := range s.Plan.Departures {
 		if _, returned := s.Plan.Machine(departure.Host); returned {

@@ -1,9 +1,9 @@
-// Package bundle holds the plan of a cluster's machines, and sets a machine up from it. All that a
-// machine needs is in one file, its bundle, which package rollout or the administrator carries there.
+// Package bundle plans a cluster's machines, and sets each machine up. All that a machine needs is in one file, its
+// bundle. Package rollout or the administrator copies that file to the machine.
 //
-// A Dir holds the cluster's plan, authority and secrets, and writes the bundles. A Target is the
-// machine that installs one. Every step of both can be repeated, so the remedy for an interruption
-// is the same command again. Neither calls the cluster.
+// A Dir holds the cluster's plan, CA and secrets, and writes the bundles. A Target is a machine on which a bundle is
+// installed. Neither type calls the cluster. All steps are safe to repeat, so an interrupted command can simply be
+// run again.
 //
 // Its terms are:
 //

@@ -14,7 +14,8 @@ import (
 // versions holds the three texts for the three-way merge of a file that both an administrator and a bundle have
 // changed.
 type versions struct {
-	// base is the file's text as the previous bundle had it, or "" if that text is unknown.
+	// base is the file's text from the previous installation, without the administrator's edits. It is "" if that
+	// text is unknown.
 	base               string
 	installed, bundled string
 }
@@ -41,9 +42,9 @@ func (in *installation) withEdits(f file) (string, error) {
 	}
 	installed, err := in.read(f.path)
 	v, delivered := versions{in.record.Bases[f.path], installed, f.text}, in.record.Delivered[f.path]
-	// The base of the merge is the file's text in the previous bundle. If the machine has not recorded that text,
-	// guess it from the installed settings. The guess matches the recorded digest if the administrator has only added
-	// lines or flags.
+	// A three-way merge needs v.base, the file's text before the administrator's edits. The machine may have saved
+	// only a hash of that text. For backup.env, guess the text by dropping the extra lines and flags from the
+	// installed file. The hash then shows whether the guess is right.
 	if v.base == "" && f.path == backupEnvFile {
 		v.base = backupEnv{values: parseBackupEnv(installed).values}.String()
 	}
@@ -58,7 +59,8 @@ func (in *installation) withEdits(f file) (string, error) {
 		return installed, nil
 	case in.adopting && f.path == backupEnvFile:
 		v.base = adoptedBackupEnv(installed)
-	// The file is replaced. The installation's result tells the user where the old text was saved.
+	// Right after `cluster adopt`, the machine may have a file that miructl did not write. Replace that file. The
+	// user is told where the old text was saved.
 	case in.adopting && delivered == "":
 		return f.text, nil
 	}
@@ -85,8 +87,8 @@ func mergeAuthorities(v versions) (string, error) {
 	return strings.Join(mergeSets(base, installed, bundled), ""), nil
 }
 
-// mergeProfile updates an edited profile from the bundle. It changes only the endpoints, because nothing else in a
-// profile depends on the plan.
+// mergeProfile updates a profile (miructl's connection settings) that an administrator has edited. It changes only
+// the list of endpoints, because nothing else in a profile depends on the cluster's machines.
 func (in *installation) mergeProfile(v versions) (string, error) {
 	profile, err := yamledit.Parse(v.installed)
 	if err != nil {
@@ -96,8 +98,8 @@ func (in *installation) mergeProfile(v versions) (string, error) {
 	return profile.Encode()
 }
 
-// mergeSets is a three-way merge of sets. It applies the additions and removals that the administrator and the bundle
-// have each made to the base.
+// mergeSets is a three-way merge of sets. Starting from "base", it applies the additions and removals of both the
+// administrator ("installed") and the new bundle ("bundled").
 func mergeSets(base, installed, bundled []string) []string {
 	return union(without(bundled, without(base, installed)), without(installed, base))
 }

@@ -10,28 +10,32 @@ import (
 
 const (
 	backupVariable = "MIRUVOR_BACKUP"
-	// locationSetting is the key of the backup's location in the map backupEnv.values. The location is a positional
-	// argument, and so has no flag name that could serve as the key.
+	// backupEnv.values[locationSetting] holds the backup's location. The location is a positional argument, so it has
+	// no flag name to use in that map.
 	locationSetting  = "the location"
 	recipientSetting = "--recipient"
 )
 
-// plannedSettings are the arguments and variables of backup.env that a plan can set.
+// plannedSettings lists the arguments and environment variables that `cluster install` manages for the backup
+// service. They are stored in the file backup.env.
 var plannedSettings = []string{
 	locationSetting, "--users", recipientSetting, "--s3-endpoint", "--s3-region", "--s3-ca", "--s3-instance-role",
 	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
 }
 
-// backupEnv is the content of backup.env.
+// backupEnv is the parsed content of backup.env, the file with the backup service's arguments and environment
+// variables.
 type backupEnv struct {
-	// values holds, by name, all variables and the flags that a plan can set. A flag without a value is stored as "".
+	// values holds the settings in backup.env by name. It has all environment variables, but only the flags that
+	// `cluster install` manages. A flag without a value is stored as "".
 	values map[string][]string
-	// otherFlags and otherLines hold, verbatim, the flags and lines that a plan never sets.
+	// otherFlags and otherLines hold the rest of backup.env verbatim. `cluster install` does not manage these parts.
 	otherFlags, otherLines []string
 }
 
-// mergeBackupEnv does a three-way merge of backup.env, one setting at a time. Recipients never conflict, because a
-// backup can have several.
+// mergeBackupEnv does a three-way merge of backup.env, the settings file of the backup service. It combines the
+// administrator's edits with the version being installed, one setting at a time. Changes of the encryption keys
+// (--recipient) never conflict, because a backup can be encrypted for several keys.
 func mergeBackupEnv(v versions) (string, error) {
 	base, env, bundled := parseBackupEnv(v.base), parseBackupEnv(v.installed), parseBackupEnv(v.bundled)
 	if len(env.values[locationSetting]) != 1 {
@@ -52,9 +56,9 @@ func mergeBackupEnv(v versions) (string, error) {
 	return env.String(), nil
 }
 
-// adoptedBackupEnv returns the base for the first merge of backup.env after `cluster adopt`. That base is the
-// installed file with only its first recipient. Any further recipients thus count as the administrator's edits, and
-// are kept.
+// A three-way merge of backup.env needs the file's text before the administrator's edits. That text is unknown after
+// `cluster adopt` has taken over a running machine. adoptedBackupEnv returns a guess: the installed file with only
+// its first encryption key (--recipient). The merge then treats any further keys as edits, and keeps them.
 func adoptedBackupEnv(installed string) string {
 	env := parseBackupEnv(installed)
 	recipients := env.values[recipientSetting]

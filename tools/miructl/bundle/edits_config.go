@@ -12,9 +12,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/yamledit"
 )
 
-// updatedConfig returns the machine's own miruvor.yaml, updated with the addresses and the Mode of the plan. The file
-// is parsed only if an address or the Mode has changed, or the machine is being adopted. Running daemons discover the
-// placement drivers, so a new list of drivers needs no restart.
+// updatedConfig returns the new text for the machine's existing miruvor.yaml. Three things can change:
+//   - The machine's address.
+//   - Whether the router runs in the store's process.
+//   - The list of placement drivers. This needs no restart, because running daemons discover the drivers themselves.
+//
+// The file is parsed only if one of them changes, or in the first installation after `cluster adopt`.
 func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 	plan := &in.bundle.Plan
 	members := each(plan.drivers(), Machine.member)
@@ -36,8 +39,8 @@ func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 		if err := in.addDriver(config); err != nil {
 			return "", err
 		}
-		// The setting "join" cannot be combined with "initial-cluster". It is not needed, because "initial-cluster"
-		// also lets a driver without data join.
+		// Remove the setting "join", which cannot be combined with "initial-cluster". A new placement driver can join
+		// the cluster with "initial-cluster" alone.
 		config.Section("pd").Delete("join")
 		in.updateList(config.Section("pd"), "initial-cluster", members)
 	}
@@ -63,8 +66,8 @@ func (t *Target) readConfig() (*yamledit.File, error) {
 	return config, nil
 }
 
-// moveAddresses replaces the machine's former host with its new host in the addresses of miruvor.yaml, including
-// addresses that an administrator has added.
+// moveAddresses updates miruvor.yaml after the machine has got a new host name or IP address. It also updates the
+// address settings that an administrator has added.
 func (in *installation) moveAddresses(config *yamledit.File) {
 	former := []string{in.record.Host}
 	if in.options.Listen != "" {
@@ -88,9 +91,10 @@ func (in *installation) moveAddresses(config *yamledit.File) {
 	}
 }
 
-// addDriver adds the section "pd" to the configuration if the machine takes over a placement driver. It subtracts the
-// driver's memory from the store's memory, unless an administrator has edited the store's value. The store shrinks
-// only at its next restart. Until then, the driver uses the memory that is reserved for the operating system.
+// addDriver adds the section "pd" to miruvor.yaml when the machine gets a placement driver. To make room for the
+// driver, it lowers the store's memory setting, unless an administrator has edited that setting. The lower value
+// applies only after the store's next restart. Until then, the driver uses the memory that is reserved for the
+// operating system.
 func (in *installation) addDriver(config *yamledit.File) error {
 	if pd, want := config.Section("pd"), in.bundle.machine().Driver; len(pd.Keys()) > 0 {
 		if name := pd.Text("name"); name != want {
@@ -118,8 +122,10 @@ func (in *installation) addDriver(config *yamledit.File) error {
 	return nil
 }
 
-// updateList sets a list in the configuration to the planned entries, each ADDRESS or NAME=ADDRESS. An entry that an
-// administrator has added stays, unless its host has left the plan or a planned entry has the same NAME.
+// updateList updates a list of addresses in a YAML file. Each entry is ADDRESS or NAME=ADDRESS. The new list has all
+// entries of the argument "planned". It also keeps each entry that an administrator has added, except in two cases:
+//   - The entry's machine has left the cluster or lost its placement driver.
+//   - A planned entry has the same NAME.
 func (in *installation) updateList(m yamledit.Mapping, key string, planned []string) {
 	plan := &in.bundle.Plan
 	left := append(each(plan.Departures, func(d Departure) string { return d.Host }), each(in.record.Drivers, hostOf)...)

@@ -37,7 +37,7 @@ func Probe(ctx context.Context, addr string) (h Handshake, err error) {
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err == nil {
 		conn.Close()
-	} else if h.Cert == nil || h.Authorities == nil { // with both fields set, the error is only about the missing client certificate
+	} else if h.Cert == nil || h.Authorities == nil { // Fail only if h is incomplete. A server may reject this client for having no certificate.
 		return h, err
 	}
 	return h, nil
@@ -47,8 +47,8 @@ func (h Handshake) subjects() []string {
 	return slices.Sorted(slices.Values(each(h.Authorities, func(subject []byte) string { return string(subject) })))
 }
 
-// subjectsOf returns the CA subjects that a server lists in a TLS handshake if the server trusts the given CAs. Two
-// certificates with the same subject are both listed, because a CA may keep its name when it gets a new key.
+// subjectsOf returns the sorted subject names of the given CA certificates, as a server that trusts them would list
+// them in a TLS handshake. A name can appear twice, because a CA may keep its name when it gets a new key.
 func subjectsOf(authorities []*x509.Certificate) []string {
 	subjects := map[string]string{}
 	for _, ca := range authorities {

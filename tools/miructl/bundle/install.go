@@ -17,14 +17,14 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// oneMachineMark is a line that identifies the default miruvor.yaml of the system package. A machine has that default
-// file again after the package was purged and reinstalled.
+// The system package ships a default miruvor.yaml for a one-machine cluster. oneMachineMark is a line that identifies
+// this default file. Even a configured machine can have it again, after the package was purged and reinstalled.
 const oneMachineMark = " addr: 127.0.0.1:7610\n"
 
-// InstallOptions are the choices of Install.
+// InstallOptions say on which address the installed daemons listen, and whether Target.Install starts them.
 type InstallOptions struct {
-	// Listen is the IP address to listen on. It is needed if the bundle's host is not an address of the machine
-	// itself, as behind NAT.
+	// Listen is the IP address on which the daemons listen. It is needed behind NAT, for example, where other
+	// machines reach this one under a different address.
 	Listen string
 	// NoStart writes the files, but starts and stops no service.
 	NoStart bool
@@ -35,11 +35,12 @@ type Installed struct {
 	Host    string    `json:"host"`
 	Expires time.Time `json:"expires,omitzero"`
 	Written []string  `json:"written"`
-	// Edited are the files that differ from the bundle's, because they keep an administrator's edits.
+	// Edited lists the files in which the installation has kept an administrator's edits.
 	Edited []string `json:"edited,omitempty"`
-	// Switched is the new mode, if the installation has changed it.
+	// Switched is Combined if the installation has moved the router into the store's process, and Separate if it has
+	// moved the router out. Otherwise it is empty.
 	Switched Mode `json:"switched,omitempty"`
-	// Disabled lists the services that were disabled because the plan no longer runs them on this machine.
+	// Disabled lists the services that the installation has disabled, because this machine should no longer run them.
 	Disabled []string `json:"disabled,omitempty"`
 	// Replaced is the directory with the saved copies of replaced files. It is empty if no copy was saved.
 	Replaced string `json:"replaced,omitempty"`
@@ -50,34 +51,39 @@ type Installed struct {
 	// Stopped lists the machine's services that do not run. On a machine without systemd, all services count as
 	// stopped.
 	Stopped []string `json:"stopped"`
-	// DefaultProfile says whether miructl finds ProfileFile without MIRUVOR_PROFILE.
+	// DefaultProfile is true if miructl on this machine uses the installed connection settings (ProfileFile) by
+	// default. Otherwise the user must set MIRUVOR_PROFILE.
 	DefaultProfile bool `json:"default_profile"`
-	// BackupIsLocal says that the backup shares a file system with the data or the system.
+	// BackupIsLocal says that the backup's directory is on the root file system, or on the same file system as the
+	// cluster's data.
 	BackupIsLocal bool `json:"backup_is_local"`
-	// BackupIsLeftOver says that a backup service runs although this bundle has no backup for the machine. The
-	// installation has not stopped the service, because the service may still be needed.
+	// BackupIsLeftOver is true if a backup service runs on this machine, although the new configuration has none. The
+	// installation has left it running, so the administrator must decide whether to stop it.
 	BackupIsLeftOver bool `json:"backup_is_left_over"`
 }
 
-// installation is one run of Install.
-//
-// All checks come before the first write. The record file, in which the machine remembers its last bundle, is written
-// after the other files. If a first installation is interrupted, the next run therefore counts as a first
-// installation too. The services are started last, and are recorded once they have stayed up.
+// installation is one run of Install, which sets up a machine. The steps are:
+//  1. Do all checks.
+//  2. Write the machine's files.
+//  3. Write recordFile, which says what is installed. Until then, a new machine still counts as new if the run is
+//     interrupted and repeated.
+//  4. Start the services, and add them to recordFile once they have stayed up.
 type installation struct {
 	*Target
 	bundle  *Bundle
 	options InstallOptions
 	record  record
-	// first is true for a first installation: the machine has never had a bundle of this cluster, under its current
-	// address or a former address.
+	// first is true if the machine is being set up for this cluster for the first time. An earlier installation under
+	// a former address makes it false.
 	first bool
-	// adopting is true if `cluster adopt` has derived the plan from this machine, and the machine's record of its
-	// last bundle is unusable. The record is unusable if it is missing, comes from release 0.5, or names a host that
-	// was changed by hand.
+	// adopting is true if this installation takes over a running machine after `cluster adopt`. It is set only if the
+	// field "record" cannot say what was installed before. That is the case if:
+	//   - the machine has no record file,
+	//   - release 0.5 wrote that file, or
+	//   - the machine's address was changed by hand since.
 	adopting bool
-	// mode says where the router runs after the installation. The field switches is true if the services must be
-	// restarted to reach that mode.
+	// mode says whether the router will run in the store's process or in its own. The field "switches" is true if the
+	// router must move, which needs a restart of the services.
 	mode     Mode
 	switches bool
 	// keptConfig is the text of the existing miruvor.yaml, or nil if the installation generates a new file.
@@ -85,8 +91,9 @@ type installation struct {
 	result     Installed
 }
 
-// Install sets a machine up, or brings it up to date. Running daemons are restarted only if the machine's address or
-// Mode changes.
+// Install sets a machine up from a bundle, or brings it up to date. It restarts running daemons only if the machine's
+// address changes, or if the router moves into or out of the store's process. The backup service is also restarted if
+// its settings change.
 func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Installed, error) {
 	if ip, err := netip.ParseAddr(o.Listen); o.Listen != "" && (err != nil || ip.IsLoopback()) {
 		return Installed{}, badInput("--listen %q: give this machine's IP address in its network without a port, or 0.0.0.0 for all", o.Listen)
@@ -131,9 +138,13 @@ func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Inst
 	return in.result, nil
 }
 
-// recognize decides whether this is a first installation, an update, or the first bundle after `cluster adopt`. It
-// also decides which Mode the machine gets. If an adopted machine has no record that matches the bundle, recognize
-// builds a record from the running services.
+// recognize finds out which kind of installation this is:
+//   - The first one on this machine.
+//   - An update.
+//   - An adoption: the machine already runs, and `cluster adopt` has brought it under miructl's management. If
+//     in.record is missing, it is rebuilt from the running services.
+//
+// It also decides whether the router will run in the store's process.
 func (in *installation) recognize(ctx context.Context) (err error) {
 	b, installed := in.bundle, in.certificates(nodeCertFile)
 	in.adopting = len(installed) > 0 && digest(installed[0].Raw) == b.machine().Adopted && (in.record.Bases == nil || !in.record.isFor(b))
@@ -168,7 +179,7 @@ func (in *installation) configToKeep() ([]byte, error) {
 	return text, err
 }
 
-// files lists the files that the bundle installs. The CA file comes before the certificates that depend on it.
+// files lists the files to install on this machine. The CA file comes before the certificates that depend on it.
 func (in *installation) files(ctx context.Context) ([]file, error) {
 	b := in.bundle
 	files := []file{
@@ -213,16 +224,16 @@ func (k KeyPair) files(certPath, keyPath string) []file {
 	return []file{{path: keyPath, text: k.Key, mode: 0o600, forDaemons: true}, {path: certPath, text: k.Cert, mode: 0o644}}
 }
 
-// keepsCertificate reports whether an installed certificate is kept instead of replaced. In the first stage of a CA
-// rotation, some peers may trust only the former CA. The certificate is kept during that stage, provided that it is
-// still valid for the host.
+// keepsCertificate reports whether the machine keeps its installed certificate instead of taking the bundle's. It
+// does so in the first stage of a CA rotation, because some peers may not trust the new CA yet. The installed
+// certificate must still be valid for the given host name.
 func (in *installation) keepsCertificate(path, host string) bool {
 	return in.bundle.Stage == TrustBoth && !in.first && in.verifies(in.certificates(path), host, in.bundle.CA)
 }
 
-// listenAddress returns the IP address on which the daemons listen. If the bundle's host is a name, the default is
-// 0.0.0.0. The name is of no use here: etcd cannot listen on a name, and a machine may resolve its own name to a
-// loopback address.
+// listenAddress returns the IP address on which the daemons listen: --listen if given, or else the machine's address.
+// If that address is a DNS name, the result is 0.0.0.0. A name would not work: etcd needs an IP address, and the name
+// may resolve to a loopback address locally.
 func (in *installation) listenAddress() string {
 	if in.options.Listen != "" {
 		return in.options.Listen
@@ -233,8 +244,8 @@ func (in *installation) listenAddress() string {
 	return in.bundle.Host
 }
 
-// apply writes the files, and starts the services. The argument texts has the content for each path, with the
-// administrator's edits merged in.
+// apply writes the bundle's files, and starts the services. "texts" maps each path to the content to write, which
+// includes the administrator's edits.
 func (in *installation) apply(ctx context.Context, files []file, texts map[string]string) error {
 	if err := in.saveDataOwner(); err != nil {
 		return err
@@ -251,8 +262,9 @@ func (in *installation) apply(ctx context.Context, files []file, texts map[strin
 		}
 	}
 	delivered, bases := map[string]string{}, map[string]string{}
-	// Keep the records of files that this bundle lacks. A machine that no longer runs the backup still has the
-	// backup's files, and may run the backup again later.
+	// Start with the saved hashes and texts of all files that were installed earlier. They reveal an administrator's
+	// edits. Keep them even for files that are not installed this time. For example, backup.env is needed again if
+	// the backup later returns to this machine.
 	maps.Copy(delivered, in.record.Delivered)
 	maps.Copy(bases, in.record.Bases)
 	for _, f := range files {
@@ -283,14 +295,16 @@ func (in *installation) apply(ctx context.Context, files []file, texts map[strin
 	return in.updateServices(ctx)
 }
 
-// noteOutdated records on disk which services must be started or restarted. It runs before their files change.
-// Otherwise a run that is repeated after an interruption would find the files up to date, and would restart nothing.
+// noteOutdated saves to disk which services need a start or a restart. It must run before their files change, because
+// the installation may be interrupted and repeated. Without the saved list, the second attempt would find the files
+// up to date, and restart nothing.
 func (in *installation) noteOutdated(texts map[string]string) error {
 	if in.first {
 		in.record = record{}
 		return nil
 	}
-	// The system package may have been purged, which removes the configuration and disables the services.
+	// If miruvor.yaml must be generated again, the system package may have been purged. A purge also disables the
+	// services. So forget that they were started, which makes the installation enable and start them again.
 	if in.keptConfig == nil {
 		in.record.Started = nil
 	}
@@ -309,8 +323,8 @@ func (in *installation) noteOutdated(texts map[string]string) error {
 	return in.saveRecord()
 }
 
-// replace writes a file, and saves a copy of its former text. It saves no copy of a certificate or key that is
-// renewed.
+// replace writes a file. If the content changes, it first saves a copy of the old file. No copy is saved when a
+// certificate or its key is renewed.
 func (in *installation) replace(f file) error {
 	former, err := os.ReadFile(in.Root + f.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -331,8 +345,8 @@ func (in *installation) replace(f file) error {
 	return in.write(f) // an unchanged file is written too, which repairs its owner and mode
 }
 
-// saveCopy saves the former text of a replaced file. Each run gets a directory of its own, even two runs within a
-// second.
+// saveCopy saves the former text of a replaced file, in a directory named after the current time. If another
+// installation has used that name, saveCopy tries the next second.
 func (in *installation) saveCopy(path string, text []byte) error {
 	for at := in.Now.UTC(); in.result.Replaced == ""; at = at.Add(time.Second) {
 		dir := configDir + "/replaced/" + at.Format("20060102T150405Z")
@@ -346,8 +360,9 @@ func (in *installation) saveCopy(path string, text []byte) error {
 	return in.write(file{path: filepath.Join(in.result.Replaced, filepath.Base(path)), text: string(text), mode: 0o600})
 }
 
-// linkProfile makes miructl's default profile a symbolic link to ProfileFile, unless a default profile exists. A
-// failure is no error, and only leaves Installed.DefaultProfile false.
+// linkProfile makes miructl on this machine connect to the installed cluster by default. It creates in.DefaultProfile
+// as a symbolic link that points to ProfileFile. It does not replace an existing file. A failure only leaves
+// Installed.DefaultProfile false.
 func (in *installation) linkProfile() {
 	if in.DefaultProfile == "" {
 		return

@@ -9,16 +9,16 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// prepareBackupDir creates the backup's directory. If the directory is empty, the user that runs the daemons becomes
-// its owner.
+// prepareBackupDir creates the backup's directory, and makes the daemons' user its owner. A directory that already
+// has files keeps its owner, because those files may be unrelated to the backup.
 func (in *installation) prepareBackupDir() error {
 	dir := in.Root + in.bundle.Backup.Location
 	if err := makeReadableDir(dir); err != nil {
 		return err
 	}
 	var stat syscall.Stat_t
-	// Leave the directory alone if its owner is already right, because root may have no access on a network file
-	// system.
+	// If the directory already has the right owner, return without listing its files. On a network file system, even
+	// root may lack permission to list them.
 	if syscall.Stat(dir, &stat) == nil && int(stat.Uid) == in.UID {
 		return nil
 	}
@@ -32,8 +32,9 @@ func (in *installation) prepareBackupDir() error {
 	return nil
 }
 
-// removeBackupDropIn removes the systemd drop-in for the backup's directory after the backup has moved to S3. With
-// the drop-in, systemd would refuse to start the backup service once that directory is gone.
+// removeBackupDropIn cleans up after the backup has moved from a directory to S3. It removes the systemd drop-in file
+// that names the directory. With that file, systemd would refuse to start the backup service once the directory is
+// gone.
 func (in *installation) removeBackupDropIn() error {
 	if backup := in.bundle.Backup; backup == nil || backup.S3 == nil || !exists(in.Root+backupDropInFile) {
 		return nil
@@ -48,8 +49,8 @@ func (in *installation) removeBackupDropIn() error {
 	return os.Remove(in.Root + backupDropInFile)
 }
 
-// backupIsLocal reports whether the backup's directory is on the file system of the data or of the system. That
-// usually means that a mount is missing.
+// backupIsLocal reports whether the backup's directory shares a file system with "/" or with the cluster's data. If
+// so, the backup's volume is probably not mounted.
 func (in *installation) backupIsLocal() bool {
 	backup := in.bundle.Backup
 	if backup == nil || backup.S3 != nil {
@@ -58,8 +59,9 @@ func (in *installation) backupIsLocal() bool {
 	return sameDevice(in.Root+backup.Location, in.Root+dataDir) || sameDevice(in.Root+backup.Location, in.Root+"/")
 }
 
-// backupOwnerHint returns advice for the case that the backup service fails because the backup's directory belongs to
-// another user. The installation does not change the owner itself, because the directory may hold unrelated files.
+// The backup service can fail because its directory belongs to another user. backupOwnerHint then returns the advice
+// to run chown, and otherwise "". The installation does not change the owner itself, because the directory may hold
+// unrelated files.
 func (in *installation) backupOwnerHint() string {
 	var stat syscall.Stat_t
 	backup := in.bundle.Backup

@@ -24,11 +24,12 @@ var flagsVariable = regexp.MustCompile(`(?m)^\s*MIRUVOR_FLAGS=.*`)
 var addressOverride = regexp.MustCompile(`(?m)^[^#\n]*(MIRUVOR_(PD|KVNODE|ROUTER)_(ADDR|ADVERTISE_ADDR|PD|INITIAL_CLUSTER|JOIN)|` +
 	`--(addr|advertise-addr|pd|initial-cluster|join))[= ]`)
 
-// ErrStale is the error for an outdated bundle, which would undo a change that the machine has already installed.
+// ErrStale is the error for an outdated bundle (setup file). Installing it would undo a change that the machine
+// already has.
 var ErrStale = errors.New("the machine has had a change that this plan lacks, so the bundle or the copy of its directory is outdated: " +
 	"use the current directory, or write a new one with miructl cluster adopt --dir NEW")
 
-// check refuses a bundle that would harm the machine or its cluster. It writes nothing.
+// check fails if the installation would harm the machine or its cluster. It writes nothing.
 func (in *installation) check(ctx context.Context) error {
 	cert, err := in.bundle.Node.certificate()
 	if err != nil {
@@ -55,7 +56,7 @@ func (in *installation) check(ctx context.Context) error {
 	return in.checkRenewal(cert)
 }
 
-// checkHost refuses to write a configuration with which the daemons could not listen.
+// checkHost fails if the daemons would be configured to listen on an address that this machine does not have.
 func (in *installation) checkHost(ctx context.Context) error {
 	if in.options.Listen != "" {
 		return in.checkListen(ctx)
@@ -84,14 +85,16 @@ func (in *installation) checkListen(ctx context.Context) error {
 	return nil
 }
 
-// checkData fails if the machine has data that belongs to another cluster, to another host, or to a machine that was
-// removed from the cluster. The daemons would take their identity from that data instead of the bundle.
+// checkData fails if the data on this machine belongs to another cluster, another machine, or a removed machine. The
+// check is needed because the daemons take their identity from that data, whatever their configuration says.
 func (in *installation) checkData() error {
 	owner, err := in.readRecord(dataOwnerFile)
 	if err != nil {
 		return err
 	}
-	if owner.Cluster == "" { // The data disk names no owner, as after a replacement of the disk.
+	// A new data disk has no file that names its cluster. In that case, assume the cluster and host of the last
+	// installation.
+	if owner.Cluster == "" {
 		owner = in.record
 	}
 	if owner.isFor(in.bundle) || in.adopting {
@@ -115,7 +118,8 @@ func (in *installation) checkData() error {
 	return nil
 }
 
-// checkUnused fails if services already run on the machine, or if variables would override the new miruvor.yaml.
+// checkUnused fails if any Miruvor service already runs on the machine, or if environment variables would override
+// the new miruvor.yaml.
 func (in *installation) checkUnused(ctx context.Context) error {
 	active, err := in.active(ctx, driverUnit, storeUnit, routerUnit, backupUnit)
 	if err != nil {
@@ -127,7 +131,7 @@ func (in *installation) checkUnused(ctx context.Context) error {
 	return in.checkVariables()
 }
 
-// checkVariables refuses a machine whose daemons do not take their addresses from miruvor.yaml.
+// checkVariables fails if a variable in a daemon's environment file would override the addresses in miruvor.yaml.
 func (t *Target) checkVariables() error {
 	for _, name := range []string{"pd", "kvnode", "router"} {
 		path := envFile(name)
@@ -149,8 +153,9 @@ func (t *Target) checkVariables() error {
 // yet.
 func (in *installation) checkRenewal(cert *x509.Certificate) error {
 	installed := in.certificates(nodeCertFile)
-	// The dates are not compared during a CA rotation, because the new CA may date its certificates differently. The
-	// plan's revisions still detect an outdated bundle.
+	// Refuse a certificate that is older than the installed one, judging by NotBefore. Skip this check during a CA
+	// rotation, because two CAs may choose NotBefore differently. The separate check of Bundle.Revisions still
+	// catches an outdated setup file.
 	if len(installed) > 0 && in.bundle.Stage == "" && cert.NotBefore.Before(installed[0].NotBefore) && installed[0].NotBefore.Before(in.Now) {
 		return errors.New("this machine has a newer certificate than the bundle: copy the current bundle, or write one with miructl cluster renew")
 	}
@@ -162,8 +167,8 @@ func (in *installation) checkRenewal(cert *x509.Certificate) error {
 	return nil
 }
 
-// verifies reports whether a peer that trusts the given CAs would accept a certificate chain. If the argument host is
-// empty, the host name is not checked.
+// verifies reports whether a peer that trusts the given CAs would accept a certificate chain. If "host" is empty, the
+// host name is not checked.
 func (in *installation) verifies(chain []*x509.Certificate, host, authorities string) bool {
 	if len(chain) == 0 {
 		return false
@@ -180,8 +185,8 @@ func (in *installation) verifies(chain []*x509.Certificate, host, authorities st
 	return err == nil
 }
 
-// certificates parses the certificates in a file. It returns none for a damaged file, which the bundle then
-// repairs.
+// certificates parses the certificates in a file. It returns none if the file is corrupt, and the installation then
+// replaces the file.
 func (t *Target) certificates(path string) []*x509.Certificate {
 	text, _ := os.ReadFile(t.Root + path)
 	return tlsconfig.Certificates(text)

@@ -13,20 +13,21 @@ import (
 
 const (
 	lookInterval = 500 * time.Millisecond
-	// stayUpTime is how long a service must run without a restart to count as started. A daemon that cannot use
-	// its files, its ports or its backup's location exits within a second or two.
+	// stayUpTime is how long a service must run without a restart to count as started. A few seconds are enough,
+	// because a daemon that cannot use its files, its ports or its backup's location exits within a second or two.
 	stayUpTime = 5 * time.Second
-	// startTimeout bounds the wait for services to stay up. It allows a few attempts, given that systemd restarts a
-	// failed backup service after 5 s.
+	// startTimeout bounds the wait until the started services run without crashing. It leaves time for a few restarts
+	// of the backup service, which systemd restarts 5 s after a failure.
 	startTimeout = 20 * time.Second
-	// reloadTimeout bounds the wait for the embedded etcd to restart with a new ca.pem. It is long because that etcd
-	// may have to wait for the restarts of the other members.
+	// reloadTimeout bounds the wait for the placement driver's embedded etcd to restart with a new ca.pem. It is long
+	// because the other drivers' etcd members may have to finish their restarts first.
 	reloadTimeout = 2 * time.Minute
 )
 
-// updateServices makes the machine run the services of its bundle, with their current settings.
+// updateServices starts, restarts and stops the machine's services to match the newly installed configuration.
 func (in *installation) updateServices(ctx context.Context) error {
-	// Remove the systemd drop-in that release 0.5 wrote for --join. The placement drivers that it names may be gone.
+	// Release 0.5 wrote a systemd drop-in file with the flag --join. Remove that file, because the flag may list
+	// placement drivers that no longer exist.
 	if err := removeIfPresent(in.Root + joinDropInFile); err != nil {
 		return err
 	}
@@ -57,9 +58,9 @@ func (in *installation) updateServices(ctx context.Context) error {
 
 func (in *installation) managesServices() bool { return in.Systemctl != nil && !in.options.NoStart }
 
-// enableSeparateRouter enables the router's own systemd unit for a switch to the mode Separate. The unit is enabled
-// before miruvor.yaml changes, so that a reboot after that change starts the router. Until the file has changed, a
-// condition in the unit keeps the router from starting.
+// enableSeparateRouter enables the router's systemd unit when the router moves out of the store's process. It runs
+// before miruvor.yaml changes, so the machine has a router even if it reboots right after that change. Enabling early
+// is safe: the unit starts only if miruvor.yaml asks for a separate router.
 func (in *installation) enableSeparateRouter(ctx context.Context) error {
 	if !in.switches || in.mode != Separate || !in.managesServices() {
 		return nil
@@ -68,9 +69,9 @@ func (in *installation) enableSeparateRouter(ctx context.Context) error {
 	return err
 }
 
-// stopSeparateRouter stops the router's own systemd unit for a switch to the mode Combined, so that the restarted
-// store can use the router's ports. The store is not stopped here. A single systemd job restarts the store later, so
-// an interrupted installation never leaves the store stopped.
+// stopSeparateRouter stops the router's systemd unit when the router moves into the store's process. That frees the
+// router's ports. The store keeps running until a later step restarts it. If it were stopped here, an interruption
+// could leave it down.
 func (in *installation) stopSeparateRouter(ctx context.Context) error {
 	if !in.switches || in.mode != Combined {
 		return nil
@@ -78,8 +79,8 @@ func (in *installation) stopSeparateRouter(ctx context.Context) error {
 	return in.disable(ctx, routerUnit)
 }
 
-// stopFormerBackup stops the backup service if an earlier bundle has started the service and the plan now runs the
-// backup on other machines.
+// stopFormerBackup stops this machine's backup service if the backup has moved to other machines. It does so only if
+// an earlier `cluster install` started the service.
 func (in *installation) stopFormerBackup(ctx context.Context) error {
 	if b := in.bundle; b.Backup != nil || b.Recipient == "" || !slices.Contains(in.record.Started, backupUnit) {
 		return nil
@@ -130,8 +131,8 @@ func (in *installation) start(ctx context.Context, units []string) error {
 	return err
 }
 
-// watch returns the units that do not stay up. It compares their process IDs, because systemd restarts a failing
-// unit, which then looks active again.
+// watch polls the given systemd units, and returns those that do not stay up. A unit must keep the same process ID
+// for stayUpTime. Asking whether the unit is active would miss crashes, because systemd restarts a failed unit.
 func (t *Target) watch(ctx context.Context, units []string) (failing []string, err error) {
 	pids, since := map[string]string{}, map[string]time.Duration{}
 	for waited := time.Duration(0); ; waited += lookInterval {
@@ -155,8 +156,8 @@ func (t *Target) watch(ctx context.Context, units []string) (failing []string, e
 	}
 }
 
-// awaitAuthorities waits until the embedded etcd has restarted and loaded the new ca.pem. All other listeners reload
-// that file without a restart.
+// When ca.pem changes, the placement driver restarts its embedded etcd to load the file. awaitAuthorities waits until
+// that etcd trusts the new set of CAs. The other servers load the file without a restart, and need no wait.
 func (in *installation) awaitAuthorities(ctx context.Context) error {
 	config, err := in.readConfig()
 	if err != nil {
@@ -175,7 +176,7 @@ func (in *installation) awaitAuthorities(ctx context.Context) error {
 	return cmp.Or(ctx.Err(), fmt.Errorf("%s has not loaded %s at %s. Its log ends with:\n%s", driverUnit, caFile, addr, in.Journal(ctx, driverUnit)))
 }
 
-// retire permanently stops the services of a machine that was removed from the plan. It deletes nothing.
+// retire permanently stops the services of a machine that is being removed from the cluster. It deletes nothing.
 func (in *installation) retire(ctx context.Context) error {
 	if in.first {
 		return fmt.Errorf("the bundle retires %s, and this machine has had no bundle for that host: "+

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 )
 
-// issuer supplies the certificates of bundles. It reuses existing certificates that are still good, unless the field
-// renew is set.
+// issuer supplies the TLS certificates for the machines and for the backup service. It reuses an existing certificate
+// that is still good, unless "renew" is set.
 type issuer struct {
 	dir      Dir
 	validity authority.Validity

@@ -6,43 +6,47 @@ import (
 	"strings"
 )
 
-// routerConfigKey is the configuration key that makes a store run a router in its own process. Its value is the path
+// routerConfigKey is the configuration key that makes a router run inside the store's process. Its value is the path
 // of the router's configuration file.
 const routerConfigKey = "router-config"
 
-// Mode says in which process a machine runs its router. If the mode is empty, an installed machine stays as it is,
-// and a new machine gets a separate router process.
+// Mode says whether a machine runs its router in the store's process or in a separate process. An empty Mode keeps a
+// machine's current arrangement, and gives a new machine a separate process.
 type Mode string
 
-// The modes.
+// A machine runs its router either as a separate process or inside the store's process.
 const (
 	Separate Mode = "separate"
 	// Combined runs the router in the store's process.
 	Combined Mode = "combined"
 )
 
-// ModeState compares a machine's actual Mode with the Mode that its bundles have asked for.
+// ModeState describes a machine's mode: whether its router runs in the store's process or separately.
 //
-// A change of the Mode takes effect with one write of miruvor.yaml. The systemd units of the store and of the router
-// both read that file, so a machine that reboots at any step starts exactly one router.
+// A single write of miruvor.yaml switches the mode. The systemd units of the store and of the router both read that
+// file. So a machine that reboots during a switch starts exactly one router.
 type ModeState struct {
-	// Configured is the mode that miruvor.yaml sets. The field Delivered is the mode that the last bundle asked for.
+	// Configured is the mode in miruvor.yaml: the router runs either in the store's process or separately.
+	// "Delivered" is the mode that the last installation asked for. They can differ after a manual edit.
 	Configured Mode `json:"configured"`
 	Delivered  Mode `json:"delivered,omitempty"`
-	// Unfinished says that a change of the mode has begun, but the services are not yet known to run in the new mode.
+	// Unfinished says that a move of the router into or out of the store's process has begun, but the services are
+	// not yet known to run with the new configuration.
 	Unfinished bool `json:"unfinished,omitempty"`
-	// Obstacle is the reason why the machine would refuse to switch from its configured mode, or "". Only
-	// Target.Describe sets this field.
+	// Obstacle is the reason why the machine would refuse to move its router into or out of the store's process, or
+	// "". Only Target.Describe sets this field.
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
-// Switches reports whether a bundle with the given mode makes the machine change its mode. Such a change restarts the
-// store. If an administrator has changed the mode by hand, bundles keep that edit until the plan's mode changes.
+// Switches reports whether an installation would move the router into or out of the store's process. Such a move
+// restarts the store. An unfinished move is always resumed. A new move begins only if the planned mode has changed
+// since the last installation. That preserves a move that an administrator has made by hand.
 func (s ModeState) Switches(planned Mode) bool {
 	return s.Unfinished || planned != "" && planned != s.Delivered && planned != s.Configured
 }
 
-// Switch sets the Mode of the given machines in the plan, and writes all bundles.
+// Switch sets whether the given machines run the router in the store's process or separately. It saves the choice in
+// cluster.json, and rewrites each machine's bundle (setup file).
 func (d Dir) Switch(mode Mode, hosts ...string) (Result, error) {
 	return d.update(func(s *State) error {
 		for i, m := range s.Plan.Machines {
@@ -76,8 +80,8 @@ func (p *Plan) allCombined() bool {
 	return !slices.ContainsFunc(p.Machines, func(m Machine) bool { return m.Mode != Combined })
 }
 
-// modeState reads the machine's mode from miruvor.yaml. If that file is missing, is damaged, or is the system
-// package's default, the mode comes from the record of the last bundle.
+// modeState reads from miruvor.yaml whether the router runs in the store's process. That file may be missing,
+// invalid, or the system package's default. modeState then uses r.Mode, which the last installation has saved.
 func (t *Target) modeState(r record) ModeState {
 	s := ModeState{Configured: Separate, Delivered: r.Mode, Unfinished: r.Switching}
 	combined := r.Mode == Combined
@@ -91,8 +95,9 @@ func (t *Target) modeState(r record) ModeState {
 	return s
 }
 
-// describeMode returns the machine's mode, and any obstacle that a dry run of a switch to the other mode finds. The
-// caller can thus refuse a switch before it changes the plan.
+// describeMode returns the machine's mode: whether the router runs in the store's process or separately. It also does
+// a dry run of a switch to the other mode, and puts any error into the field Obstacle. The caller can thus refuse an
+// impossible switch before recording it in cluster.json.
 func (t *Target) describeMode(ctx context.Context, r record) ModeState {
 	s, other := t.modeState(r), Combined
 	if s.Configured == Combined {

@@ -16,20 +16,23 @@ import (
 )
 
 var (
-	// modeOverride matches a variable or a flag that overrides "memory" or "router-config" in miruvor.yaml. A change
-	// of the Mode must be able to set these keys.
+	// modeOverride matches an environment variable or a flag that overrides "memory" or "router-config" in
+	// miruvor.yaml. miructl edits these two settings to move the router into or out of the store's process. With an
+	// override, the edit would have no effect.
 	modeOverride = regexp.MustCompile(`\bMIRUVOR_(KVNODE_|ROUTER_)?MEMORY=|\bMIRUVOR_KVNODE_ROUTER_CONFIG=|--(memory|router-config)[= ]`)
 	// commandLine matches the settings that give a daemon its flags.
 	commandLine = regexp.MustCompile(`MIRUVOR_FLAGS=|^ExecStart=`)
 	// routerVariable matches the variables that only a router reads.
 	routerVariable = regexp.MustCompile(`\b(MIRUVOR_ROUTER|OTEL)_\w+=`)
-	// processLimit matches the settings that limit a whole process, such as MemoryMax or GOMEMLIMIT. These settings
-	// need not be copied when the router moves between its own systemd unit and the store's unit.
+	// processLimit matches the systemd settings that limit a whole process, such as MemoryMax or GOMEMLIMIT. They
+	// belong to the process rather than to the router. So checkUnitSettings ignores them when the router moves to
+	// another process.
 	processLimit = regexp.MustCompile(`^(Memory|CPU|Allowed|OOM|Timeout)\w+=|^(Environment="?)?GO(MEMLIMIT|MAXPROCS|GC)=\S+$`)
 )
 
-// switchConfig sets the store's keys "memory" and "router-config" for a mode, unless the file has that mode already.
-// Both modes read the section "router", so an administrator's edits there stay in effect.
+// switchConfig edits miruvor.yaml to move the router into or out of the store's process, if necessary. It changes the
+// settings "memory" and "router-config" in the section "kvnode". The router reads the section "router" in either
+// process, so an administrator's edits there stay in effect.
 func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mode) error {
 	store := config.Section("kvnode")
 	switch file := store.Text(routerConfigKey); {
@@ -45,8 +48,8 @@ func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mod
 	}
 	routerShare := memoryOf(config, "router")
 	store.Set("memory", share.String())
-	// Set the router's memory to its former value. The router may have shared one setting with the store, whose
-	// memory has just changed.
+	// Write the router's memory setting back explicitly. It may be a YAML alias of the store's setting, and would
+	// then have changed along with it.
 	config.Section("router").Set("memory", routerShare)
 	if to == Separate {
 		store.Delete(routerConfigKey)
@@ -56,8 +59,8 @@ func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mod
 	return t.checkStoreLimit(ctx, share.Of(t.Memory))
 }
 
-// storeMemory returns the store's --memory for the new mode. In the mode Combined, the value includes the router's
-// memory.
+// storeMemory returns the store's new --memory. It adds the router's memory if the router moves into the store's
+// process, and subtracts that memory if the router moves out.
 func (t *Target) storeMemory(config *yamledit.File, to Mode) (input.Memory, error) {
 	var store, router input.Memory
 	err := cmp.Or(store.Set(memoryOf(config, "kvnode")), router.Set(memoryOf(config, "router")))
@@ -101,9 +104,10 @@ func (t *Target) checkStoreLimit(ctx context.Context, size memory.Size) error {
 	return nil
 }
 
-// checkUnitSettings refuses a change of the mode if the router would lose a setting of its current systemd unit. Such
-// settings are not copied to the router's new unit, because only the administrator knows whether they suit that unit.
-// The errors do not quote the settings' values, which may be secrets.
+// A router that moves into or out of the store's process runs under a different systemd unit afterwards.
+// checkUnitSettings fails if the router would lose a setting of its old unit. It does not copy the setting, because
+// only the administrator knows whether it suits the other unit. The errors omit the settings' values, which may be
+// secrets.
 func (t *Target) checkUnitSettings(to Mode) error {
 	store, storeErr := t.unitSettings("kvnode")
 	router, routerErr := t.unitSettings("router")
@@ -131,10 +135,13 @@ func (t *Target) checkUnitSettings(to Mode) error {
 	return nil
 }
 
-// unitSetting is a line that an administrator has added to a unit, in its .env file or in a drop-in.
+// unitSetting is a line that an administrator has added to the configuration of a systemd service. The line is in the
+// service's environment file or in a drop-in file.
 type unitSetting struct{ path, line string }
 
-// pathFor returns the file in which the same setting would be made for another daemon.
+// pathFor says where an administrator should copy the setting s, so that it applies to the given daemon. A line of an
+// environment file goes to the daemon's environment file. A line of a systemd drop-in goes to the daemon's drop-in of
+// the same name.
 func (s unitSetting) pathFor(daemon string) string {
 	if filepath.Dir(s.path) == configDir {
 		return envFile(daemon)

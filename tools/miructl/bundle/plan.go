@@ -14,8 +14,8 @@ import (
 
 const (
 	drivers = 3
-	// maxMachines bounds the machines of a plan. Each bundle lists all machines, and must stay far below
-	// maxBundleBytes.
+	// maxMachines bounds the number of machines in a cluster. Each machine's bundle (setup file) lists all machines,
+	// and this limit keeps it far below maxBundleBytes.
 	maxMachines = 1000
 	// maxHostBytes bounds the length of a host name. The name must fit into a file name, together with a prefix and a
 	// suffix.
@@ -34,29 +34,32 @@ type InputError struct{ error }
 
 func badInput(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
 
-// Plan lists the machines of a cluster with their zones and roles. Each machine's bundle has the same plan.
+// Plan lists the machines of a cluster with their zones and roles. Every machine receives the whole Plan in its
+// bundle (setup file).
 type Plan struct {
-	// ID identifies the plan, so that a machine can recognize the bundles of another cluster. It is not the cluster
-	// ID that the placement drivers choose at their first start.
+	// ID is a random name for the cluster. It lets a machine detect a bundle (setup file) that is meant for another
+	// cluster. It is not the cluster ID that the placement drivers choose at their first start.
 	ID       string    `json:"id"`
 	Machines []Machine `json:"machines"`
 	// NamedZones is true if the administrator has named the zones. Otherwise each machine counts as a zone of its
 	// own.
 	NamedZones bool `json:"named_zones"`
-	// CertHosts are further hosts that every machine's certificate names, besides the machine's own host.
+	// CertHosts are extra DNS names or IP addresses for which every machine's certificate is valid.
 	CertHosts []string `json:"cert_hosts,omitempty"`
 	Creation  Creation `json:"creation"`
-	// MasterPort makes the bundles set --sentinel-master-addr for the routers. It is false in plans that release 0.5
-	// created, because the firewalls of those clusters may block that port.
+	// MasterPort gives each router an extra port (--sentinel-master-addr). Redis clients use it if they run in
+	// Sentinel mode or in cluster mode. The field is false for clusters that were set up with release 0.5, because
+	// their firewalls may block that port.
 	MasterPort bool `json:"master_port,omitempty"`
-	// RouterZones makes the bundles configure each router with its machine's zone. It is false in plans that release
-	// 0.5 created, because the routers of that release would refuse the setting after a rollback.
+	// RouterZones is true if each router is configured with its machine's zone. It is false for clusters that were
+	// set up with release 0.5. After a downgrade to that release, the routers would refuse the setting.
 	RouterZones bool `json:"router_zones,omitempty"`
 	// Departures lists the moves, replacements and removals of machines, the oldest first.
 	Departures []Departure `json:"departures,omitempty"`
 }
 
-// Machine runs a store and a router.
+// Machine describes one machine of the cluster. Every machine runs a store and a router, and some also run a
+// placement driver or the backup.
 type Machine struct {
 	Host string `json:"host"`
 	Zone string `json:"zone"`
@@ -67,8 +70,9 @@ type Machine struct {
 	Added bool `json:"added,omitempty"`
 	// Backup is the machine's role in the continuous backup: backupMain, backupSpare or empty.
 	Backup string `json:"backup,omitempty"`
-	// Adopted is the fingerprint of the certificate that the machine had when Dir.Adopt rebuilt the plan. A bundle
-	// may take over the data and the services of the machine with that certificate.
+	// Adopted is the fingerprint of the certificate that the machine had when `cluster adopt` rebuilt cluster.json.
+	// An installation that finds this certificate knows that it is on the right machine, and may take over the
+	// existing data and services.
 	Adopted string `json:"adopted,omitempty"`
 }
 
@@ -86,12 +90,14 @@ func (m Machine) member() string { return m.Driver + "=" + net.JoinHostPort(m.Ho
 
 // Creation holds the flags that have an effect only at the first start of the cluster.
 type Creation struct {
-	// RaftLog is the value of --raft-log. If it is empty, the placement driver's default applies.
+	// RaftLog says whether the Raft logs are kept in memory or on disk (--raft-log). If it is empty, the placement
+	// driver's default applies.
 	RaftLog    string `json:"raft_log,omitempty"`
 	ReadsLease bool   `json:"reads_lease,omitempty"`
 }
 
-// newPlan returns a plan for the given machines, each written as HOST or HOST=ZONE.
+// newPlan returns the Plan for a new cluster: it assigns zones, placement drivers and the backup to the given
+// machines. Each machine is written as HOST or HOST=ZONE.
 func newPlan(args []string, o Options) (Plan, error) {
 	if len(args) < drivers {
 		return Plan{}, badInput("give at least three hosts; a single machine runs the installed configuration as it is")
@@ -115,7 +121,8 @@ func newPlan(args []string, o Options) (Plan, error) {
 	return p, nil
 }
 
-// parseMachine parses HOST or HOST=ZONE. A new machine without a zone gets a zone of its own.
+// parseMachine parses HOST or HOST=ZONE. Zones must be given for all machines or for none. If none are given, each
+// new machine gets a generated zone, such as z4.
 func (p *Plan) parseMachine(arg string) (Machine, error) {
 	text, zone, named := strings.Cut(arg, "=")
 	host, err := ParseHost(text)
@@ -138,7 +145,8 @@ func (p *Plan) parseMachine(arg string) (Machine, error) {
 	return Machine{Host: host, Zone: zone}, nil
 }
 
-// ParseHost returns the canonical form of a host, which is used in files and comparisons.
+// ParseHost checks a machine's DNS name or IP address, and returns it in canonical form. It refuses addresses that
+// other machines cannot reach, such as localhost.
 func ParseHost(text string) (string, error) {
 	if ip, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
 		if ip = ip.Unmap(); !ip.IsGlobalUnicast() || ip.Zone() != "" {
@@ -202,8 +210,8 @@ func (p *Plan) add(arg string) (string, error) {
 	return m.Host, nil
 }
 
-// validate checks a plan. The check is needed because the plan may have been edited by hand, and its values end up in
-// the machines' configuration files.
+// validate checks the addresses, zones and settings in p. An administrator may have edited cluster.json by hand, and
+// a bad value must not reach the machines' configuration files.
 func (p *Plan) validate() error {
 	if len(p.Machines) > maxMachines {
 		return fmt.Errorf("give at most %d machines", maxMachines)
@@ -238,7 +246,7 @@ func (p *Plan) validate() error {
 	return err
 }
 
-// Machine returns the machine at a host.
+// Machine returns the machine with the given DNS name or IP address, and reports whether there is one.
 func (p *Plan) Machine(host string) (Machine, bool) {
 	if i := slices.IndexFunc(p.Machines, atHost(host)); i >= 0 {
 		return p.Machines[i], true
@@ -258,7 +266,8 @@ func (p *Plan) initialMachines() []Machine {
 	return slices.DeleteFunc(slices.Clone(p.Machines), func(m Machine) bool { return m.Added })
 }
 
-// arguments formats machines as the sorted arguments of `miructl cluster init`.
+// The method "arguments" returns the machines as they are written for `miructl cluster init`, such as "a=east
+// b=west". The list is sorted.
 func (p *Plan) arguments(machines []Machine) string {
 	args := each(machines, func(m Machine) string {
 		if p.NamedZones {
@@ -286,6 +295,6 @@ func atHost(host string) func(Machine) bool { return func(m Machine) bool { retu
 
 func inZone(zone string) func(Machine) bool { return func(m Machine) bool { return m.Zone == zone } }
 
-// fileName turns a host into a part of a file name. It replaces colons, which scp and tar would take for the end
-// of a remote host's name.
+// fileName makes a machine's address usable in a file name. It replaces the colons of an IPv6 address, because scp
+// and tar treat a name with a colon as a remote path.
 func fileName(host string) string { return strings.ReplaceAll(host, ":", "_") }

@@ -10,33 +10,35 @@ import (
 
 const (
 	recordFile = configDir + "/bundle.json"
-	// dataOwnerFile records to which cluster and host the data belongs. The file lies beside the data, so it survives
-	// a move of the disk or a new installation of the operating system.
+	// dataOwnerFile names the cluster and the host that own this machine's data. The file is in the data directory,
+	// so it survives a move of the disk or a reinstalled operating system.
 	dataOwnerFile = dataDir + "/bundle.json"
 )
 
-// record is what a machine remembers of its last bundle.
+// record describes the last run of `cluster install` on a machine. The machine stores it in recordFile.
 type record struct {
 	Cluster   string    `json:"cluster"`
 	Host      string    `json:"host"`
 	Revisions Revisions `json:"revisions,omitempty"`
 	Retired   bool      `json:"retired,omitempty"`
-	// Mode is the mode that the plan has given to the machine.
+	// Mode says where the last installation asked the router to run: in the store's process or separately.
 	Mode Mode `json:"mode,omitempty"`
-	// Switching is true during a change of the Mode. It is set before miruvor.yaml changes, and cleared once the
-	// restarted services have stayed up.
+	// Switching is true while the router is being moved into or out of the store's process. It is set before
+	// miruvor.yaml changes, and cleared once the restarted services have stayed up.
 	Switching bool `json:"switching,omitempty"`
-	// Drivers lists the plan's placement drivers, as entries of the setting initial-cluster.
+	// Drivers lists the cluster's placement drivers as NAME=ADDRESS, the form that the setting initial-cluster uses.
 	Drivers []string `json:"drivers,omitempty"`
-	// Recipient is the public key of the backup in the plan.
+	// Recipient is the public key for which the cluster's backup is encrypted.
 	Recipient string `json:"recipient,omitempty"`
-	// Delivered maps the path of each editable file to the SHA-256 of the file's text in the bundle.
+	// Delivered maps the path of each editable file to the SHA-256 of the text that miructl last generated for it. If
+	// the installed file has another hash, an administrator has edited it.
 	Delivered map[string]string `json:"delivered,omitempty"`
-	// Bases maps the path of each file that can be merged to the file's text in the bundle. That text is the base of
-	// the next three-way merge. Records of release 0.5 lack this field.
+	// Bases maps a file's path to the text that miructl last generated for it. The next installation uses that text
+	// as the base of a three-way merge, to keep an administrator's edits. Files that cannot be merged have no entry.
+	// Release 0.5 does not write this field.
 	Bases map[string]string `json:"bases,omitempty"`
-	// Started lists the units that an installation has started successfully. If such a unit is found stopped later,
-	// an administrator is assumed to have stopped it.
+	// Started lists the systemd units that an installation has started successfully. Later installations start such a
+	// unit again only if it is also in Outdated. An administrator may have stopped it on purpose.
 	Started []string `json:"started,omitempty"`
 	// Outdated lists the systemd units that need a restart, because they may still run with old settings.
 	Outdated []string `json:"outdated,omitempty"`
@@ -46,7 +48,8 @@ func (r record) isFor(b *Bundle) bool {
 	return r.Cluster == b.Plan.ID && b.Plan.leadsTo(r.Host, b.Host) && (!r.Retired || b.Retired)
 }
 
-// readRecord returns a zero record if the file is missing.
+// readRecord reads a file that describes the last run of `cluster install` on this machine. It returns a zero record
+// if the file is missing.
 func (t *Target) readRecord(path string) (r record, err error) {
 	text, err := os.ReadFile(t.Root + path)
 	if errors.Is(err, fs.ErrNotExist) {

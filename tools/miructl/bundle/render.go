@@ -8,8 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
-// minMemory is the least memory that a machine must have, so that the function divide can give each daemon its
-// minimum.
+// minMemory is the least memory that a machine must have for each of its daemons to get a sufficient share.
 const minMemory = 1280 * memory.MiB
 
 // Shares is the memory of each daemon of a machine. The field Driver is zero if the machine has no placement driver.
@@ -19,8 +18,8 @@ type Shares struct {
 	Router memory.Size `json:"router_bytes"`
 }
 
-// divide shares a machine's memory among the daemons, and leaves a fifth to the system and the backup. The shares
-// of the placement driver and the router are capped, so the store gets the rest of a large machine.
+// divide decides how much of a machine's memory each daemon gets. A fifth is left for the system and the backup. The
+// placement driver and the router get capped amounts, and the store gets the rest.
 func divide(total memory.Size, hasDriver bool) (Shares, error) {
 	if total < minMemory {
 		return Shares{}, fmt.Errorf("this machine has %v of memory, and the daemons need %v: use a machine with 4 GiB or more", total, memory.Size(minMemory))
@@ -34,7 +33,8 @@ func divide(total memory.Size, hasDriver bool) (Shares, error) {
 	return s, nil
 }
 
-// storeProcess returns the store's value for --memory. In the mode Combined, the value includes the router's memory.
+// storeProcess returns the store's value for --memory. If the router runs in the store's process (Combined), the
+// value includes the router's memory.
 func (s Shares) storeProcess(mode Mode) memory.Size {
 	if mode == Combined {
 		return s.Store + s.Router
@@ -104,9 +104,9 @@ func backupProfile(p *Plan) string {
 	return fmt.Sprintf("endpoints: %s\ntls_ca: %s\ntls_cert: %s\ntls_key: %s\n", yamlList(p.endpoints()), caFile, backupCertFile, backupKeyFile)
 }
 
-// endpoints returns the addresses for a miructl profile: the placement drivers, and the routers on the drivers'
-// machines. The routers are listed because they still serve while the drivers are down. Other machines are left out,
-// so that adding a machine changes no profile.
+// endpoints returns the addresses for miructl's saved connection settings: the placement drivers, and the routers on
+// the drivers' machines. The routers are listed because they still serve while the drivers are down. Other machines
+// are left out, so that the list does not change when a machine is added.
 func (p *Plan) endpoints() []string {
 	return append(each(p.drivers(), Machine.DriverAddr), each(p.drivers(), Machine.RouterAddr)...)
 }

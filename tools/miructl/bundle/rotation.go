@@ -14,38 +14,42 @@ import (
 // Stage is one step of a CA rotation. All machines must complete a stage before any machine begins the next stage.
 type Stage string
 
-// The stages, in their order.
+// These are the stages of a CA rotation, in their order.
 const (
-	// TrustBoth adds the new CA. The machines keep their certificates, so the former CA's key is not needed.
+	// TrustBoth makes the machines trust both the new CA and the former CA. The machines keep their existing
+	// certificates in this stage, so the rotation does not need the former CA's private key.
 	TrustBoth Stage = "trust-both"
 	// UseNew replaces the machines' certificates with certificates of the new CA.
 	UseNew Stage = "use-new"
-	// DropOld removes the former CAs.
+	// DropOld makes the machines stop trusting the former CAs.
 	DropOld Stage = "drop-old"
 )
 
 // Rotation is the state of a rotation of the CA. It is the zero value if no rotation is under way.
 type Rotation struct {
 	Stage Stage `json:"stage"`
-	// Former is the content that ca.pem had before the rotation.
+	// Former holds the certificates of the CAs that are being replaced. It is the content of ca.pem before the
+	// rotation.
 	Former string `json:"former"`
 }
 
 func (r Rotation) former() []*x509.Certificate { return tlsconfig.Certificates([]byte(r.Former)) }
 
-// FormerNames names the authorities that the rotation removes.
+// FormerNames returns the subject names of the CAs that the rotation replaces.
 func (r Rotation) FormerNames() []string {
 	return each(r.former(), func(ca *x509.Certificate) string { return ca.Subject.String() })
 }
 
-// RotateCA begins a CA rotation unless one is under way, and writes the bundles of the current stage. If a directory
-// is given, its signing CA becomes the new CA. Otherwise a new CA is created.
+// RotateCA begins to replace the cluster's CA, unless such a rotation is already under way. In both cases it rewrites
+// the machines' bundles (setup files). The new CA is taken from the given directory. If none is given, a new CA is
+// created.
 func (d Dir) RotateCA(from authority.Dir) (Result, error) {
 	return d.update(func(s *State) error { return d.rotate(s, from) })
 }
 
-// rotate begins a rotation and adds the new CA to the directory. It saves the state first, so that a repeated
-// command does not add a second CA.
+// rotate begins a CA rotation. It first saves the rotation in cluster.json, and then adds the new CA to the directory
+// d. The order matters if the command is interrupted and repeated. In the opposite order, the second run would add
+// another CA.
 func (d Dir) rotate(s *State, from authority.Dir) error {
 	if s.Rotation.Stage == "" {
 		former, err := tlsconfig.ReadPEM(d.CA())
@@ -86,8 +90,8 @@ func (d Dir) HasNewCA(r Rotation) bool {
 	return r.Stage != TrustBoth || err == nil && !slices.ContainsFunc(r.former(), signer.Equal)
 }
 
-// CompleteStage records that all machines have completed a stage of the CA rotation, and writes the bundles of the
-// next stage.
+// CompleteStage moves the CA rotation to its next stage, and rewrites the machines' bundles (setup files). Call it
+// once all machines have completed the given stage.
 func (d Dir) CompleteStage(completed Stage) (Result, error) {
 	return d.update(func(s *State) error {
 		if s.Rotation.Stage != completed {
@@ -106,8 +110,8 @@ func (d Dir) CompleteStage(completed Stage) (Result, error) {
 	})
 }
 
-// Check returns an error unless a server's TLS handshake shows that the server has completed the rotation's current
-// stage. The argument ca is the new CA.
+// Check returns an error unless a server has completed the current stage of the CA rotation. It judges by the
+// server's TLS handshake. "ca" is the certificate of the new CA.
 func (r Rotation) Check(h Handshake, ca *x509.Certificate) error {
 	trusted, former, name := h.subjects(), subjectsOf(r.former()), []string{string(ca.RawSubject)}
 	count := func(subjects, among []string) int { return len(subjects) - len(without(subjects, among)) }

@@ -16,42 +16,45 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// maxHistory bounds the lengths of the lists State.Revisions and Plan.Departures, which each bundle carries.
+// maxHistory is the maximum number of entries in each of the lists State.Revisions and Plan.Departures. Both lists
+// record past changes of the cluster, and are copied to every machine.
 const maxHistory = 2000
 
-// State is the content of cluster.json.
+// State is the content of cluster.json. Each machine's bundle (setup file) is generated from it.
 //
-// Each change of the bundles' contents, except a renewal of certificates, adds a revision with a random name. A
-// bundle lists the history of revisions. A machine accepts a bundle only if that list has the revision that the
-// machine installed last. An old bundle therefore cannot undo a change. Nor can a bundle from a stale copy of the
-// directory, however many revisions were added to that copy.
+// Each change, except a renewal of certificates, gets a random ID, which is called a revision. A bundle lists the
+// revisions so far. A machine accepts a bundle only if the list includes the machine's latest revision. So an old
+// bundle cannot undo a change. A stale copy of cluster.json cannot either: even after further changes, it still lacks
+// that revision.
 type State struct {
 	Format int     `json:"format"`
 	Plan   Plan    `json:"plan"`
 	Backup *Backup `json:"backup,omitempty"`
-	// Unfinished lists the moves, replacements and removals of machines that are in the plan, but are not yet
-	// complete in the running cluster.
+	// Unfinished lists the departures (moves, replacements and removals of machines) that the running cluster has not
+	// completed yet. The field Plan already reflects them.
 	Unfinished []Departure `json:"unfinished,omitempty"`
 	Rotation   Rotation    `json:"rotation,omitzero"`
 	Revisions  Revisions   `json:"revisions,omitempty"`
-	// Digest is a hash of the bundles' settings at the last revision. It lets the method revise detect any change,
-	// even an edit by hand.
+	// Digest is a hash of the cluster's configuration. It lets State.revise detect any change, even a manual edit of
+	// cluster.json. Each detected change adds an entry to Revisions.
 	Digest string `json:"digest,omitempty"`
 }
 
-// Revisions is the history of a plan: one random name for each change, the oldest first. The list is empty in the
-// files of release 0.5.
+// Revisions is the history of a cluster's configuration in cluster.json. Each change is represented by a random ID,
+// the oldest first. The list is empty in the files of release 0.5.
 type Revisions []string
 
-// Includes reports whether this history has all changes of the given history.
+// Includes compares two histories of the cluster's configuration. It reports whether r contains the latest change in
+// "other". If so, r is at least as new.
 func (r Revisions) Includes(other Revisions) bool {
 	return len(other) == 0 || slices.Contains(r, other[len(other)-1])
 }
 
-// HasPlan reports whether Init or Adopt has written the directory.
+// HasPlan reports whether the directory contains cluster.json, which `cluster init` or `cluster adopt` writes.
 func (d Dir) HasPlan() bool { return exists(d.stateFile()) }
 
-// State reads cluster.json.
+// State reads cluster.json, which describes the cluster's machines and its backup. If the file is missing, the error
+// tells the user what to do.
 func (d Dir) State() (State, error) {
 	if !d.HasPlan() {
 		return State{}, fmt.Errorf("%s does not exist: name the directory that miructl cluster init wrote with --dir. "+
@@ -80,7 +83,8 @@ func (d Dir) load() (s State, err error) {
 	if err != nil {
 		return s, fmt.Errorf("%s: %w; correct the file, which must be JSON in UTF-8, or restore it from a copy", d.stateFile(), err)
 	}
-	s.Plan.placeBackup() // Release 0.5 did not record which machines run the backup.
+	// Choose the machines that run the backup, in case the file comes from release 0.5, which does not record them.
+	s.Plan.placeBackup()
 	return s, nil
 }
 
@@ -105,8 +109,9 @@ func (d Dir) save(s *State) error {
 	return durable.WriteFile(d.stateFile(), jsonOf(s), 0o600)
 }
 
-// revise adds a revision if the plan, the backup, the stage of the CA rotation or the credentials have changed since
-// the last revision.
+// revise appends a random ID to s.Revisions if the configuration has changed. Machines use these IDs to refuse an
+// outdated configuration. The configuration covers the machines, the backup, the stage of a CA rotation, and the
+// credentials.
 func (s *State) revise(a Access) {
 	if now := digest(jsonOf([]any{s.Plan, s.Backup, s.Rotation.Stage, a})); now != s.Digest {
 		s.Digest, s.Revisions = now, appendRecent(s.Revisions, randomName())

@@ -37,7 +37,7 @@ const (
 	backupDropInFile  = "/etc/systemd/system/miruvor-backup.service.d/location.conf"
 	joinDropInFile    = "/run/systemd/system/miruvor-pd.service.d/join.conf"
 	dataDir           = "/var/lib/miruvor"
-	// ProfileFile is the administrator's profile on each machine.
+	// ProfileFile holds miructl's connection settings for the administrator on each machine.
 	ProfileFile = configDir + "/profile.yaml"
 
 	driverUnit = "miruvor-pd"
@@ -46,8 +46,8 @@ const (
 	backupUnit = "miruvor-backup"
 )
 
-// commandTimeout bounds a call of systemctl or a DNS lookup. It is long because a stopping store may wait 6 minutes
-// for permission to stop.
+// commandTimeout bounds a call of systemctl or a DNS lookup. It is long because restarting a store can be slow: only
+// one store of a cluster may stop at a time, and a store may wait 6 minutes for its turn.
 const commandTimeout = 8 * time.Minute
 
 // Target is a machine that installs a bundle.
@@ -58,7 +58,8 @@ type Target struct {
 	UID, GID int
 	Memory   memory.Size
 	Now      time.Time
-	// DefaultProfile is where miructl looks for its profile. It may be empty.
+	// DefaultProfile is the path at which miructl looks for its saved connection settings by default. It may be
+	// empty.
 	DefaultProfile string
 	// Has returns an error unless the given host name or address belongs to this machine.
 	Has func(ctx context.Context, host string) error
@@ -66,9 +67,9 @@ type Target struct {
 	Systemctl func(ctx context.Context, args ...string) (string, error)
 	// Journal returns the last lines of a unit's log.
 	Journal func(ctx context.Context, unit string) string
-	// Pause sleeps between two polls of the services' state.
+	// Pause sleeps for the given duration. An installation calls it between polls while it waits for services.
 	Pause func(time.Duration)
-	// Probe makes a TLS handshake with a server. Outside tests it is the function Probe.
+	// Probe makes a TLS handshake with a server. It is a field so that tests can replace it.
 	Probe func(ctx context.Context, addr string) (Handshake, error)
 }
 
@@ -77,8 +78,8 @@ func ThisMachine(ctx context.Context) (*Target, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("only root can read and change this machine's setup: run the command with sudo")
 	}
-	// Look the user up with an external command, because the statically linked binaries of the system package cannot
-	// do it themselves.
+	// Get the IDs of the system user miruvor from an external command. The packaged miructl is statically linked, and
+	// cannot look users up itself.
 	uid, uidErr := accountID(ctx, "-u")
 	gid, gidErr := accountID(ctx, "-g")
 	if uidErr != nil || gidErr != nil || !exists(configDir) {
@@ -124,8 +125,8 @@ func run(ctx context.Context, program string, args ...string) (string, error) {
 	return string(bytes.TrimSpace(out)), err
 }
 
-// IsLocal returns an error unless a host is this machine. It accepts a name for a loopback address,
-// because Debian resolves its own name to 127.0.1.1.
+// IsLocal returns an error unless the given DNS name or IP address belongs to this machine. It also accepts a name
+// that resolves to a loopback address, because Debian maps a machine's own name to 127.0.1.1.
 func IsLocal(ctx context.Context, host string) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
@@ -155,14 +156,14 @@ type file struct {
 	mode       fs.FileMode
 	// forDaemons makes the file belong to the user that runs the daemons, instead of root.
 	forDaemons bool
-	// editable says that an administrator may edit the file, and that later bundles keep the edits.
+	// editable is true if an administrator may edit the file. Later installations then keep the edits.
 	editable bool
-	// merge combines the administrator's edits with the changes of a bundle. If this field is nil, the installation
-	// fails when both the administrator and the bundle have changed the file.
+	// merge is used if an administrator has edited the file, and the installation has a new version of it too. It
+	// combines the two. If merge is nil, such an installation fails.
 	merge func(versions) (string, error)
 }
 
-// read returns "" for a missing file.
+// read returns the text of a file on the machine, or "" if the file is missing.
 func (t *Target) read(path string) (string, error) {
 	text, err := os.ReadFile(t.Root + path)
 	if errors.Is(err, fs.ErrNotExist) {

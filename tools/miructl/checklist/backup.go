@@ -8,16 +8,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// BackupPlan is what the administrator expects of the backup. An empty field is unknown. Keys are named by their
-// IDs, as in pdpb.BackupProcess.
+// BackupPlan holds the location and the encryption keys that the backup is expected to have. An empty field means
+// that the expected value is unknown. Encryption keys are given by their IDs, as in pdpb.BackupProcess.
 type BackupPlan struct {
-	// Source says, for messages, where the values of the fields Location and Recipient come from.
+	// Source says where the expected location and encryption key were found, such as "this machine's bundle". It is
+	// used in messages.
 	Source              string
 	Location, Recipient string
-	// KeyFile names the file with the backup's secret keys. The field SecretKeys has the IDs of those keys.
+	// KeyFile names the file with the secret keys that decrypt the backup. SecretKeys has the IDs of those keys.
 	KeyFile    string
 	SecretKeys []string
-	// Err says why the plan or its key could not be read.
+	// Err says why cluster.json or the file with the backup's secret keys could not be read.
 	Err error
 }
 
@@ -27,8 +28,8 @@ const (
 	findKey        = "name the backup's key with --identity; if it is lost, run miructl cluster rotate-backup-key, or give backup follow a new --recipient"
 )
 
-// checkBackup passes if at least one continuous backup runs and can restore the current state. It ignores other
-// backups that are late, which `cluster health` reports.
+// checkBackup passes if at least one continuous backup runs and can restore the current state. If f.Plan names a
+// location, only the backup to that location counts. Problems of other backups are left to `cluster health`.
 func checkBackup(f Facts) Result {
 	backups := slices.DeleteFunc(slices.Clone(f.Status.Backups), func(b *pdpb.BackupStatus) bool {
 		return b.Standby || f.Plan.Location != "" && b.Location != f.Plan.Location
@@ -74,9 +75,9 @@ func checkBackupRuns(f Facts, b *pdpb.BackupStatus) Result {
 	return pass("")
 }
 
-// hasProgressed reports whether a backup has written a delta (a file of recent changes) since the check began. If the
-// interval between deltas is too long to wait for and no delta is overdue, a new report from the writing process is
-// enough.
+// hasProgressed reports whether a continuous backup has made progress since the check began. Normally that needs a
+// new incremental backup. If the backup interval exceeds maxAwaitedInterval, waiting for one would take too long. A
+// new status report from the backup process is then enough, unless the next backup is overdue.
 func hasProgressed(began *pdpb.ClusterStatusResponse, b *pdpb.BackupStatus) bool {
 	var before *pdpb.BackupStatus
 	for _, known := range began.GetBackups() {
@@ -90,8 +91,8 @@ func hasProgressed(began *pdpb.ClusterStatusResponse, b *pdpb.BackupStatus) bool
 	return milliseconds(b.IntervalMs) > maxAwaitedInterval && b.AgeMs < b.IntervalMs && writerOf(b).GetReceivedMs() > writerOf(before).GetReceivedMs()
 }
 
-// writerOf returns the backup process that has written the newest delta, or nil if there is no report from that
-// process.
+// writerOf returns the backup process that has written the newest incremental backup, or nil if there is no report
+// from that process.
 func writerOf(b *pdpb.BackupStatus) *pdpb.BackupProcess {
 	for _, p := range slices.Backward(b.GetProcesses()) {
 		if p.WrittenMs >= b.NewestMs {
@@ -104,8 +105,8 @@ func writerOf(b *pdpb.BackupStatus) *pdpb.BackupProcess {
 // checkBackupKeys checks that each backup process encrypts for the expected key. That includes the spare processes,
 // which can take over at any time.
 //
-// If several processes have reported, a failure is marked as Pending, which means that it may go away by itself. The
-// reason is that the old report of a process stays for a while after the process was restarted with another key.
+// After a process restarts with another key, its old status report stays for a while. So if there are several
+// reports, a failure is marked as Pending (possibly temporary).
 func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	writer := writerOf(b)
 	switch {
@@ -136,8 +137,8 @@ func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	return pass("runs, and the newest delta in %s is %v old%s; %s", b.Location, ageOf(b), without, plan.tested(writer))
 }
 
-// tested returns a remark on how far the backup's encryption key could be verified. The remark ends the message of a
-// passed backup check.
+// The method "tested" describes the backup's encryption for the output of `cluster check`. Examples are "it is not
+// encrypted" and "backup.key opens it". The text also says if the secret key was not tested.
 func (p BackupPlan) tested(writer *pdpb.BackupProcess) string {
 	const untested = "not tested: whether you have its secret key (give --dir or --identity)"
 	switch {

@@ -32,9 +32,9 @@ func checkCertificates(f Facts) Result {
 	return f.ifAllReported(pass("the first expires on %s, and no CA before that", day(first)))
 }
 
-// checkTrust requires that all processes accept the certificate of the given process. Without this check, open
-// connections would hide a missing CA until the next restart. A failure is marked as Pending, because the processes
-// reload their files at different times.
+// checkTrust takes the certificate of one process, and fails unless all processes trust its CA. Open connections keep
+// working without that trust, so the problem could stay hidden until the next restart. A failure is marked as Pending
+// (possibly temporary), because the processes reload their CA files at different times.
 func checkTrust(f Facts, of *pdpb.ProcessReport) Result {
 	chain := of.GetAuthorities().GetChain()
 	refusing := f.namesWhere(func(p *pdpb.ProcessStatus) bool {

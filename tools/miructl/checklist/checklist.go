@@ -21,20 +21,22 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Facts are the answers of the placement driver, and the plan with which they are compared.
+// Facts are the input of the checks: the placement driver's responses, and what the administrator expects of the
+// backup.
 type Facts struct {
 	Status   *pdpb.ClusterStatusResponse
 	Stores   []*pdpb.StoreStatus
 	Shards   []*pdpb.ShardStatus
 	Settings []*pdpb.Setting
-	// Began is the cluster's status at the start of the check. A process counts as running only if it has reported
-	// since then.
+	// Began is the cluster's status at the start of `cluster check`. A process counts as running only if it has sent
+	// the placement driver a newer report than the one in this status.
 	Began *pdpb.ClusterStatusResponse
 	Plan  BackupPlan
 
-	// processes holds the reports that have arrived since the check began. The field withoutKernel names a process
-	// whose report lacks the kernel ID, which identifies the host. That field is empty if there is no such process.
-	// The function Judge sets both fields.
+	// Judge computes these two fields from the others:
+	//   - "processes" holds the status reports that have arrived since the check began.
+	//   - withoutKernel names a process that reports no kernel ID, or is "" if all report one. The checks use kernel
+	//     IDs to tell which processes share a machine.
 	processes     []*pdpb.ProcessStatus
 	withoutKernel string
 }
@@ -42,7 +44,8 @@ type Facts struct {
 // Verdict is the outcome of a check. Scripts match these values in the JSON output.
 type Verdict string
 
-// The verdicts. Only Passed and Accepted let a cluster pass.
+// These are the outcomes of a check. Accepted marks a check that did not pass, but that the administrator allows to
+// fail. The cluster passes only if every check is Passed or Accepted.
 const (
 	Passed   Verdict = "passed"
 	Accepted Verdict = "accepted"
@@ -63,7 +66,7 @@ type Result struct {
 	AwaitsReport bool `json:"-"`
 }
 
-// OK reports whether the check lets the cluster pass.
+// OK reports whether the check has passed, or the administrator has accepted its failure.
 func (r Result) OK() bool { return r.Verdict == Passed || r.Verdict == Accepted }
 
 // Report holds the results of all checks.
@@ -150,7 +153,7 @@ func (f Facts) starting() bool {
 
 func milliseconds[N int64 | uint64](ms N) time.Duration { return time.Duration(ms) * time.Millisecond }
 
-// some formats a list of names. It shows at most maxNamesShown of them, and gives the number of the others.
+// The function "some" joins up to maxNamesShown names for a message, as in "a, b, c and 2 more".
 func some(names []string) string {
 	if len(names) <= maxNamesShown {
 		return strings.Join(names, ", ")

@@ -32,8 +32,8 @@ func checkHealth(f Facts) Result {
 	return fail("%s", first.What).do("%s", todoOr(first.Todo)).pendingIf(first.Todo == "" || f.starting())
 }
 
-// checkDurability judges the durability that all stores have confirmed, which may be weaker than the configured
-// durability.
+// checkDurability fails if a power failure could lose acknowledged writes. A changed durability setting counts only
+// once all stores have confirmed it.
 func checkDurability(f Facts) Result {
 	if f.Status.Settings == nil {
 		return unknown("the placement driver does not report its settings").do(upgrade)

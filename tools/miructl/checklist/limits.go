@@ -8,19 +8,19 @@ const (
 	minDrivers = 3
 	minRouters = 2
 
-	// maxClockSkew is the default of --max-clock-skew. A store whose clock is off by more than that avoids being a
-	// leader.
+	// maxClockSkew is the largest clock error that the check accepts. It equals the default of --max-clock-skew,
+	// beyond which a store avoids being a leader.
 	maxClockSkew = 500 * time.Millisecond
 	// startPeriod is how long the cluster counts as starting after any of its processes has started. During that
-	// time, the check waits for missing processes. The period covers several attempts of a backup process that was
-	// started before the cluster was ready.
+	// time, the check waits for missing processes instead of failing. The period allows for several retries of a
+	// backup process that was started before the cluster was ready.
 	startPeriod = time.Minute
 
-	// ReportPeriod is the time within which every process of a healthy cluster reports to the placement driver. Each
-	// process reports every 10 s.
+	// ReportPeriod is how long `cluster check` waits for every process to send a new report to the placement driver.
+	// Processes report every 10 s, so this leaves a margin.
 	ReportPeriod = 25 * time.Second
-	// maxAwaitedInterval decides whether the check waits for a backup's next delta. The check waits if the backup
-	// writes deltas at least this often.
+	// `cluster check` normally waits for a new incremental backup, as proof that the backup runs. If the backup
+	// interval exceeds maxAwaitedInterval, a new status report from the backup process can be enough.
 	maxAwaitedInterval = 15 * time.Second
 
 	maxNamesShown = 3

@@ -23,8 +23,8 @@ func checkTLS(f Facts) Result {
 	return f.ifAllReported(pass("every process uses TLS and requires node certificates"))
 }
 
-// checkClocks fails if the clock of a process is off. It compares each clock with the median of all, so that a
-// wrong clock of the leading driver is not blamed on all other processes.
+// checkClocks fails if the clock of a process is too far from the median of all clocks. It does not compare with the
+// placement driver's own clock, because an error there would make all other clocks look wrong.
 func checkClocks(f Facts) Result {
 	const todo = "synchronize the clock of its machine (NTP)"
 	for _, s := range f.Stores {
@@ -48,7 +48,8 @@ func checkClocks(f Facts) Result {
 	for _, p := range all {
 		skew := milliseconds(p.GetClockAheadMs() - median).Abs()
 		if skew > maxClockSkew {
-			// A machine that is busy starting can send its reports late, which looks like clock skew.
+			// While the cluster is starting, treat the failure as possibly temporary. A busy machine can send its
+			// reports late, which looks like clock skew.
 			return fail("the clock of the %s is off by %v", p.Report.GetName(), skew).do(todo).pendingIf(f.starting())
 		}
 		largest = max(largest, skew)

@@ -97,8 +97,9 @@ func runs(shard *pdpb.ShardStatus, p *metapb.Peer) bool {
 	})
 }
 
-// checkDrivers requires that the running drivers keep a majority when a machine or a zone is lost.
-// A driver's zone is known only if a store runs on its machine.
+// checkDrivers fails if the loss of one machine or zone would leave the placement drivers without a majority. It
+// takes a driver's zone from a store on the same machine. Without such a store, it considers only the driver's
+// machine.
 func checkDrivers(f Facts) Result {
 	drivers := f.Status.Pds
 	if len(drivers) < minDrivers {
@@ -135,9 +136,8 @@ func checkDrivers(f Facts) Result {
 	return f.ifMachinesKnown(pass("%s reach each other, and no machine is needed for their majority", plural.Of(len(drivers), "placement driver")))
 }
 
-// checkLinks requires that a placement driver reaches all other drivers. The argument survivors is the number of
-// drivers that would be left after the loss of a machine or zone. That number must be a majority of all members,
-// including stopped members.
+// checkLinks fails unless the given placement driver reaches all other drivers. It also fails unless "survivors" is a
+// majority of the drivers. That is the number still running if the machine or zone with the most drivers is lost.
 func checkLinks(f Facts, driver *pdpb.ProcessReport, survivors int) Result {
 	switch links := driver.DriverLinks; {
 	case links == nil && driver.Kernel == "":
@@ -155,7 +155,8 @@ func checkLinks(f Facts, driver *pdpb.ProcessReport, survivors int) Result {
 	return pass("")
 }
 
-// zonesOfMachines returns the zone of each machine that has a store, and the stores whose machine is unknown.
+// zonesOfMachines maps each machine that has a store to its zone. The second result names the stores that have not
+// reported their machine.
 func (f Facts) zonesOfMachines() (zones map[string]string, silent []string) {
 	zones = map[string]string{}
 	for _, s := range f.stores() {
@@ -184,7 +185,9 @@ func checkRouters(f Facts) Result {
 		return f.unreported([]string{"a router"})
 	case together == len(machines):
 		return fail("all %d routers run on one machine", routers).do(todo, minRouters).pendingIf(f.starting())
-	case together >= routers: // the report of a stopped router stays for a while
+	// A stopped router's report stays for a while, so there can be more reports than running routers. Suppose that
+	// two routers run, with two reports from machine A and one from B. Both routers may be on A, so give no verdict.
+	case together >= routers:
 		return unknown("a router has just stopped, and the others may share a machine").do("repeat the check in a minute").pendingIf(true)
 	}
 	if r := checkZonesOfRouters(f, machines); !r.OK() {
@@ -194,7 +197,8 @@ func checkRouters(f Facts) Result {
 	return f.ifMachinesKnown(pass("%d routers on %d machines", routers, min(routers, len(distinct))))
 }
 
-// checkZonesOfRouters fails if the stores would survive the loss of a zone, but no router would.
+// checkZonesOfRouters fails if all routers are in one zone although the stores span several zones. "machines" lists
+// the routers' machines.
 func checkZonesOfRouters(f Facts, machines []string) Result {
 	zones, silent := f.zonesOfMachines()
 	if len(silent) > 0 {

@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The placement driver keeps the last report of a process for some time after the process has died or restarted with
-// other flags. So a report counts only if it has arrived since the check began. The check finds such reports by
-// comparing the driver's current answer with its first answer, which needs no clock.
+// The placement driver keeps a process's last status report for a while, even if the process has died or restarted.
+// So `cluster check` trusts only the reports that arrive while it runs. To tell new from old without a clock, it
+// remembers the reports that the driver had at the start.
 
 // The name of a process is one of these prefixes, followed by the address of the process.
 const (
@@ -19,7 +19,7 @@ const (
 	routerPrefix = "router at "
 )
 
-// newReports returns the reports of processes that have arrived since the check began.
+// newReports returns the process reports that the placement driver has received since the check began.
 func (f Facts) newReports() []*pdpb.ProcessStatus {
 	type identity struct {
 		name, machine string
@@ -44,8 +44,8 @@ func (f Facts) ifAllReported(r Result) Result {
 		expected = append(expected, storePrefix+s.Addr)
 	}
 	missing := slices.DeleteFunc(expected, func(name string) bool { return f.reportOf(name) != nil })
-	// Routers are counted rather than matched by name. Several routers may have the same name, and a name may differ
-	// from the address in the status.
+	// Find the routers without a report by counting, because they cannot be matched by name. Several routers may
+	// report the same name, and that name may differ from the address in f.Status.Routers.
 	if n := len(f.Status.Routers) - len(f.routerReports()); n > 0 {
 		missing = append(missing, plural.Of(n, "router"))
 	}
@@ -58,9 +58,9 @@ func (f Facts) ifAllReported(r Result) Result {
 	return r
 }
 
-// unreported returns the result of a check for which the named processes have not reported. The result is marked as
-// Pending, because the reports may still come: after a failover of the placement driver, each process has to report
-// again.
+// unreported returns the result for a check that cannot be decided, because the named processes have sent no status
+// report. The result is marked as Pending, because the reports may still arrive. For example, they are missing for a
+// short time after a failover of the placement driver.
 func (f Facts) unreported(names []string) Result {
 	if len(f.Status.Processes) == 0 {
 		return unknown("the placement driver does not report how the processes run").do(upgrade)
@@ -71,13 +71,14 @@ func (f Facts) unreported(names []string) Result {
 	return r
 }
 
-// tooOld is the result for a process whose release does not report a fact.
+// tooOld returns the result for a check that cannot be decided, because the named process runs a release that is too
+// old to report the needed information.
 func tooOld(name, fact string) Result {
 	return unknown("the %s does not report %s", name, fact).do("upgrade it to the release of this miructl (docs/operations/upgrade.md)")
 }
 
-// reportOf returns the newest report of the named process. After a machine has rebooted, the old and the new report
-// both exist for a while.
+// reportOf returns the newest status report of the named process. There can be several, because the report from
+// before a reboot of the machine stays for a while.
 func (f Facts) reportOf(name string) (newest *pdpb.ProcessReport) {
 	for _, p := range f.processes {
 		if p.Report.GetName() == name && p.Report.ClockMs >= newest.GetClockMs() {
@@ -92,15 +93,17 @@ func (f Facts) machineOf(name string) string { return f.machine(f.reportOf(name)
 // machine identifies the machine of a process. Processes that fail together, such as the containers of one host,
 // get the same value.
 func (f Facts) machine(r *pdpb.ProcessReport) string {
-	// If any process lacks a kernel ID, use the machine ID for all, because the two kinds of ID cannot be compared.
+	// Prefer the kernel ID, which all containers on one machine share. Older releases report only a machine ID. If
+	// any process lacks a kernel ID, use the machine ID for all, because the two kinds cannot be compared.
 	if f.withoutKernel != "" {
 		return r.GetMachine()
 	}
 	return r.GetKernel()
 }
 
-// ifMachinesKnown returns its argument if all processes report a kernel ID. Otherwise the verdict is Unknown, because
-// processes that seem to be on different machines may be containers on the same host.
+// ifMachinesKnown returns its argument if all processes report a kernel ID, which identifies their host even from
+// inside a container. Otherwise the verdict is Unknown, because processes that seem to be on different machines may
+// be containers on the same host.
 func (f Facts) ifMachinesKnown(r Result) Result {
 	if f.withoutKernel != "" {
 		return tooOld(f.withoutKernel, "whether it shares a host with other containers")

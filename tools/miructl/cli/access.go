@@ -24,8 +24,8 @@ type changedView struct {
 	Secret string `json:"secret,omitempty"`
 }
 
-// enforcedView extends changedView with the routers that have not confirmed the change, and so may not enforce it
-// yet.
+// enforcedView is the output of a command that has changed the access policy. It lists the routers that have not
+// confirmed the change, and so may not enforce it yet.
 type enforcedView struct {
 	changedView
 	Unconfirmed []unconfirmedView `json:"unconfirmed_routers,omitempty"`
@@ -41,7 +41,8 @@ func (e *env) editAccess(cmd *cobra.Command, result string, edit func(*pdpb.Acce
 	return e.editWithSecret(cmd, changedView{Result: result}, edit)
 }
 
-// editWithSecret is editAccess for a change that may have generated a secret.
+// editWithSecret applies an edit to the cluster's access policy, and prints the result. The result may include a
+// newly generated password or token. That secret is printed even if the outcome of the change is unknown.
 func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pdpb.AccessPolicy) error) error {
 	return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 		var staysOpen, changesCache bool
@@ -64,9 +65,9 @@ func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pd
 	})
 }
 
-// showSecretIfUncertain returns the error of a change. If the outcome of the change is unknown, it first prints the
-// generated password or token. The change may have taken effect, and the user would then be locked out without that
-// secret.
+// showSecretIfUncertain prints a newly generated password or token if the request to set it has an unknown outcome.
+// The request may have taken effect, and the user would then be locked out without that secret. The function passes
+// on the request's error in any case.
 func (e *env) showSecretIfUncertain(cmd *cobra.Command, view changedView, err error) error {
 	if view.Secret == "" || !exit.IsUncertain(err) {
 		return err
@@ -85,8 +86,9 @@ func awaitsEnabling(before, after *pdpb.AccessPolicy) bool {
 // setOwnPassword replaces the caller's passwords and prints the result.
 func (e *env) setOwnPassword(cmd *cobra.Command, view changedView, password *pdpb.Secret) error {
 	return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-		// The router and the placement driver each hash the old password when they first see it. On a busy machine
-		// that can take longer than one attempt's timeout. Trigger the hashing with WhoAmI, which is safe to retry.
+		// Log in first with WhoAmI, which is safe to retry. The first request with a password is slow, because the
+		// router and the placement driver each hash the password to check it. On a busy machine, that delay could
+		// make SetPassword time out with an unknown outcome.
 		if _, err := pd.WhoAmI(ctx); err != nil {
 			return e.Explain(err)
 		}
@@ -116,7 +118,8 @@ func (e *env) showChanged(cmd *cobra.Command, changed changedView, unconfirmed [
 	})
 }
 
-// readAccess returns a command that shows a part of the access policy.
+// readAccess builds a subcommand that fetches the access policy (users, roles and quotas), and lets the callback
+// print it.
 func (e *env) readAccess(use, short string, show func(*cobra.Command, *pdpb.AccessPolicy) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: cobra.NoArgs,
@@ -136,7 +139,8 @@ func (e *env) readAccess(use, short string, show func(*cobra.Command, *pdpb.Acce
 	return cmd
 }
 
-// onUser turns an edit of an existing user into an edit of the policy.
+// onUser returns a function that finds the named user in an access policy, and passes that user to the callback. The
+// function fails if the user does not exist.
 func onUser(name string, edit func(*pdpb.User) error) func(*pdpb.AccessPolicy) error {
 	return func(p *pdpb.AccessPolicy) error {
 		u := access.Find(p.Users, name)

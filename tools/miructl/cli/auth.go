@@ -121,7 +121,8 @@ it on the machine of the placement driver.`,
 			if err != nil {
 				return err
 			}
-			// Use no credentials, because the profile or the environment may name the password file that was lost.
+			// Ignore any configured password or token. This command is run when the administrator's password is lost,
+			// so the configured password file may be missing.
 			e.Credentials = func() (access.Credentials, error) { return access.Credentials{}, nil }
 			cmd.SetContext(pdclient.OnBehalfOf(cmd.Context(), tlsconfig.NodeName, "reset-admin"))
 			err = e.editWithSecret(cmd, view, func(p *pdpb.AccessPolicy) error {

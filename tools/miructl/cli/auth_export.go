@@ -32,7 +32,7 @@ func newAuthExport(e *env) *cobra.Command {
 		}
 		remove(&p.Namespaces, (*pdpb.Namespace).GetRemoving)
 		for _, n := range p.Namespaces {
-			n.Id = 0 // each cluster generates its own namespace IDs
+			n.Id = 0 // Leave the ID out of the export, because each cluster generates its own namespace IDs.
 		}
 		text, err := accessfile.Encode(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles, Quota: p.Quota, Namespaces: p.Namespaces, KeyspaceEvents: p.KeyspaceEvents})
 		if err != nil {
@@ -69,7 +69,9 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 				}
 				for _, u := range from.Users {
 					old := access.Find(p.Users, u.Name)
-					if u.Namespace == "" && old.GetNamespace() != "" { // An export by an older release lacks the user's namespace.
+					// Refuse to move an existing user from a named namespace to the root namespace. The move may be
+					// unintended, because a file from an older release does not list the users' namespaces.
+					if u.Namespace == "" && old.GetNamespace() != "" {
 						return exit.Negative(fmt.Errorf("nothing was imported: user %s is in namespace %s, and the file has it in the root: "+
 							`add "namespace": %[2]q, or first run miructl user set %[1]s --no-namespace`, u.Name, old.Namespace))
 					}
@@ -116,8 +118,8 @@ func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Name
 	return nil
 }
 
-// importNamespaces adds the imported namespaces to a policy, or updates them. An existing namespace keeps its ID. If
-// the import changes the layout of an existing namespace, the placement driver refuses the policy.
+// importNamespaces adds the imported namespaces to a policy, or updates them. An existing namespace keeps its ID. Its
+// field Spread must not change either, but that check is left to the placement driver.
 func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
 	for _, n := range imported {
 		switch old := access.Find(p.Namespaces, n.Name); {

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// The keys of a backup have the formats of the encryption tool age. No error quotes a key, because a user may have
-// given a secret key in place of a public one.
+// A backup's encryption keys use the formats of the tool "age". Error messages never quote a key, because a user may
+// have given a secret key in place of a public one.
 
 const (
 	secretKeyPrefix = "AGE-SECRET-KEY-"
@@ -28,8 +28,8 @@ const (
 // fileList is a flag that names a file, and may be repeated.
 type fileList []string
 
-// Type returns "string" rather than a list type, so that the package named input treats each value of the flag as a
-// path.
+// Type returns the name of the flag's type. It is "string" although the flag holds a list, because input.IsPath
+// recognizes only string flags as file paths.
 func (l *fileList) Type() string { return "string" }
 
 func (l *fileList) String() string { return strings.Join(*l, ",") }

@@ -32,7 +32,7 @@ func addS3Flags(cmd *cobra.Command) *s3.Options {
 	return o
 }
 
-// locate returns the location that an argument names.
+// locate turns a command-line argument into a backup location, which is a directory or a prefix in S3.
 func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
 	if name == "" {
 		return nil, exit.Misuse(errors.New("the location is empty: name a directory or s3://BUCKET/PREFIX; is a variable empty?"))
@@ -51,8 +51,8 @@ func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
 	return backup.Directory(name), nil
 }
 
-// noPipe refuses the backup location "-", which in other commands means standard input or output. The exception is a
-// directory named "-" that holds a backup.
+// noPipe refuses "-" as a backup location, because a backup cannot use standard input or output. It accepts "-" only
+// if a directory of that name holds a backup.
 func noPipe(cmd *cobra.Command, locations []string) error {
 	if !slices.Contains(locations, "-") {
 		return nil

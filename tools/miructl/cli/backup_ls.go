@@ -89,8 +89,8 @@ func showChains(out io.Writer, chains []job.ChainSummary) {
 		}
 		rows = append(rows, row)
 	}
-	// This label refers to the last full copy (base) of the backup. The current number of keys would be known only
-	// after merging the later changes (deltas).
+	// The table shows the number of keys in the last full backup (base). Finding the current number would require
+	// reading all later incremental backups.
 	const keys = "keys in last base"
 	grid(out, table.Row{"dir", "state", "cluster", "restores from", "to", "age", "bases", "deltas", keys}, rows, "age", "bases", "deltas", keys)
 	for _, c := range chains {

@@ -25,9 +25,9 @@ var (
 	spanTerm   = regexp.MustCompile(`^(\d+(?:\.\d+)?) *([a-z]+) *`)
 )
 
-// parseMoment parses a time in the past as people write it. The default zone is now.Location(). A time in the future
-// is refused, because it probably comes from a wrong zone. A restore to such a time would yield the newest state,
-// including the mistake that the restore was meant to undo.
+// parseMoment parses the point in time to which a backup is restored, such as "10m ago" or "14:05". The default zone
+// is now.Location(). A time in the future is refused, because it probably comes from a wrong zone. A restore to such
+// a time would yield the newest state, including the mistake that the restore was meant to undo.
 func parseMoment(text string, now time.Time) (at time.Time, err error) {
 	text = strings.Join(strings.Fields(text), " ")
 	span, relative := strings.CutSuffix(strings.ToLower(text), " ago")
@@ -54,7 +54,8 @@ func parseMoment(text string, now time.Time) (at time.Time, err error) {
 	return at, nil
 }
 
-// parsePrintedTime is parseCalendarTime for a text that may have the English names of a weekday and a month.
+// parsePrintedTime parses a date and time that may contain the English names of a weekday and a month. It fails if
+// the weekday does not match the date.
 func parsePrintedTime(text string, now time.Time) (time.Time, error) {
 	day := weekday.FindString(text)
 	at, err := parseCalendarTime(withNumericDate(text[len(day):], now), now)
@@ -64,8 +65,8 @@ func parsePrintedTime(text string, now time.Time) (time.Time, error) {
 	return at, err
 }
 
-// withNumericDate rewrites a date with the name of a month in numeric form. If the year is missing, a month after the
-// current month is taken to be in the previous year.
+// withNumericDate converts a date such as "Jan 31 2030" to the form "2030-01-31". A missing year defaults to the
+// current year, or to the previous year if the month is still to come.
 func withNumericDate(text string, now time.Time) string {
 	parts := namedMonth.FindStringSubmatch(text)
 	if parts == nil || parts[2] != "" && parts[4] != "" {

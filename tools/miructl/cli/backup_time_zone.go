@@ -13,7 +13,8 @@ import (
 
 var zoneOffset = regexp.MustCompile(`^(?:UTC|GMT)?([+-])([01]?\d)(?::?([0-5]\d))?(?: [A-Z]+)?$`)
 
-// unknownZone is the abbreviation of the local zone if TZ is not understood. Its offset is zero.
+// If the environment variable TZ cannot be parsed, miructl uses a time zone with the offset of UTC. unknownZone is
+// the abbreviation of that zone.
 const unknownZone = "?"
 
 // localZone returns the zone that the variable TZ names. time.Local is not enough, because it silently falls back
@@ -34,10 +35,12 @@ func localZone() *time.Location {
 // the offset zero and the abbreviation unknownZone.
 func zoneOfRule(rule string) *time.Location {
 	const names = unknownZone + "\x00"
-	block := append([]byte("TZif2"), make([]byte, 15+4*4)...) // reserved bytes, and four counts of zero
-	block = binary.BigEndian.AppendUint32(block, 1)           // the number of local time types
+	// The zone file begins with its magic string, 15 reserved bytes, and four 32-bit counts that are zero here.
+	block := append([]byte("TZif2"), make([]byte, 15+4*4)...)
+	block = binary.BigEndian.AppendUint32(block, 1) // the number of local time types
 	block = binary.BigEndian.AppendUint32(block, uint32(len(names)))
-	block = append(block, make([]byte, 6)...) // the only local time type, with the offset zero
+	// Append the zone file's only "local time type" record (RFC 8536). Its six zero bytes mean no offset from UTC.
+	block = append(block, make([]byte, 6)...)
 	block = append(block, names...)
 	zone, err := time.LoadLocationFromTZData(rule, fmt.Appendf(nil, "%s%s\n%s\n", block, block, rule))
 	if err != nil {
@@ -75,8 +78,8 @@ func parseZone(text string, now time.Time) (*time.Location, error) {
 	return nil, fmt.Errorf("the zone %.40q is unknown, or names several: write UTC, an offset such as +01:00, or a place such as Europe/Berlin", text)
 }
 
-// inZone returns the moment at which the clocks of a zone show a given date and time. That clock reading is passed as
-// a time in UTC. inZone fails if the zone's clocks have skipped or repeated the reading.
+// inZone interprets the date and time of day in "wall" as local time in the given zone. "wall" itself must be in UTC.
+// inZone fails if that local time does not exist or occurs twice, as at a change of daylight saving time.
 func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	var found []time.Time
 	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {

@@ -48,8 +48,8 @@ Exits with 6 if a certificate is unusable or expires soon.`,
 	return cmd
 }
 
-// filesToCheck finds the certificates to check, each with its key and CA. It ignores the TLS files of the profile,
-// which may belong to another cluster.
+// filesToCheck finds the certificates to check, each with its key and CA. It ignores the TLS files in miructl's saved
+// connection settings, because they may belong to another cluster.
 func (c *certs) filesToCheck(cmd *cobra.Command, paths []string) (all []tlsconfig.Files, err error) {
 	given := func(name string) string {
 		if flag := cmd.Flag(name); flag.Changed {

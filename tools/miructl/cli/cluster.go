@@ -123,7 +123,8 @@ func (v clusterView) show(out io.Writer) {
 	}
 }
 
-// missing returns a remark on the stores for which the placement driver still waits, or "" if it waits for no store.
+// The method "missing" tells the user how many stores the placement driver is still waiting for. It returns "" if the
+// driver is not waiting.
 func (v clusterView) missing() string {
 	switch {
 	case v.Phase == admin.TakingOver:
@@ -134,7 +135,8 @@ func (v clusterView) missing() string {
 	return fmt.Sprintf("waiting for %d more before the first shards are made", v.InitialStores-v.StoresTotal)
 }
 
-// driverRows returns a table row for each placement driver. Host names can be too long to share one row.
+// driverRows returns one table row for each placement driver, the leader first. A single row with all their addresses
+// could be too wide.
 func (v clusterView) driverRows() (rows []table.Row) {
 	rows = append(rows, table.Row{"placement drivers", v.PDLeader, "leader"})
 	for _, addr := range v.PDs {

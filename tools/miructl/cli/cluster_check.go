@@ -81,7 +81,8 @@ func (r *checkRequest) validate() error {
 	return nil
 }
 
-// awaitChecks repeats the checks while the cluster does not answer, or a result may still change by itself.
+// awaitChecks runs the checks of `cluster check`. It repeats them, for a limited time, if the cluster is unreachable
+// or if a failed check may soon pass by itself.
 func (e *env) awaitChecks(cmd *cobra.Command, r checkRequest) (checklist.Report, error) {
 	again := time.NewTicker(time.Second)
 	defer again.Stop()

@@ -12,8 +12,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// findBackupPlan returns the expected location and keys of the backup. It takes them from the flags, or else from the
-// default directory, or else from the bundle that is installed on this machine.
+// findBackupPlan returns the location and encryption keys that the backup is expected to have. It uses the first
+// available source:
+//  1. The flags --dir and --identity.
+//  2. The default directory of `cluster init`.
+//  3. What `cluster install` has saved on this machine.
 func findBackupPlan(dir bundle.Dir, dirGiven bool, keys *identityFlag) (plan checklist.BackupPlan, err error) {
 	keysGiven := len(keys.files) > 0
 	switch b, err := dir.Backup(); {
@@ -37,8 +40,8 @@ func findBackupPlan(dir bundle.Dir, dirGiven bool, keys *identityFlag) (plan che
 	return plan, plan.Err
 }
 
-// planOf returns what `cluster check` expects of the backup: the location and public key from the plan, and the
-// secret keys from the administrator's directory.
+// planOf returns what `cluster check` expects of the backup. The location and the public key come from b, and the
+// secret keys from the key file in dir.
 func planOf(dir bundle.Dir, b *bundle.Backup) checklist.BackupPlan {
 	plan := checklist.BackupPlan{Source: "the plan in " + string(dir), Location: job.ReportedName(b.Location), Recipient: keyID(b.Recipient)}
 	plan = withSecretKeys(plan, &identityFlag{files: fileList{dir.BackupKey()}})

@@ -68,15 +68,17 @@ func (e *env) handOver(cmd *cobra.Command, m *job.Mode, at backup.Location) erro
 }
 
 type modeView struct {
-	// Mode is the mode of the shards. If they differ, their modes are joined with "and".
+	// Mode says whether the shards are read-write, read-only or standby. If they differ, their modes are joined with
+	// "and".
 	Mode    string `json:"mode"`
 	Primary string `json:"primary,omitempty"`
-	// Delta is the number of the last backup delta that a standby has applied. After `cluster mode read-only
-	// --backup`, it is the number of the delta with which the backup has all writes.
+	// Delta is the number of an incremental backup. On a standby, it is the last one applied. In the output of
+	// `cluster mode read-only --backup`, it is the one that a standby must apply to have all of this cluster's
+	// writes.
 	Delta uint64    `json:"delta,omitempty"`
 	Time  time.Time `json:"time,omitzero"`
-	// Reloading says that a standby has loaded only a part of the primary's state. The field Time says from when that
-	// state is.
+	// Reloading says that a standby is replacing all of its data from the primary's backup, and has not finished. The
+	// field Time then says when that backup was taken.
 	Reloading bool `json:"reloading,omitempty"`
 	// Excluded are the namespaces whose keys the backup leaves out, and which a standby will therefore lack.
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
@@ -100,7 +102,8 @@ func (e *env) showMode(cmd *cobra.Command, m job.ModeStatus) error {
 	})
 }
 
-// exceptExcluded returns a clause such as ", except those of namespace cache", or "" if no namespace is excluded.
+// exceptExcluded names the namespaces that the backup leaves out, as in ", except those of namespace cache". The
+// result is appended to messages such as "the backup has all keys". It is "" if the backup leaves nothing out.
 func exceptExcluded(excluded backup.Excluded) string {
 	if len(excluded) == 0 {
 		return ""

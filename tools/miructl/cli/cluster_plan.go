@@ -25,7 +25,8 @@ const planChangeHelp = `
 With --ssh, the command installs the bundles itself. Without, it says which to
 install, and when to repeat it. If it is interrupted, run it again.`
 
-// planChange holds the flags and the output methods of the commands that change the plan of a cluster's machines.
+// planChange holds the flags and helpers that are shared by the commands that change cluster.json, such as `cluster
+// add-machine`.
 type planChange struct {
 	env *env
 	cmd *cobra.Command
@@ -47,8 +48,9 @@ func (c *planChange) rollout() *rollout.Rollout {
 	return r
 }
 
-// connect returns the cluster that the plan describes. It ignores the profile and the environment, which may
-// belong to another cluster.
+// connect returns a client that uses the given endpoints, CA and password, unless flags override the endpoints or the
+// login. It ignores miructl's saved connection settings and environment variables, which may belong to another
+// cluster.
 func (c *planChange) connect(a bundle.Access) rollout.Cluster {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(a.CA))
@@ -76,7 +78,8 @@ func (c *planChange) connect(a bundle.Access) rollout.Cluster {
 	})
 }
 
-// login returns the credentials from the flags, or else the user admin with the plan's password.
+// login returns the credentials from the flags. Without such flags, it returns the user "admin" with the given
+// password.
 func (c *planChange) login(password string) (access.Credentials, error) {
 	if c.env.login != (login.Source{}) {
 		return c.env.Credentials()
@@ -88,8 +91,8 @@ type bundlesView struct {
 	Bundles []bundle.Written `json:"bundles"`
 	Profile string           `json:"profile"`
 	Backup  string           `json:"backup"`
-	// Next says what the administrator must do next. It is a constant such as nextInstall, or "" if nothing is left
-	// to do.
+	// Next names the administrator's next step, such as installing the bundles (nextInstall). It is "" if nothing is
+	// left to do.
 	Next      string `json:"next"`
 	Statement string `json:"statement"`
 }
@@ -100,7 +103,8 @@ const (
 	nextUpdateClients    = "update-clients"
 )
 
-// showBundles prints the result of a change that is complete once its bundles are installed.
+// showBundles prints the result of a command that has written new bundles (setup files) for the machines. It tells
+// the user to install them, unless the command has already done so over SSH.
 func (c *planChange) showBundles(o rollout.Outcome, statement string) error {
 	if c.ssh {
 		return c.show(o, "", "The bundles are installed.\n"+statement)
@@ -108,8 +112,9 @@ func (c *planChange) showBundles(o rollout.Outcome, statement string) error {
 	return c.show(o, nextInstall, "Install each bundle on its machine, as root: miructl cluster install BUNDLE\n"+statement)
 }
 
-// showOutcome prints the result of a change that can take several runs, and says whether the command must be
-// repeated.
+// showOutcome prints the result of a command that changes the cluster's machines in stages. Between stages, the user
+// may have to install new bundles (setup files) on the machines. The output then says to do that and repeat the
+// command.
 func (c *planChange) showOutcome(o rollout.Outcome, done string) error {
 	if o.AwaitsBundles == "" {
 		return c.show(o, "", done)

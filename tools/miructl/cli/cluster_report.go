@@ -81,8 +81,8 @@ func (e *env) writeReport(cmd *cobra.Command, file string, config report.Config)
 	return nil
 }
 
-// writeReportFile writes the report to a new file. It never overwrites a file, because an earlier report may show a
-// state of the cluster that no longer exists.
+// writeReportFile writes the report to a new file. It never overwrites a file, because an earlier report may be the
+// only record of a past state of the cluster.
 func writeReportFile(ctx context.Context, name string, config report.Config) (report.Summary, error) {
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	switch {

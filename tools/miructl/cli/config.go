@@ -63,7 +63,9 @@ func newConfigSet(e *env) *cobra.Command {
 				if err != nil {
 					return e.Explain(err)
 				}
-				if len(answer.Statement) == 0 { // A placement driver of an older release sends no statement.
+				// If the response does not describe the change, as with a placement driver of an older release, print
+				// a generic line.
+				if len(answer.Statement) == 0 {
 					return e.showStatement(cmd, req.Name+" is now "+cmp.Or(req.Value, "its default"))
 				}
 				return e.showStatement(cmd, answer.Statement...)
@@ -76,9 +78,10 @@ func newConfigSet(e *env) *cobra.Command {
 	return set
 }
 
-// isHarmless reports whether a change of a setting that usually needs a confirmation has no risk in this cluster. A
-// change of split.auto is harmless if the new value is the default at the cluster's feature level. A change of
-// raft.log or wal.sync is harmless unless it ends the cluster's protection against a power failure.
+// isHarmless reports whether a normally risky change of a setting is safe in this cluster, so that the user need not
+// confirm it. There are two such cases:
+//   - split.auto is set to the value that is already this cluster's default.
+//   - raft.log or wal.sync is changed, and the cluster does not lose its protection against power failures.
 func (e *env) isHarmless(ctx context.Context, req *pdpb.SetConfigRequest) (is bool) {
 	durability, isDurability := pdpb.LookupDurabilitySetting(req.Name)
 	if req.Name != "split.auto" && !isDurability {
@@ -93,16 +96,19 @@ func (e *env) isHarmless(ctx context.Context, req *pdpb.SetConfigRequest) (is bo
 		}
 		return err
 	})
-	return err == nil && is // If the cluster is unreachable, the later attempt to change the setting reports that.
+	// If the settings could not be read, assume that the change is risky. The error need not be returned, because the
+	// request for the change will fail in the same way.
+	return err == nil && is
 }
 
-// addsNoLoss reports whether a change of a durability setting adds no risk of data loss. That holds if the cluster
-// survives a power failure after the change, or did not survive a power failure before the change either.
+// addsNoLoss reports whether a durability setting can be changed without a new risk of data loss. That is true if the
+// new settings protect against a power failure, or if the old settings did not protect against one either.
 func addsNoLoss(settings []*pdpb.Setting, changed pdpb.DurabilitySetting, value string) bool {
 	before := &metapb.Durability{}
 	for _, s := range settings {
 		if known, ok := pdpb.LookupDurabilitySetting(s.Name); ok && known.Set(before, s.Value) != nil {
-			return false // the value is unknown, and may come from a later release
+			// Assume a risk if the setting's current value cannot be parsed. The value may come from a later release.
+			return false
 		}
 	}
 	after, err := changed.With(before, value)

@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	// takesData matches the usage line of a command that takes positional arguments. Such an argument may begin with
-	// a dash.
+	// takesData matches the usage line of a command that takes positional arguments, such as "put KEY VALUE". For
+	// such a command, a word with a leading dash may be meant as data rather than as a flag.
 	takesData = regexp.MustCompile(`^\S+ [\[(]?[A-Z]`)
 	// plainWord matches a word that needs no quotes in a shell.
 	plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
@@ -20,8 +20,9 @@ var (
 	shortOutput = regexp.MustCompile(`^-o=?(table|json|yaml)$`)
 )
 
-// execute runs a command line. It fails if -h stands where an argument is expected, as in `kv put KEY -h`. Printing
-// the help and exiting with 0 would make a script believe that the value was written.
+// execute runs a command line. It fails if -h stands where an argument is expected, as in `kv put KEY -h`. Without
+// this check, miructl would print the help and exit with 0. A calling script would then assume that the value was
+// written.
 func execute(root *cobra.Command) (*cobra.Command, error) {
 	var misplaced error
 	help := root.HelpFunc()
@@ -36,8 +37,8 @@ func execute(root *cobra.Command) (*cobra.Command, error) {
 	return cmd, errors.Join(err, misplaced)
 }
 
-// withDashes rewrites a refused command line so that arguments which were taken
-// for flags follow "--". It reports false if that would not make the line valid.
+// withDashes suggests a correction for a command line in which an argument with a leading dash was mistaken for a
+// flag. It returns the line with "--" before the positional arguments, or false if that line would be invalid too.
 func withDashes(cmd *cobra.Command, args []string) (string, bool) {
 	if !takesData.MatchString(cmd.Use) || slices.Contains(args, "--") {
 		return "", false

@@ -36,7 +36,7 @@ func (d dialog) BeginStep(step string, total int64, done func() int64) (finish f
 	return draw(d.cmd.ErrOrStderr(), total, done, append(slices.Clone(inKeys), progressbar.OptionSetItsString("items"))...)
 }
 
-// logOf returns the log of a command that runs as a service.
+// logOf returns a logger that writes to standard error, for long-running commands such as those under `standby`.
 func logOf(cmd *cobra.Command) *slog.Logger {
 	return slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 }
@@ -48,8 +48,8 @@ var inKeys = []progressbar.Option{
 }
 
 // draw shows a progress bar until the returned function is called. It shows nothing unless the writer is a terminal.
-// The callback returns the progress so far. The argument size is the total, or -1 if the total is unknown. Progress
-// and total count bytes, unless the options say otherwise.
+// done() returns the progress so far, and "size" is the total, or -1 if unknown. Both are in bytes, unless the
+// options say otherwise.
 func draw(to io.Writer, size int64, done func() int64, options ...progressbar.Option) (finish func()) {
 	terminal, ok := terminalOf(to)
 	if !ok {
@@ -71,7 +71,7 @@ func draw(to io.Writer, size int64, done func() int64, options ...progressbar.Op
 			select {
 			case <-look.C:
 				n := done()
-				if size >= 0 && n > size { // the size was only an estimate
+				if size >= 0 && n > size { // The expected total was only an estimate. Raise it if the progress has passed it.
 					size = n + n/10 + 1
 					bar.ChangeMax64(size)
 				}

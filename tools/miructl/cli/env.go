@@ -34,7 +34,8 @@ func (e *env) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&e.TLS.Key, "tls-key", "", "PEM `file` of its key")
 }
 
-// validate fills in unset global flags from the environment and the profile, and checks the flags.
+// validate checks the global flags. It first fills in unset flags from environment variables and from the profile
+// (the user's file of default connection settings).
 func (e *env) validate(warn func(string)) error {
 	source := "--endpoints"
 	if len(e.Endpoints) == 0 {
@@ -66,8 +67,9 @@ func (e *env) validate(warn func(string)) error {
 	return fmt.Errorf("--output %q: choose table, json or yaml", e.output)
 }
 
-// localEndpoint returns defaultEndpoint, whose host is "localhost". On a minimal system that cannot resolve that
-// name, it uses 127.0.0.1 instead. The name is preferred, because a certificate may lack the IP address.
+// localEndpoint returns the default address of a router on this machine. It prefers the name "localhost", because the
+// router's certificate might not be valid for an IP address. It uses 127.0.0.1 on a minimal system without
+// /etc/hosts, which cannot resolve that name.
 func localEndpoint() string {
 	if _, err := os.Stat("/etc/hosts"); err != nil {
 		return "127.0.0.1:7400"

@@ -25,7 +25,7 @@ func newImport(e *env) *cobra.Command {
 	return group("import", "Copy the keys of Redis or etcd into the cluster", newImportRedis(e), newImportEtcd(e), newImportCompare(e))
 }
 
-// importRun has the flags that all imports share.
+// importRun is one run of an `import` command. It holds the flags that apply to every kind of source.
 type importRun struct {
 	importer.Import
 

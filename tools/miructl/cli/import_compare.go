@@ -50,7 +50,8 @@ Exit code 6: keys differ, or a repair finds Redis written to, restarted or empty
 	flags.BoolVar(&r.yes, "yes", false, "do not ask before a repair")
 	flags.IntVar(&r.show, "show", 10, "differences to print")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		logging.Disable() // the Redis client would log the errors that it also returns
+		// Turn off the Redis client library's log, which would only repeat the errors that the library returns.
+		logging.Disable()
 		if err := r.checkArguments(args[0]); err != nil {
 			return err
 		}
@@ -78,8 +79,8 @@ func (r *compareRun) checkArguments(addr string) error {
 	return nil
 }
 
-// askBeforeRepair asks the user to confirm a repair, unless --yes was given. Even with --yes, it warns if the
-// namespace is being written to.
+// askBeforeRepair asks the user for confirmation before the differing keys in the cluster are changed to match Redis.
+// With --yes it does not ask, but still warns if clients are writing to the namespace.
 func (r *compareRun) askBeforeRepair(found []importer.Mismatch, status *pdpb.NamespaceStatus) error {
 	copied := viewNamespace(status)
 	if !r.yes {
@@ -122,9 +123,10 @@ func (r *compareRun) run(source *importer.Redis) error {
 }
 
 type compareView struct {
-	Compared    int64          `json:"compared"`
-	Repaired    int            `json:"repaired"`
-	Deleted     int            `json:"deleted"` // how many of the repaired keys were deleted
+	Compared int64 `json:"compared"`
+	Repaired int   `json:"repaired"`
+	// Deleted counts the keys that the repair deleted because Redis lacks them. Repaired includes these keys.
+	Deleted     int            `json:"deleted"`
 	Differences int            `json:"differences"`
 	Shown       []mismatchView `json:"shown,omitempty"`
 }

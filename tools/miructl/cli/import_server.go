@@ -64,7 +64,7 @@ func isServerAddress(addr string) bool {
 	return address.Dial(addr) == nil && !strings.ContainsAny(addr, "@/") && !strings.HasPrefix(addr, ":")
 }
 
-// addressHint returns the advice that ends the error for a malformed address. That error must not repeat the
+// addressHint returns advice to append to the error message for a malformed address. That message must not quote the
 // address, which may hold a password.
 func addressHint(role string) string {
 	return fmt.Sprintf("; credentials go in --%s-user and --%[1]s-password-file, and --%[1]s-tls encrypts", role)

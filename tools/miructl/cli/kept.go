@@ -94,8 +94,8 @@ func discardKept(e *env, cmd *cobra.Command, c keptCopyView) error {
 	})
 }
 
-// findKept returns the named copies of replica data that a store has set aside. It fails if the store lacks any of
-// the copies.
+// findKept looks up a store's kept copies by name. A kept copy is replica data that the store no longer serves.
+// findKept fails unless it finds every name in the store's report.
 func findKept(ctx context.Context, e *env, store string, names ...string) (found []keptCopyView, err error) {
 	id, err := idOf(store, "store")
 	if err != nil {
@@ -144,8 +144,8 @@ func listKept(ctx context.Context, e *env, pd *pdclient.Client) (keptView, error
 
 type keptView struct {
 	Copies []keptCopyView `json:"copies"`
-	// Unreported lists the stores that have not told the placement driver which copies of replica data they have set
-	// aside.
+	// Unreported lists the stores that have not yet reported their kept copies (replica data that they no longer
+	// serve). If there are such stores, the field Copies may be incomplete.
 	Unreported []uint64 `json:"unreported_stores"`
 }
 

@@ -83,8 +83,9 @@ func (r secretsRequest) ensure(ctx context.Context) (done []string, err error) {
 		}
 		done = append(done, more...)
 	}
-	// The binding's name comes from an environment variable instead of a flag. The Helm chart's Kubernetes job must
-	// also start with an image of an older release, which would refuse an unknown flag.
+	// Give up the permissions of this Kubernetes job by deleting its role binding. The Helm chart passes the
+	// binding's name in an environment variable. A flag would break the chart with an older miructl that does not
+	// know the flag.
 	if binding := os.Getenv("MIRUVOR_ROLE_BINDING"); binding != "" {
 		return append(done, "deleted the role binding "+binding), api.DeleteRoleBinding(ctx, binding)
 	}

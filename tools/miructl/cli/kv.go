@@ -23,8 +23,8 @@ func newKV(e *env) *cobra.Command {
 	return cmd
 }
 
-// addSelectionFlags adds --namespace and --database. They refuse an empty value, which may be an unset shell
-// variable.
+// addSelectionFlags adds --namespace and --database. Both refuse an empty value, so that an unset shell variable
+// cannot select the wrong keys.
 func (e *env) addSelectionFlags(flags *pflag.FlagSet) {
 	var selection plainkeys.Selection
 	flags.Func("namespace", "use the plain keys of the namespace with this `name` (default full keys)", func(given string) error {

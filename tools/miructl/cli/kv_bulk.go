@@ -104,15 +104,16 @@ type differenceView struct {
 	Want  string `json:"want"`
 	Found bool   `json:"found"`
 	Has   string `json:"has"`
-	// WantExpires and HasExpires are set only if the expiries differ.
+	// WantExpires is the key's expiry in the file, and HasExpires is its expiry in the cluster. They are set only if
+	// they differ.
 	WantExpires string `json:"want_expires,omitempty"`
 	HasExpires  string `json:"has_expires,omitempty"`
 }
 
 type bulkRun func(context.Context, *client.Client, *kvtext.Reader, *bulk.Progress) (bulkView, error)
 
-// bulk opens a file of records, passes the records to the callback while it shows a progress bar, and prints the
-// result.
+// bulk runs a command such as `kv load` on a file of records. The callback processes the records. Meanwhile bulk
+// shows a progress bar, and at the end it prints the result.
 func (e *env) bulk(cmd *cobra.Command, path string, text kvtext.Options, run bulkRun) error {
 	if err := text.Validate(kvtext.Auto, kvtext.Escaped, kvtext.CSV, kvtext.JSONL, kvtext.TSV, kvtext.Keys, kvtext.Bytes); err != nil {
 		return exit.Misuse(err)

@@ -24,7 +24,8 @@ func typeText(t client.Type) string {
 	return t.String()
 }
 
-// pieceView shows one piece of a collection, which is a sequence of consecutive elements.
+// pieceView is the output for one chunk of a collection's elements. A large collection is read and printed in several
+// chunks.
 type pieceView struct {
 	recordView
 	Offset   uint64     `json:"offset"`
@@ -47,7 +48,8 @@ func (v pieceView) show(out io.Writer) {
 	fmt.Fprint(out, lines.String())
 }
 
-// printCollection prints each piece as it arrives, so that the collection need not fit into memory.
+// printCollection prints a collection's elements as they arrive, so that the whole collection need not fit into
+// memory.
 func (e *env) printCollection(ctx context.Context, cmd *cobra.Command, kv *client.Client, key []byte) error {
 	found := false
 	for p, err := range kv.Dump(ctx, key, client.Source{}) {
@@ -76,7 +78,8 @@ func (e *env) printCollection(ctx context.Context, cmd *cobra.Command, kv *clien
 	return nil
 }
 
-// leftOut counts the collections that `kv scan` has skipped, because the file formats of `kv load` hold only strings.
+// leftOut counts the collections that `kv scan` has left out of its output. That output uses the file formats that
+// `kv load` reads, and those formats can hold only strings.
 type leftOut struct {
 	count    int
 	examples []string
@@ -90,7 +93,8 @@ func (l *leftOut) add(r client.Record) {
 	}
 }
 
-// err returns an error if collections were left out, so that the output is not mistaken for a complete export.
+// err returns an error if `kv scan` has skipped any collections. The user could otherwise mistake its output for a
+// complete export.
 func (l *leftOut) err() error {
 	if l.count == 0 {
 		return nil

@@ -74,8 +74,8 @@ the right admin on them. It is not atomic: if it ends early, run it again.`,
 	return cmd
 }
 
-// validate checks the flags that select the range. It refuses an empty prefix or bound, which may come from an unset
-// shell variable.
+// validate checks the flags that select the range. It refuses an empty prefix or bound, so that an unset shell
+// variable cannot widen the deletion.
 func (d *rangeDeletion) validate(cmd *cobra.Command) error {
 	switch {
 	case !d.all && d.prefix == "" && d.start == "":

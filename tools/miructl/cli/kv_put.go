@@ -91,8 +91,8 @@ type putFlags struct {
 	keepTTL        bool
 	stdin, literal bool
 
-	// dashIsStdin says that the value "-" means standard input even without --stdin. This holds only for some
-	// commands, and scripts rely on each command's behaviour.
+	// dashIsStdin makes the value "-" mean standard input even without --stdin. Only `kv put` sets it; the other kv
+	// commands store a dash. The difference must stay, because users' scripts rely on it.
 	dashIsStdin bool
 }
 
@@ -119,8 +119,9 @@ func (p *putFlags) expiry(cmd *cobra.Command) ([]client.WriteOption, error) {
 	return []client.WriteOption{client.TTL(p.ttl)}, nil
 }
 
-// values maps each value argument to the bytes to write. An argument stands for itself, except that "-" may stand for
-// the contents of standard input.
+// The method "values" returns the bytes to store for each given argument, keyed by the argument. Normally they are
+// just the argument's text. For "-", they are read from standard input if --stdin or p.dashIsStdin is set. With
+// --literal, "-" is always a dash.
 func (p *putFlags) values(cmd *cobra.Command, args ...string) (values map[string][]byte, err error) {
 	values = map[string][]byte{}
 	for _, arg := range args {

@@ -62,11 +62,12 @@ list the keys of every type.`,
 	return cmd
 }
 
-// scan prints records as they arrive. If an error occurs, the records printed until then are still valid.
+// scan prints the records of `kv scan` as they arrive. After an error, the output is incomplete, but the records in
+// it are valid.
 func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], text kvtext.Options, keysOnly, stringsOnly bool) (err error) {
 	out := dataOutput(cmd)
-	// Buffer the output unless it goes to a terminal. Output to a terminal is escaped one write at a time, and a
-	// buffer could split a character between two writes.
+	// Buffer the output, unless it goes to a terminal. For a terminal, each Write call replaces invalid UTF-8 with
+	// escapes. A buffer could split a multi-byte character between two calls, and both halves would look invalid.
 	if _, ok := terminalOf(out); !ok {
 		buffered := bufio.NewWriterSize(out, 64<<10)
 		out = buffered

@@ -125,14 +125,14 @@ type txnView struct {
 	Records   []recordView `json:"records"`
 }
 
-// showTxn prints the result of a transaction. It has no case for a rollback, because puts and deletes without a
-// condition cannot fail.
+// showTxn prints the records that `kv txn` has read. It returns an error if a read has failed, or if one of the
+// transaction's comparisons did not hold.
 func (e *env) showTxn(cmd *cobra.Command, result client.TxnResult) error {
 	view := txnView{Succeeded: result.Succeeded, Records: []recordView{}}
 	for _, o := range result.Outcomes {
 		if o.Err != nil {
-			// Include only the error's text. A wrapped refusal would give the exit code that promises that nothing
-			// was written.
+			// Format the error with %s rather than %w. A wrapped refusal would make miructl exit with CodeRefused,
+			// which promises that nothing was written, although the transaction has run.
 			return fmt.Errorf("the transaction ran (comparisons held: %t), but a get failed: %s", result.Succeeded, o.Err.Error())
 		}
 		if o.Found {

@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// These are the values of --pipelines. The router's flag --redis-pipelines has the same values.
+// These are the values of --pipelines, and of the router's flag --redis-pipelines. With "ordered", pipelined Redis
+// commands take effect in the order sent. With "concurrent", commands on different keys may overtake each other.
 const (
 	pipelinesOrdered    = "ordered"
 	pipelinesConcurrent = "concurrent"
@@ -163,7 +164,8 @@ func (e *env) checkNamespaceUnused(ctx context.Context, n *pdpb.Namespace) error
 	})
 }
 
-// onNamespace turns an edit of an existing namespace into an edit of the policy.
+// onNamespace returns a function that finds the named namespace in an access policy, and calls edit on that
+// namespace. The function fails if the namespace does not exist.
 func onNamespace(name string, edit func(*pdpb.Namespace) error) func(*pdpb.AccessPolicy) error {
 	return func(p *pdpb.AccessPolicy) error {
 		n := access.Find(p.Namespaces, name)

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// maxIsolationWait bounds the wait for a split to begin. The shard's stores may first have to finish copying another
-// shard.
+// maxIsolationWait is how long `namespace isolate` waits for each shard split to begin. It is long because the
+// shard's stores may first have to finish copying another shard.
 const maxIsolationWait = 10 * time.Minute
 
 func newNamespaceIsolate(e *env) *cobra.Command {
@@ -45,9 +45,9 @@ cluster serves. Shards never merge. If the command ends early, run it again.`,
 	return cmd
 }
 
-// isolation is one run of `namespace isolate`. It asks the placement driver for one split at a time and waits for
-// each, until no more splits are needed. If the command is interrupted, the running split continues, and a later run
-// resumes from there.
+// isolation is one run of `namespace isolate`, which splits a namespace's shard until the namespace has a shard of
+// its own. It asks the placement driver for one split at a time, and waits for each. If the command is interrupted,
+// the running split continues, and a later run resumes from there.
 type isolation struct {
 	env     *env
 	cmd     *cobra.Command
@@ -62,9 +62,9 @@ type isolationView struct {
 	Neighbours []string `json:"shares_shard_with,omitempty"`
 	Splits     uint32   `json:"splits"`
 	SplitsLeft uint32   `json:"splits_left"`
-	// Share is the fraction of the hash space that the namespace's shard owns after the last split. The keys of the
-	// root namespace and of spread namespaces are distributed over all hashes, so the shard still holds this fraction
-	// of those keys.
+	// Share is the fraction of the hash space that the namespace's shard owns after the last split. It shows how much
+	// foreign data stays in the shard. The root namespace and namespaces created with --spread use all shards. About
+	// this fraction of their keys therefore lands here.
 	Share float64 `json:"share_of_hashes"`
 	Waits string  `json:"waits,omitempty"`
 }
@@ -94,7 +94,8 @@ func (i *isolation) complete() (isolationView, error) {
 	}
 }
 
-// nextSplit polls the placement driver until the next split has begun, or no further split is needed.
+// nextSplit asks the placement driver for the next split that is needed to give the namespace its own shard. It keeps
+// asking until that split has begun, or no further split is needed.
 func (i *isolation) nextSplit() (answer *pdpb.IsolateNamespaceResponse, err error) {
 	say, began := sayChanges(i.cmd.ErrOrStderr()), time.Now()
 	err = i.env.poll(i.cmd, func(ctx context.Context, pd *pdclient.Client) (enough bool, err error) {
@@ -139,8 +140,9 @@ func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace) error {
 	return exit.AfterEffect(err, run.splits > 0)
 }
 
-// checkIsolationsKept refuses a new namespace whose hash lies in a shard that another namespace has to itself. No
-// split could separate the two namespaces, so they would share the shard permanently.
+// checkIsolationsKept makes sure that each isolated namespace keeps its shard to itself. It refuses a new namespace
+// whose name hashes into such a shard. That shard cannot be split again, so the two namespaces would share it
+// permanently.
 func (e *env) checkIsolationsKept(ctx context.Context, n *pdpb.Namespace) error {
 	if n.Spread {
 		return nil
@@ -173,8 +175,7 @@ func (e *env) sayNeighbours(cmd *cobra.Command, name string) {
 	}
 }
 
-// neighboursOf lists the other namespaces in the shard of the given namespace. The list is empty if that namespace is
-// nil.
+// neighboursOf lists the namespaces that share a shard with n. It returns an empty list if n is nil.
 func neighboursOf(listed *pdpb.ListNamespacesResponse, n *pdpb.NamespaceStatus) (names []string) {
 	for _, other := range listed.Namespaces {
 		if other.Shard != 0 && other.Shard == n.GetShard() && other.Namespace.Id != n.Namespace.Id && !other.Namespace.Removing {

@@ -19,11 +19,12 @@ import (
 )
 
 const (
-	// maxConfirmations bounds how often `namespace rm` asks whether all routers know that the namespace is being
-	// removed. The placement driver waits up to a second each time.
+	// maxConfirmations is the maximum number of times that `namespace rm` asks the placement driver whether all
+	// routers know of the removal. Each time, the driver waits up to a second for the routers to confirm.
 	maxConfirmations = 5
-	// maxSweeps bounds the passes in which `namespace rm` deletes the keys. A repeated pass finds keys only if a
-	// client outside the namespace keeps writing under the namespace's prefix.
+	// `namespace rm` deletes the namespace's keys in repeated passes (sweeps), until none is left. maxSweeps bounds
+	// the number of passes. The bound is needed because a client outside the namespace could keep writing keys with
+	// the namespace's prefix.
 	maxSweeps = 5
 )
 

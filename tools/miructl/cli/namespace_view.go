@@ -25,13 +25,16 @@ type namespaceView struct {
 	Isolated  bool   `json:"isolated"`
 	Pipelines string `json:"pipelines"`
 	RedisMode string `json:"redis_mode"`
-	Prefix    string `json:"prefix"`     // the common prefix of all databases, for use in grants
-	KeyPrefix string `json:"key_prefix"` // the prefix of the keys of database 0
+	// Prefix is the common prefix of all the namespace's keys, in all its databases. Use it to grant a role access to
+	// those keys.
+	Prefix string `json:"prefix"`
+	// KeyPrefix is the common prefix of the keys in the namespace's Redis database 0, such as "{__ns:shop__}0:".
+	KeyPrefix string `json:"key_prefix"`
 	Users     uint32 `json:"users"`
 	Tokens    uint32 `json:"tokens"`
 
-	// Events is the namespace's setting notify-keyspace-events. It is nil if the namespace has no such setting, so
-	// that the routers' command-line flag applies.
+	// Events is the namespace's own value of the Redis setting notify-keyspace-events. If it is nil, each router uses
+	// the value from its command line.
 	Events *string `json:"keyspace_events,omitempty"`
 
 	// Size is missing until a router has counted the keys.

@@ -210,7 +210,7 @@ func (v operatorView) stepAndBytesText() string {
 	return line
 }
 
-// show prints a started or planned operation.
+// show prints the steps of an operation that has just started, or that a dry run has planned.
 func (v operatorView) show(out io.Writer) {
 	for _, s := range v.Statement {
 		fmt.Fprintln(out, s)

@@ -20,8 +20,8 @@ const (
 	outputYAML  = "yaml"
 )
 
-// show prints a view in the format of --output. The function forPeople prints the format "table". JSON and YAML both
-// use the view's JSON field names.
+// show prints a command's result in the format that --output selects. For JSON and YAML, it encodes "view", with the
+// same field names in both. For the default format, it lets the callback print readable text.
 func (e *env) show(cmd *cobra.Command, view any, forPeople func(io.Writer)) error {
 	out := cmd.OutOrStdout()
 	switch e.output {
@@ -38,14 +38,15 @@ func (e *env) show(cmd *cobra.Command, view any, forPeople func(io.Writer)) erro
 	}
 }
 
-// writeYAML encodes a view as JSON, and converts that to YAML in block style. So a view needs only JSON tags.
+// writeYAML prints a command's result as YAML in block style. It encodes the result as JSON first, so that the
+// result's struct needs no YAML tags.
 func writeYAML(out io.Writer, view any) error {
 	text, err := json.Marshal(view)
 	if err != nil {
 		return err
 	}
 	var document yaml.Node
-	// YAML forbids unescaped control characters.
+	// Parse the JSON as YAML. Escape control characters first, because the YAML parser would refuse them.
 	if err := yaml.Unmarshal([]byte(escapeControls(string(text))), &document); err != nil {
 		return err
 	}
@@ -64,12 +65,13 @@ var (
 	yamlKeyword = regexp.MustCompile(`^(y|n|yes|no|on|off|true|false|null)$`)
 )
 
-// toBlockStyle converts parsed JSON to YAML's block style. It keeps the quotes of string values and the digits of
-// numbers, so that parsers of YAML 1.1 and 1.2 both get the same types and values as from the JSON.
+// toBlockStyle converts parsed JSON to YAML's indented block style. String values stay quoted and numbers are not
+// rounded, so that parsers of both YAML 1.1 and 1.2 read the same types and values as the JSON had.
 func toBlockStyle(n *yaml.Node) {
 	n.Style &^= yaml.FlowStyle
 	if n.Tag == "!!float" && !strings.Contains(n.Value, ".") {
-		n.Value = strings.Replace(n.Value, "e", ".0e", 1) // 1e-7 is a string in YAML 1.1
+		// Write 1e-7 as 1.0e-7, because YAML 1.1 would otherwise read it as a string.
+		n.Value = strings.Replace(n.Value, "e", ".0e", 1)
 	}
 	for i, child := range n.Content {
 		isKey := n.Kind == yaml.MappingNode && i%2 == 0
@@ -80,8 +82,8 @@ func toBlockStyle(n *yaml.Node) {
 	}
 }
 
-// grid prints rows under a header, in columns without lines. The trailing arguments name the numeric columns, which
-// are aligned to the right.
+// grid prints a table with a header and no borders. The trailing arguments name the numeric columns, which are
+// aligned to the right.
 func grid(out io.Writer, header table.Row, rows []table.Row, right ...string) {
 	t := newGrid(header, rows, right...)
 	t.SetOutputMirror(out)

@@ -28,7 +28,7 @@ func (n *newPassword) addFlags(cmd *cobra.Command) {
 }
 
 // hash reads or generates the new password and returns its hash. The cluster never gets the password itself. A
-// generated password is added to the view, so that the user sees it.
+// generated password is put into view.Secret, so that the command's output shows it.
 func (n *newPassword) hash(cmd *cobra.Command, view *changedView) (*pdpb.Secret, error) {
 	password, err := n.read(cmd)
 	if err != nil {

@@ -81,8 +81,8 @@ func addPlaygroundFlags(cmd *cobra.Command, c *playground.Config) {
 	cmd.MarkFlagsMutuallyExclusive("ephemeral", "port-base")
 }
 
-// runPlayground runs a playground until ctx ends. The first signal, or a hang-up, stops the daemons gracefully,
-// and a second signal kills them.
+// runPlayground runs a local cluster until ctx ends. The first SIGINT, SIGTERM or SIGHUP stops the daemons
+// gracefully. A further SIGINT or SIGTERM kills them.
 func runPlayground(ctx context.Context, c playground.Config) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 	defer stop()

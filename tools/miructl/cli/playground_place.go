@@ -19,8 +19,8 @@ func usableDataDir(dir string) string {
 	return filepath.Join(home, ".local", "state", "miruvor", "playground")
 }
 
-// unsetDaemonVariables removes the daemons' settings from the environment, so that the playground does not inherit
-// the configuration of a real cluster.
+// unsetDaemonVariables removes the daemons' settings from the environment, so that the local cluster of `miructl
+// playground` does not inherit the configuration of a real cluster.
 func unsetDaemonVariables() {
 	for _, entry := range os.Environ() {
 		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, flagconfig.Prefix) {

@@ -21,7 +21,8 @@ type profile struct {
 	login     login.Source
 }
 
-// readProfile reads the file in MIRUVOR_PROFILE, or else the optional default file.
+// readProfile reads the user's default connection settings from the file that MIRUVOR_PROFILE names. If that variable
+// is not set, it reads miruvor/profile.yaml in the user's config directory, if there is such a file.
 func readProfile(warn func(string)) (p profile, err error) {
 	path, err := input.Path(os.Getenv("MIRUVOR_PROFILE"), warn)
 	if err != nil {
@@ -48,8 +49,9 @@ func readProfile(warn func(string)) (p profile, err error) {
 	return p, err
 }
 
-// besideProfile resolves a relative path against the profile's directory, so that a profile can be moved together
-// with its files. If no such file exists, the path stays relative to the working directory.
+// besideProfile resolves a relative path that appears in a profile (a file of connection settings). It looks in the
+// profile's directory, so that a profile can be moved together with the files that it names. If the file is not
+// there, the path is returned unchanged.
 func besideProfile(profile, file string) string {
 	profile, err := filepath.EvalSymlinks(profile)
 	if err != nil || file == "" || filepath.IsAbs(file) {
@@ -107,7 +109,8 @@ func pathOf(e input.Entry, warn func(string)) (string, error) {
 	return path, nil
 }
 
-// complete takes from the profile each setting that neither a flag nor an environment variable has set.
+// complete fills in the connection settings that neither a flag nor an environment variable has set. It takes them
+// from p, the user's saved defaults.
 func (e *env) complete(p profile, warn func(string)) {
 	if len(e.Endpoints) == 0 {
 		e.Endpoints = p.endpoints
@@ -118,8 +121,9 @@ func (e *env) complete(p profile, warn func(string)) {
 		e.TLS = p.tls
 	case e.TLS.Cert != "":
 		e.TLS.CA = cmp.Or(e.TLS.CA, p.tls.CA)
-		// A flag names a client certificate. Servers prefer a password or token to a certificate, so a password or
-		// token from the profile would override that certificate.
+		// If the user gives a different client certificate and no login flags, the certificate should identify the
+		// user. A saved password or token would override it, so BesideCertificate drops those. Credentials in
+		// environment variables still override the certificate, and cause a warning.
 		if e.TLS.Cert != p.tls.Cert && e.login == (login.Source{}) {
 			e.profileLogin = login.BesideCertificate(p.login, warn)
 		}

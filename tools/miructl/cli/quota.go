@@ -81,7 +81,8 @@ func newQuotaSet(e *env) *cobra.Command {
 	return cmd
 }
 
-// changesQuotaOfCache reports whether an edit changes or removes the quota of a namespace that had eviction enabled.
+// changesQuotaOfCache reports whether an edit of the access policy changes or removes the quota of a cache. A cache
+// is a namespace whose quota has eviction enabled.
 func changesQuotaOfCache(before, after *pdpb.AccessPolicy) bool {
 	return slices.ContainsFunc(before.Namespaces, func(n *pdpb.Namespace) bool {
 		return access.Evicts(n.Quota) && !proto.Equal(n.Quota, access.Find(after.Namespaces, n.Name).GetQuota())
@@ -138,8 +139,9 @@ func (e *env) showQuotas(cmd *cobra.Command, p *pdpb.AccessPolicy) error {
 	for _, u := range p.Users {
 		quotas = append(quotas, quotaView{User: u.Name, quotaLimitsView: viewQuotaLimits(u.Quota)})
 	}
-	// The quotas of namespaces have a list of their own, because scripts assume that an entry without a user is
-	// the cluster's quota.
+	// In JSON and YAML, put the namespaces' quotas in a separate list. Scripts find the cluster's quota in the list
+	// "quotas" by looking for the entry without a user. A namespace's quota has no user either, and would confuse
+	// them.
 	ofNamespaces := viewEach(p.Namespaces, func(n *pdpb.Namespace) quotaView {
 		return quotaView{Namespace: n.Name, quotaLimitsView: viewQuotaLimits(n.Quota)}
 	})

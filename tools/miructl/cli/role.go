@@ -91,8 +91,8 @@ and allows range deletions; with --all it administers the cluster.`,
 	return cmd
 }
 
-// parseGrant fills in a grant from the command's arguments. Without --all it refuses an empty prefix, which may come
-// from an unset shell variable.
+// parseGrant fills in a grant's rights and prefix from the command's arguments. An empty prefix requires --all, so
+// that an unset shell variable cannot grant access to everything.
 func parseGrant(g *pdpb.Grant, rights, prefix string, all bool) error {
 	if all != (prefix == "") {
 		return errors.New("give either a prefix that is not empty, or --all")
@@ -138,8 +138,8 @@ func revokeRights(cmd *cobra.Command, role *pdpb.AccessRole, g *pdpb.Grant) erro
 	return err
 }
 
-// narrowGrant revokes the rights of the given grant from a role. It changes the role's grant on exactly the same keys
-// or channels.
+// narrowGrant revokes rights from a role. It finds the role's grant that covers exactly the same keys or channels as
+// g, and removes the rights of g from that grant.
 func narrowGrant(role *pdpb.AccessRole, g *pdpb.Grant) error {
 	old := grantFor(role, g)
 	switch {
@@ -155,8 +155,8 @@ func narrowGrant(role *pdpb.AccessRole, g *pdpb.Grant) error {
 	return nil
 }
 
-// warnOfRemaining warns of each remaining grant that still gives some of the revoked rights. Grants add up, so
-// revoking one grant may not end the access.
+// warnOfRemaining prints a warning for each remaining grant that still gives some of the rights that were just
+// revoked. Any one grant is enough for access, so revoking another may change nothing.
 func warnOfRemaining(cmd *cobra.Command, holder string, remaining []*pdpb.Grant, revoked ...*pdpb.Grant) {
 	for i, description := range access.DescribeGrants(remaining) {
 		g := remaining[i]
@@ -171,7 +171,8 @@ func givesAny(g, named *pdpb.Grant) bool {
 	return g.Admin || g.Read && named.Read || g.Write && named.Write
 }
 
-// covers reports whether the outer grant applies to the key or channel that equals inner.Prefix.
+// covers treats inner.Prefix as the name of a single key or channel. It reports whether the grant "outer" applies to
+// that name.
 func covers(outer, inner *pdpb.Grant) bool {
 	return outer.Channel == inner.Channel && bytes.HasPrefix(inner.Prefix, outer.Prefix) && (!outer.Exact || len(inner.Prefix) == len(outer.Prefix))
 }

@@ -74,7 +74,9 @@ address of one router is enough for every command, also through a tunnel.`,
 			if err := e.validate(func(warning string) { warnf(cmd, "%s", warning) }); err != nil {
 				return err
 			}
-			if err := cmd.ValidateFlagGroups(); err != nil { // Cobra itself would check the flag groups only after this hook.
+			// Check for conflicting flags now, so that they count as a usage error. Cobra itself would check them
+			// only after this hook.
+			if err := cmd.ValidateFlagGroups(); err != nil {
 				return err
 			}
 			findLogin := sync.OnceValues(func() (login.Login, error) {

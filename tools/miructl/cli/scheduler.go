@@ -83,8 +83,8 @@ func newUnhalt(e *env) *cobra.Command {
 	})
 }
 
-// addDurationFlag adds --for, the length of a pause. It rejects durations below one second, which would pause almost
-// nothing, or would be rounded to zero and so mean an endless pause.
+// addDurationFlag adds --for, which says how long schedulers stay paused. It rejects durations below one second. They
+// are too short to be useful, and could be rounded to zero, which means an endless pause.
 func addDurationFlag(c *cobra.Command, after *time.Duration, about string) {
 	c.Flags().DurationVar(after, "for", 0, about)
 	c.PreRunE = func(*cobra.Command, []string) error {

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/internal/adminview"
 )
 
-// settledRows returns the table rows for the durability that the cluster currently guarantees, and for its read
-// mode.
+// settledRows returns two table rows: the durability settings that are currently in effect, and whether leaders serve
+// reads under a lease.
 func settledRows(v adminview.Settled) []table.Row {
 	sync, lease := "wal.sync="+v.WALSync, "off"
 	if v.WALSyncIntervalMS > 0 {

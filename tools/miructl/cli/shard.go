@@ -75,8 +75,8 @@ func newShard(e *env) *cobra.Command {
 		append([]*cobra.Command{ls, get, byKey, newShardSplit(e), newShardRecover(e), newShardRebuild(e)}, shardAdminCommands(e)...)...)
 }
 
-// findShard returns the status of the shard whose ID is given on the command line. Without an ID, it returns the
-// shard that holds the given key.
+// findShard returns the status of one shard. If args holds a shard ID, that selects the shard. Otherwise findShard
+// selects the shard that holds the given key.
 func (e *env) findShard(ctx context.Context, pd *pdclient.Client, key string, args []string) (*pdpb.ShardStatus, error) {
 	var ids []ident.ShardID
 	if len(args) == 1 {
@@ -104,7 +104,7 @@ func (e *env) findShard(ctx context.Context, pd *pdclient.Client, key string, ar
 
 // placeView shows a key's hash, and the shard that holds the key.
 type placeView struct {
-	Key    string    `json:"key"` // with the backslash escapes of package kvtext
+	Key    string    `json:"key"` // the key, with special bytes written as backslash escapes
 	Hash   string    `json:"hash"`
 	Shard  uint64    `json:"shard"`
 	Leader string    `json:"leader"`

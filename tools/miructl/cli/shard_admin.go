@@ -146,8 +146,9 @@ func sayChanges(out io.Writer) func(line string) {
 	}
 }
 
-// awaitOperator shows the progress of an operation on a shard until it ends. After a failover of the placement
-// driver, the operation continues under a different number.
+// awaitOperator shows the progress of an operation on a shard until the operation ends. A failover of the placement
+// driver gives the operation a new number. So awaitOperator also recognizes the operation by its shard and its
+// requester.
 func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 	say := sayChanges(cmd.ErrOrStderr())
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
@@ -175,9 +176,8 @@ func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 	})
 }
 
-// checkLayout decides whether an operation has succeeded, by comparing the shard's replicas with the replicas that
-// the operation aimed at. That is needed after a failover, because the new leader of the placement drivers does not
-// know the outcome.
+// After a failover, the new placement driver leader does not know how an earlier operation ended. checkLayout finds
+// out by looking at the shard. The operation has succeeded if the shard's replicas are as requested.
 func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, begun operatorView) (known bool, err error) {
 	answer, err := pd.ListShards(ctx, ident.ShardID(begun.Shard))
 	if err != nil {
@@ -188,7 +188,9 @@ func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.
 		route = answer.Shards[0].Route
 	}
 	if route != nil && route.Leader == 0 {
-		return false, nil // the shard has not reported to the new placement driver yet
+		// Keep waiting if the placement driver does not know the shard's leader. A driver that has just taken over
+		// learns it from the stores' next reports.
+		return false, nil
 	}
 	if !hasLayout(route, begun.To) {
 		return true, fmt.Errorf("operation %d has ended under another placement driver, and the shard is not as requested: see miructl shard get %d",
@@ -198,8 +200,8 @@ func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.
 	return true, nil
 }
 
-// hasLayout reports whether a route has the voters that an operation aims at. The layout lists store IDs, as in "1 2*
-// 4". A star marks the store that must be the leader, if any.
+// hasLayout reports whether a shard's replicas are all voters, and are on exactly the stores in "layout". That string
+// lists store IDs, such as "1 2* 4". A star marks the store that must be the leader, if any.
 func hasLayout(route *pdpb.Route, layout string) bool {
 	voters := strings.Fields(layout)
 	return len(voters) == len(route.GetPeers()) && !slices.ContainsFunc(route.GetPeers(), func(p *metapb.Peer) bool {
@@ -209,8 +211,8 @@ func hasLayout(route *pdpb.Route, layout string) bool {
 	})
 }
 
-// ended prints "done" if a finished operation has succeeded, and otherwise returns the operation's outcome as an
-// error.
+// The function "ended" handles a finished operation. It prints "done" for a success, and returns an error for any
+// other outcome.
 func ended(cmd *cobra.Command, op *pdpb.Operator) error {
 	if op.Outcome != "done" {
 		return fmt.Errorf("operation %d: %s", op.Number, op.Outcome)
@@ -219,7 +221,8 @@ func ended(cmd *cobra.Command, op *pdpb.Operator) error {
 	return nil
 }
 
-// awaitBalance waits until balancing has nothing left to do.
+// awaitBalance waits until no operation is running, and the placement driver plans no further moves to balance the
+// stores.
 func (e *env) awaitBalance(cmd *cobra.Command) error {
 	left := -1
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {

@@ -60,8 +60,8 @@ Shards never merge. Until its last step, a split can be cancelled with
 	return c
 }
 
-// confirmSplit makes a dry run of a split, and asks the user if the placement driver says that the split can break
-// programs.
+// confirmSplit makes a dry run of a split. If the placement driver warns that the split can break client programs,
+// confirmSplit prints the warning and asks the user to confirm.
 func (e *env) confirmSplit(cmd *cobra.Command, id uint64) (confirmed bool, err error) {
 	plan, err := e.askToSplit(cmd.Context(), &pdpb.SplitShardRequest{Shard: id, DryRun: true})
 	if err != nil || plan.Consequence == "" {
@@ -97,7 +97,9 @@ func (e *env) awaitSplit(cmd *cobra.Command, id uint64, children []uint64) error
 			return false, e.Explain(err)
 		}
 		if len(answer.Shards) == 0 {
-			return false, nil // a new leader of the placement drivers has not loaded the shards yet
+			// Keep waiting. The list is empty while a new leader of the placement drivers is still loading the
+			// shards.
+			return false, nil
 		}
 		shard := answer.Shards[0]
 		switch split := shard.GetShard().GetSplit(); {
@@ -182,8 +184,8 @@ func (s shardView) showSplits(out io.Writer) {
 	}
 }
 
-// cancelledSplit describes a split that goes on although it was cancelled, or returns "". Once the copies for the
-// new shards are complete, a cancellation may come too late.
+// cancelledSplit returns a warning if req cancels a running split, and otherwise "". The warning says that the split
+// may complete anyway. That can happen if the data has already been copied to the new shards.
 func cancelledSplit(running []*pdpb.Operator, req *pdpb.CancelOperatorRequest) string {
 	for _, op := range running {
 		if len(op.Children) > 0 && (op.Number == req.Number || op.Shard == req.Shard) {

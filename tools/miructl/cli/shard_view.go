@@ -66,8 +66,8 @@ func (s shardView) leaderText() string {
 	return fmt.Sprintf("store %d", s.LeaderStore)
 }
 
-// othersText lists the stores, other than the leader's store, that may hold a replica of the shard. A store whose
-// replica does not run is put in parentheses.
+// othersText lists the IDs of the shard's stores, except the leader's store. An ID is in parentheses if that store is
+// not known to run a replica of the shard.
 func (s shardView) othersText() string {
 	runs := make(map[uint64]bool)
 	for _, r := range s.Replicas {

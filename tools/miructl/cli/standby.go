@@ -23,7 +23,8 @@ func newStandby(e *env) *cobra.Command {
 	return group("standby", "Keep a read-only copy of another cluster, and promote it", newStandbyFollow(e), newStandbyPromote(e), newStandbyReload(e))
 }
 
-// standbyFlags are the flags that all standby commands share.
+// standbyFlags are the flags that all `standby` commands share. A standby is a cluster that keeps applying another
+// cluster's continuous backup.
 type standbyFlags struct {
 	env      *env
 	s3       *s3.Options
@@ -34,8 +35,8 @@ func addStandbyFlags(e *env, cmd *cobra.Command) standbyFlags {
 	return standbyFlags{env: e, s3: addS3Flags(cmd), identity: addIdentityFlag(cmd)}
 }
 
-// begin returns a job.Standby that reads the backup at the given location. The standby's progress is logged until the
-// returned function is called.
+// begin prepares a `miructl standby` command. The returned Standby applies the backup at the given location to the
+// cluster. Its progress is logged until the caller calls stop().
 func (f standbyFlags) begin(cmd *cobra.Command, location string) (s *job.Standby, stop func()) {
 	s = &job.Standby{Cluster: &f.env.Cluster, Terminal: dialog{cmd}, Log: logOf(cmd)}
 	s.Open = func() (backup.Location, backup.Identities, error) {
@@ -67,8 +68,8 @@ It needs the role admin. cluster health shows the lag.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
 	flags := addStandbyFlags(e, cmd)
-	// The Helm chart sets the environment variable instead of the flag, because an image of an older release would
-	// refuse an unknown flag.
+	// The flag's default comes from an environment variable, which the Helm chart sets. The chart cannot pass the
+	// flag, because it must also work with an older miructl that would refuse it.
 	keep := cmd.Flags().Bool("keep-running", os.Getenv("MIRUVOR_KEEP_RUNNING") == "true",
 		"for a pod: wait instead of exiting while the cluster cannot be reached, or if there is nothing more to follow (or set MIRUVOR_KEEP_RUNNING=true)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -148,7 +149,8 @@ interrupted, run it again. It needs the role admin.` + locationHelp,
 	return cmd
 }
 
-// showStandbyResult prints the result of a promotion or a reload, and the namespaces whose keys the cluster lacks.
+// showStandbyResult prints the result of `standby promote` or `standby reload`. It also lists the namespaces that
+// were excluded from the backup, whose keys the cluster therefore lacks.
 func (e *env) showStandbyResult(cmd *cobra.Command, excluded backup.Excluded, result string) error {
 	view := struct {
 		statementView

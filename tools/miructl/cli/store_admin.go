@@ -132,7 +132,8 @@ func readLine(in io.Reader) (string, error) {
 	return strings.TrimSpace(string(line)), nil
 }
 
-// statementView is the placement driver's reply to a change.
+// statementView is the output of a command that changes the cluster. Its lines of text say what was done, or in a dry
+// run what would be done.
 type statementView struct {
 	DryRun    bool     `json:"dry_run,omitempty"`
 	Statement []string `json:"statement"`

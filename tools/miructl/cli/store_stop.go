@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// stoppable is the text with which the placement driver begins its remark about a store that may stop. The text is
-// the same in every release.
+// If a store can safely stop, the placement driver's answer starts with this text. miructl can rely on the wording,
+// because it is the same in every release.
 const stoppable = "it can be stopped now"
 
 func okToStop(e *env) *cobra.Command {
@@ -54,9 +54,11 @@ started again or for 5 minutes. Asking again for the same store renews it.`,
 	return c
 }
 
-// awaitStoppable repeats the callback as long as the answer is that the store must not stop, for at most the given
-// duration. If the placement drivers are unreachable, the retries last only for --timeout. That is long enough for an
-// election, but does not hold up the shutdown of a whole cluster.
+// awaitStoppable waits at most the given duration until a store may stop. The callback asks the placement driver, and
+// is repeated for as long as the driver says that the store must keep running.
+//
+// If the placement drivers are unreachable, awaitStoppable gives up after --timeout. That is long enough for the
+// drivers to elect a leader, and short enough not to hold up the shutdown of a whole cluster.
 func (e *env) awaitStoppable(cmd *cobra.Command, wait time.Duration, try func(context.Context, *pdclient.Client) error) error {
 	again := time.NewTicker(500 * time.Millisecond)
 	defer again.Stop()
@@ -114,9 +116,9 @@ func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64
 	return errors.New("the placement driver did not say whether the store can stop: use the miructl of its release")
 }
 
-// takeStopGrant asks the placement driver for the permission to stop a store, which only one store has at a time. If
-// the driver's release lacks this call, or the user may not make it, the function only warns, so that existing
-// scripts keep working.
+// takeStopGrant asks the placement driver for permission to stop a store. Only one store at a time gets that
+// permission. If the driver is too old for this request, or the user lacks the right to send it, takeStopGrant only
+// warns, so that existing shell scripts keep working.
 func (e *env) takeStopGrant(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, id uint64) error {
 	grant, err := pd.Placement().GrantStop(ctx, id)
 	switch code := status.Code(err); {
@@ -145,9 +147,9 @@ func (e *env) releaseStop(cmd *cobra.Command, store string) error {
 	})
 }
 
-// resolveStore returns the ID of a store that is given by ID or by address. If several stores have that address, it
-// returns the store that reported last. That need not be the newest store, because an old store's disk may have been
-// mounted again.
+// resolveStore returns the ID of a store that is given by ID or by address. If several stores have had that address,
+// it picks the one that has reported to the placement driver most recently. That need not be the newest store,
+// because an older store comes back if its disk is mounted again.
 func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store string) (uint64, error) {
 	if !strings.Contains(store, ":") {
 		return storeID(store)
@@ -157,7 +159,9 @@ func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store strin
 		return 0, e.Explain(err)
 	}
 	var last *pdpb.StoreStatus
-	for _, s := range answer.Stores { // the stores are sorted by ID, so the highest ID wins a tie
+	// Find the store with this address that has reported most recently. The list is sorted by ID, so the highest ID
+	// wins a tie.
+	for _, s := range answer.Stores {
 		if s.GetStore().GetAddr() == store && (last == nil || s.LastReportMsAgo <= last.LastReportMsAgo) {
 			last = s
 		}

@@ -18,22 +18,24 @@ import (
 )
 
 const (
-	// The defaults of miruvor-kvnode, which --print-config shows only as comments.
+	// These are copies of miruvor-kvnode's default addresses. They cannot be read from the output of `miruvor-kvnode
+	// --print-config`, which shows defaults only as YAML comments.
 	defaultStoreAddr  = "127.0.0.1:7610"
 	defaultDriverAddr = "127.0.0.1:7510"
 
 	printConfigTimeout = 20 * time.Second
 )
 
-// storeConfig holds the settings of a store that miructl needs to call the placement drivers on the store's behalf.
+// storeConfig holds a store's own address, the addresses of its placement drivers, and its TLS files. miructl needs
+// them to call the drivers on the store's behalf.
 type storeConfig struct {
 	addr    string
 	drivers []string
 	tls     tlsconfig.Files
 }
 
-// readStoreConfig gets the store's configuration by running the miruvor-kvnode binary in this program's directory.
-// Only that binary knows how its flags, environment variables and config file combine.
+// readStoreConfig gets the store's configuration by running `miruvor-kvnode --print-config`. Only that binary knows
+// how its flags, environment variables and config file combine. The binary must be in the same directory as miructl.
 func readStoreConfig(ctx context.Context, flags []string) (storeConfig, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -41,7 +43,7 @@ func readStoreConfig(ctx context.Context, flags []string) (storeConfig, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, printConfigTimeout)
 	defer cancel()
-	// Use a pipe rather than a temporary file, because the disk may be full.
+	// Read the output of miruvor-kvnode through a pipe. A temporary file would fail if the disk is full.
 	reader, writer, err := os.Pipe()
 	if err != nil {
 		return storeConfig{}, err
@@ -51,7 +53,7 @@ func readStoreConfig(ctx context.Context, flags []string) (storeConfig, error) {
 	kvnode := exec.CommandContext(ctx, filepath.Join(filepath.Dir(self), "miruvor-kvnode"), append([]string{"--print-config"}, flags...)...)
 	kvnode.Stdout, kvnode.Stderr = writer, &log
 	err = kvnode.Start()
-	_ = writer.Close() // the child has its own copy
+	_ = writer.Close() // the child process has its own descriptor for this end of the pipe
 	if err != nil {
 		return storeConfig{}, err
 	}
@@ -66,7 +68,7 @@ func readStoreConfig(ctx context.Context, flags []string) (storeConfig, error) {
 }
 
 func parseStoreConfig(sections []input.Entry) (storeConfig, error) {
-	// A store that runs a router in its process also prints the router's section.
+	// Find the store's section by name. The output also has a router's section if the store's process runs a router.
 	at := slices.IndexFunc(sections, func(s input.Entry) bool { return s.Key == "kvnode" })
 	if at < 0 {
 		return storeConfig{}, errors.New("miruvor-kvnode --print-config did not print the section kvnode")

@@ -60,9 +60,9 @@ cloud cuts the power of a machine that takes too long.`,
 	return c
 }
 
-// whileStoreRuns returns a context that ends when the store, which is the main process of the systemd unit, exits.
-// systemd runs the unit's ExecStop command even after the store has crashed. In that case the variable SERVICE_RESULT
-// is set but MAINPID is not, and the context ends at once.
+// whileStoreRuns returns a context that ends when the store's process exits. It is used when miructl runs as the
+// ExecStop command of the store's systemd unit, where MAINPID identifies that process. systemd runs ExecStop even
+// after a crash. In that case SERVICE_RESULT is set but MAINPID is not, and the context ends at once.
 func whileStoreRuns(parent context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	pid, err := strconv.Atoi(os.Getenv("MAINPID"))

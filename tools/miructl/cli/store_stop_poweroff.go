@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// powerOffWait bounds how long a store waits for permission to stop while the machine powers off. Compute Engine cuts
-// the power of a Spot machine after 30 seconds, and the daemons need time to stop before that. A store that stops
-// without permission still saves its logs, but a store that loses power cannot.
+// powerOffWait bounds how long a store waits for permission to stop while the machine powers off. It is short because
+// Google Compute Engine gives a Spot machine only 30 seconds to shut down. Stopping without permission is better than
+// losing power, because a store that stops can still save its Raft logs.
 const powerOffWait = 5 * time.Second
 
 var (
@@ -19,8 +19,9 @@ var (
 	powerOffJob = regexp.MustCompile(`\s(poweroff|halt)\.target\s+start\s`)
 )
 
-// untilPowerOff returns a context that ends within powerOffWait once systemd begins to power the machine off. It
-// polls systemd, because a power-off can begin while the store is already waiting for permission to restart.
+// untilPowerOff returns a context that is cancelled once systemd is powering the machine off. A store waits for
+// permission to stop only until then. A power-off can begin at any time, so systemd is asked again every
+// powerOffWait.
 func untilPowerOff(parent context.Context, jobs func(context.Context) string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
 	go func() {
@@ -38,14 +39,15 @@ func untilPowerOff(parent context.Context, jobs func(context.Context) string) (c
 	return ctx, func() { cancel(nil) }
 }
 
-// systemdJobs lists what systemd is about to do. It returns nothing unless systemd runs this process to stop a unit.
+// systemdJobs returns the output of `systemctl list-jobs`, which shows whether a power-off is under way. It returns
+// "" unless miructl is running as the stop command of a systemd unit.
 func systemdJobs(ctx context.Context) string {
 	if os.Getenv("SERVICE_RESULT") == "" {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, powerOffWait)
 	defer cancel()
-	// If systemctl fails, no power-off is seen, and the store keeps waiting.
+	// If systemctl fails, the output is empty. The caller then assumes that the machine is not powering off.
 	jobs, _ := exec.CommandContext(ctx, "systemctl", "list-jobs", "--full", "--no-legend").Output()
 	return string(jobs)
 }

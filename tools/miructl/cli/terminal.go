@@ -23,9 +23,8 @@ func (e escaping) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// escapeControls replaces the characters that a terminal would act on with \uNNNN, except newline and tab. In a
-// string of JSON or YAML, that escape stands for the original character, so output in these formats keeps its
-// meaning.
+// escapeControls makes text safe to print on a terminal. It replaces each control character except newline and tab
+// with \uNNNN. JSON and YAML strings use the same escape, so output in these formats keeps its meaning.
 func escapeControls(text string) string {
 	var out strings.Builder
 	for len(text) > 0 {
@@ -52,8 +51,9 @@ func unescaped(w io.Writer) io.Writer {
 	return w
 }
 
-// terminalOf returns the file to which a writer writes, and reports whether that file is a terminal. Output that
-// moves the cursor uses the file directly.
+// terminalOf returns the file behind a writer, and reports whether that file is a terminal. Output that moves the
+// cursor, such as a progress bar, must go directly to the file, because the writer would escape its control
+// characters.
 func terminalOf(w io.Writer) (*os.File, bool) {
 	f, ok := unescaped(w).(*os.File)
 	return f, ok && term.IsTerminal(int(f.Fd()))

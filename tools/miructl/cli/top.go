@@ -213,7 +213,7 @@ func (v topView) show(out io.Writer) {
 	}
 }
 
-// after returns a table row with the given cells, followed by the rates.
+// The method "after" builds a table row. It appends the reads, writes and bytes per second to the given cells.
 func (r ratesView) after(cells ...any) table.Row {
 	return append(cells, fineRate(r.Reads), fineRate(r.Writes), bytesText(uint64(r.Bytes)))
 }

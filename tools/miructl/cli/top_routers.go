@@ -18,8 +18,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// askRouter makes a call at the first router that can answer it. That router collects the answers of all other
-// routers. askRouter warns of each router that is missing from the response.
+// askRouter tries a call on one router after another, until a router answers. That router's response includes what it
+// has gathered from the other routers. askRouter prints a warning for each router whose data is missing.
 func askRouter[Resp any](cmd *cobra.Command, e *env,
 	call func(context.Context, loadpb.LoadClient) (Resp, error),
 ) (response Resp, err error) {
@@ -70,8 +70,9 @@ func warnOfMissing(cmd *cobra.Command, response any) {
 	}
 }
 
-// finalRouterError returns the error to report if every router would refuse the call. It returns nil if another
-// router is worth trying.
+// finalRouterError decides whether to give up after one router's error. An invalid argument or a denied access would
+// fail on every router, so for those it returns the error to report. It returns nil if another router is worth
+// trying.
 func finalRouterError(err error) error {
 	switch d := kvpb.DetailOf(err); d.GetReason() {
 	case kvpb.Reason_REASON_INVALID_ARGUMENT:

@@ -71,7 +71,8 @@ func explainVerification(e *env, err error) error {
 	return e.Explain(err)
 }
 
-// verificationView sums up the results of the shards whose verification has finished.
+// verificationView sums up a verification, which reads each shard's replicas from disk and compares them. Shards that
+// are still being verified are not counted.
 type verificationView struct {
 	Shards   int           `json:"shards"`
 	Bytes    uint64        `json:"bytes"`

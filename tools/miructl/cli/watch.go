@@ -58,15 +58,16 @@ type watchScreen struct {
 	seen          *snapshot
 	shards        bool
 	width, height int // the size of the window, or 0 if it is not known
-	top           int // the first line shown
+	top           int // the scroll position: the index of the first visible line
 }
 
-// Init implements tea.Model.
+// Init starts the first query of the cluster's state. The terminal UI library calls it once.
 func (s *watchScreen) Init() tea.Cmd { return s.look }
 
 func (s *watchScreen) look() tea.Msg { return s.env.look(s.ctx, s.seen) }
 
-// Update implements tea.Model.
+// Update handles one event of the terminal UI: a resize, a key press, newly fetched cluster state, or the refresh
+// timer.
 func (s *watchScreen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 	switch msg := msg.(type) {
 	case tea.WindowSizeMsg:
@@ -93,7 +94,7 @@ func (s *watchScreen) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 
 type watchTick struct{}
 
-// View implements tea.Model.
+// View renders the current state as a full-screen view.
 func (s *watchScreen) View() tea.View {
 	view := tea.NewView(s.text())
 	view.AltScreen = true
@@ -116,7 +117,7 @@ func (s *watchScreen) text() string {
 	return strings.Join(lines[s.top:s.top+room], "\n") + "\n" + keys
 }
 
-// snapshot is the state of the cluster at one refresh.
+// snapshot is the cluster's status as `miructl watch` has fetched it for one refresh of the screen.
 type snapshot struct {
 	at     time.Time
 	status *pdpb.ClusterStatusResponse
@@ -127,7 +128,8 @@ type snapshot struct {
 	err    error
 }
 
-// look fetches a snapshot of the cluster. Its traffic figures cover the time since the previous snapshot.
+// look fetches the cluster's status for one refresh of `miructl watch`. It computes the traffic rates by comparing
+// with "before", the result of the previous call.
 func (e *env) look(ctx context.Context, before *snapshot) *snapshot {
 	s := &snapshot{at: time.Now()}
 	s.err = e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {

@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// render lays the cluster out for a window of the given width, where 0 means no limit. The health issues come
-// first, so that they are visible in a window with few lines.
+// render formats the cluster's status as text for a window of the given width. A width of 0 means no limit. The
+// health issues come first, so that they are visible in a window with few lines.
 func (s *snapshot) render(shards bool, width int) string {
 	if s.err != nil {
 		return wrap(fmt.Sprintf("%s  %v\n", s.at.Format(time.TimeOnly), s.err), width)
@@ -54,8 +54,8 @@ func (s *snapshot) renderStores(stores []storeView, width int) string {
 	return s.storeTable(stores, 0, false)
 }
 
-// storeTable renders the table of stores, with a bar that shows each store's number of replicas. The argument bar is
-// the length of the longest bar.
+// storeTable renders the table of stores, with a bar chart of their replica counts. The second argument is the length
+// of the longest bar, in characters.
 func (s *snapshot) storeTable(stores []storeView, bar uint32, addresses bool) string {
 	traffic := map[uint64]adminview.Traffic{}
 	for _, t := range s.hot.Stores {
@@ -104,7 +104,7 @@ func renderOperators(v operatorsView, width int) string {
 func fits(lines string, width int) bool { return width == 0 || text.LongestLineLen(lines) <= width }
 
 // wrap breaks long lines between words and indents the continuations. It also escapes control characters, because the
-// live view writes to the terminal directly.
+// screen of `miructl watch` bypasses the writer that escapes all other output.
 func wrap(all string, width int) string {
 	const indent = "  "
 	lines := strings.Split(escapeControls(all), "\n")

@@ -18,7 +18,8 @@ type (
 	uncertain  struct{ error }
 )
 
-// These wrappers have an Unwrap method, so the wrapped error can still decide the exit code.
+// These types wrap an error. The first two influence miructl's exit code, and the third keeps the error from being
+// printed. All have an Unwrap method, so CodeOf can still inspect the wrapped error.
 type (
 	partlyDone  struct{ error }
 	unreachable struct{ error }
@@ -29,16 +30,18 @@ func (p partlyDone) Unwrap() error  { return p.error }
 func (u unreachable) Unwrap() error { return u.error }
 func (s silent) Unwrap() error      { return s.error }
 
-// Misuse marks an invalid argument.
+// Misuse marks an error as a mistake in the command line, which has the exit code CodeUsage.
 func Misuse(err error) error { return misuse{err} }
 
-// Negative marks a negative answer, on which a script may want to branch.
+// Negative marks an error that means "no" rather than a failure, such as a key that does not exist. It gets its own
+// exit code, CodeNo, so that a shell script can tell the difference.
 func Negative(err error) error { return negative{err} }
 
 // Incomplete marks the error of a command that delivers less than it was asked for.
 func Incomplete(err error) error { return incomplete{err} }
 
-// Refusal marks a request that miructl does not send, because the cluster cannot accept it.
+// Refusal gives an error the exit code CodeRefused. Use it when miructl itself rejects a request, knowing that the
+// cluster cannot accept it.
 func Refusal(err error) error { return refusal{err} }
 
 // Uncertain marks the error of a command that has sent a write whose outcome is unknown.
@@ -53,20 +56,21 @@ func Unreachable(err error) error { return unreachable{err} }
 // Silent marks an error that is not printed, because the command's output has said everything.
 func Silent(err error) error { return silent{err} }
 
-// IsNegative reports whether Negative has marked the error.
+// IsNegative reports whether the error was marked with Negative, and so means "no" rather than a failure.
 func IsNegative(err error) bool { return errors.As(err, new(negative)) }
 
-// IsUncertain reports whether Uncertain has marked the error.
+// IsUncertain reports whether the error was marked with Uncertain, which means that a write may or may not have taken
+// effect.
 func IsUncertain(err error) bool { return errors.As(err, new(uncertain)) }
 
 // IsUnreachable reports whether Unreachable has marked the error.
 func IsUnreachable(err error) bool { return errors.As(err, new(unreachable)) }
 
-// IsSilent reports whether Silent has marked the error.
+// IsSilent reports whether the error was marked with Silent, and so should not be printed.
 func IsSilent(err error) bool { return errors.As(err, new(silent)) }
 
-// AfterEffect marks an error as PartlyDone does, but only if the argument hadEffect says that an earlier step of the
-// command has changed the cluster. A nil error stays nil.
+// AfterEffect returns PartlyDone(err) if hadEffect is true, which means that the command had already changed the
+// cluster when it failed. Otherwise, or if err is nil, it returns err unchanged.
 func AfterEffect(err error, hadEffect bool) error {
 	if err == nil || !hadEffect {
 		return err
@@ -74,8 +78,8 @@ func AfterEffect(err error, hadEffect bool) error {
 	return partlyDone{err}
 }
 
-// WithUnknown adds the number of writes with an unknown outcome to an error's text, and marks the error as Uncertain
-// does. If that number is zero, the error is returned unchanged.
+// WithUnknown appends a line such as "The outcome of 3 further writes is unknown." to an error. It also gives the
+// error the exit code CodeUnknown. If the count is 0, it returns the error unchanged.
 func WithUnknown(err error, writes int64) error {
 	if writes == 0 {
 		return err

@@ -1,8 +1,8 @@
-// Package exit decides the exit code of a command of miructl.
+// Package exit decides the exit code of a miructl command.
 //
-// The code that knows why a command has failed marks the error, for example with Misuse or Negative. A mark leaves
-// the message as it is. CodeOf turns the marks, and the errors of the cluster's clients, into the exit code.
-// Mark only errors that are not nil, because a marked nil is no longer nil.
+// A failing command marks its error by wrapping it, for example with Misuse or Negative. Marking does not change the
+// message. CodeOf derives the exit code from these marks. It also recognizes the errors of the packages client and
+// pdclient. Never mark a nil error, because the result would not be nil.
 //
 // The package imports no other package of miructl.
 package exit
@@ -18,7 +18,7 @@ import (
 // Exit codes, as docs/reference/cli.md lists them. Scripts rely on them.
 const (
 	CodeOK          = 0
-	CodeFailed      = 1   // a fault, or an error of this machine such as a missing file
+	CodeFailed      = 1   // any failure without a more specific code, such as a missing local file
 	CodeUsage       = 2   // the command line is wrong; nothing was done
 	CodeRefused     = 3   // the cluster refused the request, which certainly had no effect
 	CodeUnknown     = 4   // the command may or may not have had its effect

@@ -8,7 +8,8 @@ import (
 // Shortfalls collects the ways in which a command delivers less than it was asked for. A scheduler such as cron sees
 // only the exit code, so each shortfall fails the command unless the user has given --allow-incomplete.
 type Shortfalls struct {
-	// Allowed turns each shortfall into a warning, which is printed with the function in the field Warnf.
+	// Allowed lets a command succeed with an incomplete result. What is missing is then only printed as a warning,
+	// with Warnf.
 	Allowed bool
 	Warnf   func(format string, args ...any)
 
@@ -24,8 +25,8 @@ func (s *Shortfalls) Addf(format string, args ...any) {
 	s.found = append(s.found, fmt.Sprintf(format, args...))
 }
 
-// Err returns an error that lists the recorded shortfalls, or nil if there are none or they are allowed. The argument
-// begins the error's text, and says what the command has done.
+// Err returns an error that lists what is missing from the command's result. It returns nil if nothing is missing, or
+// with --allow-incomplete. The message starts with "outcome", which should say what the command did achieve.
 func (s *Shortfalls) Err(outcome string) error {
 	if len(s.found) == 0 {
 		return nil

@@ -18,12 +18,12 @@ type Changes struct {
 	Examples []string `json:"examples,omitempty"`
 }
 
-// Changes finds the keys whose version in the cluster differs from their version in the snapshot. It adds the number
-// of checked keys to the counter as it goes.
+// Changes finds the keys that were written or deleted in the cluster since the export read them, by comparing
+// versions. To show progress, it counts the checked keys in "done".
 //
-// A key that has expired does not count as changed, because it expires in the target too. A hash gets a new version
-// when one of its fields expires, which looks the same as a write. So writes to a hash are not detected once a field
-// of that hash has expired.
+// An expired key does not count as changed, because it also expires in the target Redis. When a hash's field expires,
+// the hash gets a new version, which looks like a write. Changes therefore skips such hashes, and misses any real
+// writes to them.
 func (s *Snapshot) Changes(ctx context.Context, done *atomic.Int64) (found Changes, _ error) {
 	in := s.source.Namespace
 	next, stop := iter.Pull2(importer.ScanRanges(ctx, s.source.Cluster, in.Ranges(), client.Range{KeysOnly: true}))

@@ -8,17 +8,20 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// builder turns the pieces of one collection into the Redis commands that create it under a new key.
+// builder turns the elements of one collection into the Redis commands that create the collection under a new key.
 type builder struct {
 	key  string
 	send func(args ...any)
 
-	counters     client.Element // the dumped element with a stream's counters, such as entries-added
-	pendingGroup []byte         // the consumer group of the last pending entry that was sent
+	counters client.Element // a stream's metadata as read from the cluster, such as entries-added
+	// pendingGroup is the consumer group whose pending (unacknowledged) stream entries are being sent. It lets
+	// addGroups notice where the next group begins.
+	pendingGroup []byte
 }
 
-// passes returns one function for each pass over the collection. The caller gives all pieces to the first
-// function, then all pieces to the next.
+// passes returns the functions that turn a collection's elements into Redis commands. The caller feeds the whole
+// collection, chunk by chunk, to each function in turn. Only a stream needs two functions: one for its consumer
+// groups, and then one for its entries.
 func (b *builder) passes(t client.Type) ([]func(client.Piece), error) {
 	switch t {
 	case client.TypeHash:
@@ -36,8 +39,8 @@ func (b *builder) passes(t client.Type) ([]func(client.Piece), error) {
 	}
 }
 
-// addAll sends one command that adds all elements of a piece. Each element is a list of words, and the trailing
-// arguments say which words are sent, and in which order.
+// addAll sends one command that adds all elements in p. Each element is a tuple, such as a member and its score. The
+// positions select the parts of each tuple to send, in order. For example, ZADD uses 1, 0 to put the score first.
 func (b *builder) addAll(command string, p client.Piece, positions ...int) {
 	if len(p.Elements) == 0 {
 		return
@@ -60,11 +63,12 @@ func (b *builder) addFields(p client.Piece) {
 	}
 }
 
-// addGroups creates a stream that has its groups, consumers and pending entries, but no entries yet.
+// addGroups creates an empty stream with its consumer groups, their consumers and their pending IDs. The stream's
+// entries are added later.
 //
-// An entry stays pending after it was deleted or trimmed, but XCLAIM accepts only an existing entry. So addGroups
-// adds a placeholder entry for each pending ID, and runs XCLAIM on the placeholder. The method rewind removes the
-// placeholders before the next group and at the end.
+// XCLAIM makes an ID pending only if the stream has an entry with that ID. The real entry may have been deleted or
+// trimmed. So addGroups adds a placeholder entry for each pending ID, and claims that. It removes the placeholders
+// after each group. Their IDs stay pending.
 func (b *builder) addGroups(p client.Piece) {
 	for _, e := range p.Elements {
 		switch string(e[0]) {
@@ -93,9 +97,11 @@ func (b *builder) addGroups(p client.Piece) {
 	}
 }
 
-// rewind empties the stream, and resets the last ID so that the stream accepts any ID again. The entries are removed
-// with XTRIM, because XDEL would raise the highest deleted ID and so prevent the reset. The counter entries-added is
-// set too, because recent server releases limit a group's entries-read to that count.
+// rewind empties the stream in the target Redis, and resets its last ID so that XADD accepts any ID again. It uses
+// XTRIM rather than XDEL, because XSETID refuses to go below an ID that XDEL has deleted.
+//
+// It also sets the stream's counter "entries-added" to its original value. Recent Redis versions cap each consumer
+// group's "entries-read" at that counter, so a lower value would corrupt the groups' counts.
 func (b *builder) rewind() {
 	added := b.counters[2]
 	b.send("xtrim", b.key, "maxlen", 0)

@@ -1,9 +1,11 @@
-// Package exporter copies a namespace into a Redis or Valkey server.
+// Package exporter copies a namespace into a Redis or Valkey server, the target.
 //
-// An export first reads the whole namespace into a Snapshot, which is in temporary files. So all that the
-// Target cannot hold is known before the first write, and a slow target does not keep a cut in use.
+// An export first reads the whole namespace into temporary files, called a Snapshot. Any key that the target cannot
+// hold is thus known before the first write. Also, the cluster need not keep a consistent view of its shards open
+// while a slow target is written.
 //
-// It writes plain commands. RESTORE would need a whole collection in memory and in one argument.
+// The export writes with ordinary commands such as SET and RPUSH. RESTORE would need a whole collection in memory and
+// in one argument.
 //
 // The cluster is only read. All state belongs to the calling goroutine. The package must not import cli.
 //

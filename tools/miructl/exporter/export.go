@@ -36,12 +36,14 @@ type Result struct {
 	DryRun     bool    `json:"dry_run"`
 	Exported   bool    `json:"exported"`
 	Changed    Changes `json:"changed"`
-	// Refused says that nothing was written, because the target cannot hold some keys. The field Began says that the
+	// Refused says that nothing was written, because the target Redis cannot hold some keys. "Began" says that the
 	// export has started to write.
 	Refused, Began bool `json:"-"`
 }
 
-// Check fails if the export was refused, or if keys have changed since they were read.
+// Check returns an error in two cases:
+//   - The export was refused, because the target Redis cannot hold some keys.
+//   - Keys have changed in the cluster since the export read them.
 func (r Result) Check() error {
 	switch {
 	case r.Refused:
@@ -100,13 +102,14 @@ func nothingExported(ctx context.Context, err error) error {
 	return fmt.Errorf("nothing was exported: %w", exit.CauseOfStop(ctx, err))
 }
 
-// read copies the namespace into a Snapshot. It reads from a cut (a consistent snapshot of all shards) if a cut can
-// be created, and otherwise reads the current keys. For example, a user who is confined to a namespace may not create
-// a cut. No cut is needed if the clients have stopped writing.
+// read copies the namespace into a Snapshot. It tries to read from a cut (a consistent snapshot of all shards).
+// Creating the cut can fail, for example if the user has access to only one namespace. In that case it reads the live
+// keys, which gives a consistent result if the clients have stopped writing.
 func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (snapshot *Snapshot, err error) {
 	step := "reading the keys, without a consistent snapshot"
 	if cut, err := kv.CreateCut(ctx); err == nil {
-		// If the release fails, the cut expires by itself.
+		// On return, release the cut (the snapshot of all shards). An error is ignored, because a cut also expires by
+		// itself.
 		defer func() { _ = kv.ReleaseCut(context.WithoutCancel(ctx), cut.Token) }()
 		source.Cut, r.result.Consistent = cut.Token, true
 		step = "reading a consistent snapshot of the keys"

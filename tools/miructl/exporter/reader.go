@@ -22,7 +22,8 @@ import (
 type Source struct {
 	Cluster   importer.Cluster
 	Namespace keyspace.Namespace
-	// Cut is the token of a consistent snapshot of all shards. Without it, each key is read at a different time.
+	// Cut identifies the consistent snapshot of all shards to read from. If it is nil, the export reads the live
+	// keys, each at a different time.
 	Cut []byte
 }
 
@@ -37,8 +38,9 @@ type reader struct {
 	seen    *atomic.Int64
 }
 
-// Take reads a namespace into a Snapshot, which the caller must close. For each key that the target cannot hold, it
-// writes a line "kind<TAB>name" to the writer. It adds keys and elements to the counter as it reads them.
+// Take reads a namespace into a Snapshot, which the caller must close. For each key that the target Redis cannot
+// hold, it writes a line "reason<TAB>name" to the given writer. To show progress, it adds the keys and collection
+// elements that it reads to the counter "seen".
 func Take(ctx context.Context, from Source, target *Target, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
 	s, err := newSnapshot(from)
 	if err != nil {
@@ -98,8 +100,9 @@ func (r *reader) readWindow(ctx context.Context, window []*client.Record) error 
 	return nil
 }
 
-// prefetch concurrently reads the first piece of each collection in the window. If that piece is the whole
-// collection, it is stored in the record. Errors are ignored, because readKey reads such a key again.
+// prefetch speeds up the export of small collections. It reads the first chunk of each given collection concurrently.
+// If a collection fits into that chunk, prefetch stores the chunk in record.Piece. Errors are ignored, because
+// readKey later reads whatever is missing.
 func (r *reader) prefetch(ctx context.Context, window []*client.Record) {
 	var open []*client.Record
 	for _, record := range window {
@@ -118,8 +121,8 @@ func (r *reader) prefetch(ctx context.Context, window []*client.Record) {
 	})
 }
 
-// readKey reads one version of a scanned key. If the key is written during the read, readKey starts over. By then the
-// key may have another type, or may be gone.
+// readKey reads the whole value of a key that the scan has found. If the key is written during the read, readKey
+// starts over, so that it never mixes two versions. By then the key may have another type, or may be gone.
 func (r *reader) readKey(ctx context.Context, record client.Record) (e entry, found bool, err error) {
 	for range dumpAttempts {
 		e = entry{Key: record.Key, Type: record.Type, Version: record.Version, ExpiryMs: expiryMs(record.Expiry), At: r.to.pieces.End}
@@ -188,8 +191,9 @@ func (r *reader) scanOne(ctx context.Context, key []byte) (_ client.Record, foun
 	return client.Record{}, false, nil
 }
 
-// add puts a key into the snapshot's index, and decides whether the target can hold the key. An omitted key is
-// indexed too, because Snapshot.Changes would otherwise count that key as new.
+// add appends a key to the export's index, the temporary file that lists all keys read. It marks the key as omitted
+// if the target Redis cannot hold it. An omitted key must be listed too, or the later check for changes would report
+// that it was created during the export.
 func (r *reader) add(e entry) error {
 	database, name, ok := r.Namespace.Split(e.Key)
 	switch {

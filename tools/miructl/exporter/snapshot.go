@@ -15,17 +15,18 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
-// Snapshot holds the keys of a namespace in temporary files.
+// Snapshot is a copy of a namespace's keys and values in temporary files. An export fills it completely before it
+// writes anything to Redis.
 type Snapshot struct {
 	importer.Summary
 
 	source Source
-	// index is the file with an entry for each key, in key order. The field pieces is the file with the elements of
-	// the collections.
+	// index is a temporary file with an entry for each key, in key order. "pieces" is a second file, with the
+	// elements of the collections.
 	index, pieces *bulk.Spool
 }
 
-// entry describes one key in the snapshot's index, as the key was when it was read.
+// entry describes one key as the export has read it from the cluster. The entries are kept in a temporary file.
 type entry struct {
 	Key      []byte // the full key, including the prefix of its database
 	Type     client.Type
@@ -35,7 +36,8 @@ type entry struct {
 	// Omitted is the reason why the export leaves the key out, or "" if the key is exported.
 	Omitted string
 
-	// At is the offset of a collection's first piece in the file Snapshot.pieces.
+	// At is the file offset of this collection's first element. The elements of all collections are in one temporary
+	// file, which Snapshot.pieces refers to.
 	At              int64
 	Elements, Bytes int64
 	// FieldExpiryMs is the earliest expiry of a hash's fields, or 0.

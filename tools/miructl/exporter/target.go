@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	// ErrUnreachable is the cause of an error if the target did not answer.
+	// ErrUnreachable says that the Redis server that receives the export did not answer.
 	ErrUnreachable = errors.New("no answer: is it running, and are its address and the --target-tls flags right?")
 	// ErrNotEmpty is wrapped by the error of CheckEmpty if the target holds keys.
 	ErrNotEmpty = errors.New("it holds keys")
@@ -53,7 +53,8 @@ func Inspect(ctx context.Context, c importer.Connection) (*Target, error) {
 	})
 }
 
-// countDatabases finds the number of databases by selecting each in turn, because managed servers refuse CONFIG.
+// countDatabases finds the number of databases by trying SELECT on each in turn. It cannot use CONFIG GET, which
+// hosted Redis services refuse.
 func countDatabases(ctx context.Context, conn *redis.Conn) (int, error) {
 	for number := 1; number < keyspace.Databases; number++ {
 		err := conn.Select(ctx, number).Err()
@@ -88,8 +89,9 @@ func (t *Target) CheckEmpty(ctx context.Context, s *Snapshot) error {
 	})
 }
 
-// withConn runs the callback with a new connection that neither repeats a command nor reconnects. A repeated RPUSH
-// would add its elements twice, and a server that has restarted may lack the beginning of a collection.
+// withConn runs the callback with a new connection that never retries a command or reconnects. A retried RPUSH could
+// add its elements twice. A reconnect could hide a restart, in which the server has lost the first elements of a
+// half-written collection.
 func (t *Target) withConn(do func(*redis.Conn) error) error {
 	options := t.connection.RedisOptions()
 	options.MaxRetries = -1
@@ -158,8 +160,8 @@ func (i serverInfo) checkKind() error {
 	return nil
 }
 
-// checkClock fails if the server's clock differs from this machine's. Expiries are written as absolute times, so
-// keys would expire too early or too late.
+// checkClock fails if the Redis server's clock differs from this machine's by more than clockTolerance. The export
+// writes expiries as absolute times, so a wrong clock would make keys expire too early or too late.
 func (i serverInfo) checkClock(asked, answered time.Time) error {
 	us := i.number("server_time_usec")
 	if off := max(asked.Sub(time.UnixMicro(us)), time.UnixMicro(us).Sub(answered)); us != 0 && off > clockTolerance {
@@ -168,7 +170,8 @@ func (i serverInfo) checkClock(asked, answered time.Time) error {
 	return nil
 }
 
-// wouldEvict reports whether a batch may make the server delete other keys.
+// wouldEvict reports whether writing a batch of the given size may push the server over maxmemory, and make it evict
+// keys.
 func (i serverInfo) wouldEvict(bytes int64) bool {
 	limit := i.number("maxmemory")
 	return limit > 0 && i["maxmemory_policy"] != "noeviction" && i.number("used_memory")+memoryFactor*bytes > limit

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Outcome counts the keys of a snapshot that were written, that already existed in the target and were kept, and that
-// expired before their write.
+// Outcome counts what happened to the keys of an export. Kept counts the keys that already existed in the target and
+// were left unchanged. ExpiredSince counts the keys that expired before they could be written.
 type Outcome struct {
 	Written      int64 `json:"written"`
 	Kept         int64 `json:"kept"`
@@ -26,14 +26,14 @@ type Outcome struct {
 // writer sends a snapshot to the target in batches. Each key appears there whole or not at all.
 //
 // A batch has two steps. The first step builds collections under temporary names; a large collection spans many
-// batches. The second step runs only if the whole first step has succeeded. It publishes each key with one command:
-// SET for a string, and RENAME for a collection that is complete. Unless overwriting is allowed, the writer uses SET
+// batches. The second step runs only if the whole first step has succeeded. It creates each final key with one
+// command: SET for a string, and RENAME for a complete collection. Unless overwriting is allowed, the writer uses SET
 // NX and RENAMENX, which also protect a key that another client has just written.
 //
-// A temporary key can vanish while it is being built: through an eviction, a flush, or another export, which removes
-// the temporary keys that it finds. The next command would create the key again without its first elements. So
-// between the two steps the writer checks that nothing was evicted, and that the value of ownerKey still identifies
-// this export.
+// A half-built temporary key can be deleted by an eviction, a FLUSHDB, or the cleanup of another export. The next
+// command would then create the key again, without its first elements. So between the two steps, the writer checks
+// that nothing was evicted. It also checks the marker that it has stored under the Redis key ownerKey, which a
+// FLUSHDB would delete and another export would overwrite.
 type writer struct {
 	Outcome
 	from      *Snapshot
@@ -41,30 +41,33 @@ type writer struct {
 	overwrite bool
 	done      *atomic.Int64
 
-	// prefix is the prefix of this export's temporary keys. It is also the value that this export stores under
-	// ownerKey.
+	// prefix is unique to this export, and begins the names of its temporary keys in Redis. It is also the value of
+	// the marker (ownerKey) that shows which export is writing to a database.
 	prefix   string
-	database int        // database is the database in which this export has set ownerKey, or noDatabase.
-	info     serverInfo // the target's reply to INFO at the last batch
+	database int        // the target's database that this export has marked as in use, or noDatabase
+	info     serverInfo // the latest reply to INFO from the target Redis
 
-	// These fields hold the current batch.
+	// These fields hold the next batch of commands for the target Redis. The first field queues the commands that
+	// build collections under temporary names.
 	building redis.Pipeliner
-	builtFor [][]byte // builtFor has the name of the key for each command that is queued in the field building.
+	// builtFor[i] is the key that the i-th queued command belongs to. If the command fails, the error names that key.
+	builtFor [][]byte
 	ready    []readyKey
 	bytes    int64
 }
 
 const noDatabase = -1
 
-// readyKey is a key of the current batch that is complete, and waits to be published with SET or RENAME.
+// readyKey is a key that needs only one more command to appear in Redis under its real name. That command is SET for
+// a string, or RENAME for a collection that was built under a temporary name.
 type readyKey struct {
 	entry
 	name      []byte
-	temporary string // the name under which a collection was built
+	temporary string // A collection is written under this temporary name, and is renamed once it is complete.
 }
 
-// Write writes a snapshot to the target, and adds keys and elements to the counter as it goes. The outcome is valid
-// even after an error.
+// Write writes a snapshot to the target Redis. To show progress, it adds the processed keys and collection elements
+// to the counter "done". The returned counts are valid even after an error.
 func (t *Target) Write(ctx context.Context, s *Snapshot, overwrite bool, done *atomic.Int64) (Outcome, error) {
 	w := &writer{from: s, overwrite: overwrite, done: done, prefix: temporaryPrefix + rand.Text()[:12] + ":", database: noDatabase}
 	err := t.withConn(func(conn *redis.Conn) error {
@@ -72,7 +75,9 @@ func (t *Target) Write(ctx context.Context, s *Snapshot, overwrite bool, done *a
 		err := w.writeAll(ctx)
 		cleanup := context.WithoutCancel(ctx)
 		if err != nil && w.database != noDatabase {
-			_ = w.removeTemporary(cleanup, w.prefix) // If this fails, the next export removes the temporary keys.
+			// Delete the unfinished collections, which still have temporary names. If this fails, the next export
+			// deletes them.
+			_ = w.removeTemporary(cleanup, w.prefix)
 		}
 		return cmp.Or(err, w.release(cleanup))
 	})
@@ -102,8 +107,8 @@ func (w *writer) writeAll(ctx context.Context) (err error) {
 	return w.flush(ctx)
 }
 
-// acquire selects a database of the target, and sets ownerKey to mark the database as used by this export. It removes
-// the temporary keys that a killed export has left there.
+// acquire selects a database of the target Redis, and marks it as in use by setting ownerKey. If an earlier export
+// was killed, its temporary keys may still be in the database. acquire removes them.
 func (w *writer) acquire(ctx context.Context, database int) error {
 	if database == w.database {
 		return nil
@@ -139,7 +144,9 @@ func (w *writer) release(ctx context.Context) error {
 
 func (w *writer) removeTemporary(ctx context.Context, prefix string) error {
 	keys, pipe := w.conn.Scan(ctx, 0, prefix+"*", scanCount).Iterator(), w.conn.Pipeline()
-	for keys.Next(ctx) { // an export leaves at most one batch of temporary keys behind
+	// Queue all deletions in one pipeline. It cannot grow large, because an export leaves at most one batch of
+	// temporary keys behind.
+	for keys.Next(ctx) {
 		if keys.Val() != ownerKey {
 			pipe.Unlink(ctx, keys.Val())
 		}
@@ -165,9 +172,9 @@ func (w *writer) add(ctx context.Context, k readyKey) error {
 	return w.flushIfFull(ctx)
 }
 
-// skip reports whether a key need not be sent, because the key has expired or already exists in the target. Such a
-// key is counted in the writer's Outcome. Existence is checked only for a large key, where the saved transfer is
-// worth a round trip.
+// skip reports whether a key need not be sent, because the key has expired or already exists in the target Redis.
+// Such a key is counted in the writer's Outcome. Only large keys are checked with EXISTS, because sending a small key
+// in vain is cheaper than the extra round trip.
 func (w *writer) skip(ctx context.Context, k readyKey) (bool, error) {
 	if passed(k.ExpiryMs, time.Now()) {
 		w.ExpiredSince++
@@ -281,7 +288,7 @@ func (w *writer) publish(ctx context.Context) (failed error) {
 	for i, k := range w.ready {
 		replies[i] = pipe.Do(ctx, k.command(w.overwrite)...)
 	}
-	_, _ = pipe.Exec(ctx) // each reply has its own error
+	_, _ = pipe.Exec(ctx) // Errors are checked below, for each reply separately.
 	for i, k := range w.ready {
 		switch reply, err := replies[i].Result(); {
 		case reply == "OK" || reply == int64(1):

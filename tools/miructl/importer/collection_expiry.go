@@ -13,13 +13,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// A hash field that expires within soonExpired is left out of the comparison, because the cluster's clock may be
-// ahead and the field may already be gone.
+// When an imported hash is compared with its source, fields with less than soonExpired left to live are ignored. The
+// cluster's clock may be ahead of this machine's, so the cluster may already have removed them.
 const soonExpired = time.Minute
 
-// addFieldExpiries takes a page of a hash's fields, and adds each field's expiry time. It drops the fields that have
-// gone since the scan. It asks Redis for absolute times instead of TTLs, so that a resumed import reads the same
-// values.
+// addFieldExpiries appends the expiry time, if any, to each hash field from one reply of HSCAN. It drops the fields
+// that no longer exist. It asks Redis for absolute times instead of TTLs, so that an import that is run again gets
+// exactly the same expiries.
 func (r *Redis) addFieldExpiries(ctx context.Context, key typedKey, elements [][]string) ([][]string, error) {
 	if key.typ != collection.Hash || len(elements) == 0 || !r.mayHaveFieldExpiries() {
 		return elements, nil
@@ -50,9 +50,9 @@ func (r *Redis) addFieldExpiries(ctx context.Context, key typedKey, elements [][
 	return kept, nil
 }
 
-// mayHaveFieldExpiries reports whether the database may have hashes with expiring fields. Since Redis 7.4 and Valkey
-// 9, INFO gives the number of such hashes. For any other server, the result is true until that server has refused
-// HPEXPIRETIME.
+// mayHaveFieldExpiries reports whether the database may have hashes with expiring fields. Redis 7.4, Valkey 9 and
+// later releases count such hashes in INFO. Other servers are assumed to have them, unless they have already rejected
+// the command HPEXPIRETIME.
 func (r *Redis) mayHaveFieldExpiries() bool {
 	for field := range strings.SplitSeq(r.info[fmt.Sprint("db", r.database.Number)], ",") {
 		if name, count, _ := strings.Cut(field, "="); name == "subexpiry" || name == "keys_with_volatile_items" {
@@ -76,7 +76,8 @@ func (c spooled) digestAfter(s *Snapshot, at time.Time) (d bulk.Digest, err erro
 	return d, nil
 }
 
-// outlasting returns a piece of a collection without the hash fields that expire by the given time.
+// outlasting returns p without the hash fields that expire by the given time. Other types of collections are returned
+// unchanged.
 func outlasting(p client.Piece, at time.Time) client.Piece {
 	expires := func(e client.Element) bool {
 		ms := collection.Element(e).FieldExpiry()

@@ -16,16 +16,16 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// spooled is the entry of one collection in the snapshot's index. The collection's elements are in the file
-// Snapshot.pieces.
+// spooled describes one collection that an import has read and saved in temporary files. The collection's elements
+// are stored separately, in Snapshot.pieces.
 type spooled struct {
 	Key      []byte
 	ExpiryMs int64 // the expiry time in ms since 1970, or 0 for never
-	// At is the offset of the collection's first piece in the file Snapshot.pieces.
+	// At is the offset in the file Snapshot.pieces at which the collection's elements begin.
 	At     int64
 	Digest bulk.Digest
-	// Small is set if the collection has a single piece of at most smallBytes. Such collections are written in
-	// batches.
+	// Small is set if the collection is stored as a single chunk of at most smallBytes. Several small collections are
+	// written to the cluster in one call.
 	Small bool
 	// FieldsExpire is set for a hash with a field that has an expiry.
 	FieldsExpire bool
@@ -40,7 +40,7 @@ func (c spooled) expiry() time.Time {
 	return time.UnixMilli(c.ExpiryMs)
 }
 
-// collections yields the index entry of each collection in the snapshot.
+// collections yields a description of each collection that the import has saved in its temporary files.
 func (s *Snapshot) collections() iter.Seq2[spooled, error] {
 	return func(yield func(spooled, error) bool) {
 		decoder := gob.NewDecoder(io.NewSectionReader(s.index, 0, math.MaxInt64))
@@ -54,8 +54,9 @@ func (s *Snapshot) collections() iter.Seq2[spooled, error] {
 	}
 }
 
-// builder cuts the elements of one collection into pieces. Only builder.finish adds the collection to the snapshot,
-// so an abandoned collection leaves nothing but unused bytes behind.
+// builder writes the elements of one collection to the snapshot's temporary file, in chunks that are called pieces.
+// The collection becomes part of the snapshot only when finish is called. A builder can therefore be abandoned, which
+// just leaves unused bytes in the file.
 type builder struct {
 	to    *Snapshot
 	about spooled
@@ -63,9 +64,9 @@ type builder struct {
 	bytes int64
 }
 
-// uncarriable is the error for an element that the cluster cannot hold. Its text is the category under which the key
-// is listed as omitted. The whole collection is left out, because it would be wrong without the element. For example,
-// a list would have shifted indexes, or a queued job would lack its payload.
+// uncarriable is the error for a collection element that the cluster cannot hold. Its text appears in the list of
+// omitted keys. The import omits the whole collection, which would be corrupt without that element. For example, a
+// list's indexes would shift, or a task in a queue would lose its payload.
 type uncarriable string
 
 func (u uncarriable) Error() string { return string(u) }
@@ -101,8 +102,8 @@ func (b *builder) add(words ...string) error {
 
 // excessOf describes the size limit that an element exceeds. It returns "" if the cluster can hold the element.
 func excessOf(t collection.Type, words []string) string {
-	// Only the first four words can hold names. They are at most the tag, the group, an ID and the consumer, and any
-	// further words are numbers.
+	// The names of a stream's groups and consumers occur only in words[:groupWords]. For example, a pending entry
+	// starts with four words: its kind, the group, the entry ID and the consumer.
 	const groupWords = 4
 	longName := func(name string) bool { return len(name) > collection.MaxGroupName }
 	switch {
@@ -122,7 +123,8 @@ func excessOf(t collection.Type, words []string) string {
 	return ""
 }
 
-// entryBytes is the size of a stream's entry as a store counts it.
+// entryBytes returns the encoded size of a stream entry's fields and values, each with its length prefix. A store
+// applies its size limit to this figure.
 func entryBytes(words []string) (size int) {
 	var length [binary.MaxVarintLen64]byte
 	for _, word := range words {
@@ -141,8 +143,8 @@ func (b *builder) flush() error {
 
 func (b *builder) finish() error {
 	s := b.to
-	// If no element was read, the collection has vanished since the scan. That also holds for a stream, because even
-	// an empty stream has an element for its counters.
+	// If no element was read, the collection has vanished since the scan. An empty stream is not mistaken for a
+	// vanished one, because a stream's metadata counts as an element.
 	if len(b.piece.Elements) == 0 {
 		s.Expired++
 		return nil
@@ -159,5 +161,5 @@ func (b *builder) finish() error {
 	return temporaryFileError(s.indexEncoder.Encode(b.about))
 }
 
-// pieces yields the collection's pieces from the snapshot's temporary file.
+// pieces reads the collection's elements from the snapshot's temporary file, and yields them in chunks.
 func (c spooled) pieces(s *Snapshot) iter.Seq2[client.Piece, error] { return s.pieces.Pieces(c.At) }

@@ -19,20 +19,24 @@ import (
 )
 
 const (
-	// maxBatchesInflight bounds the concurrent batches, each of which holds about 1 MiB.
+	// maxBatchesInflight is the maximum number of batches of collections that are written or compared at the same
+	// time. Each batch holds about 1 MiB.
 	maxBatchesInflight = 32
 	// batchCollections is how many small collections are written or read with one call to the cluster.
 	batchCollections = 64
 )
 
-// Check fails if the cluster cannot hold the snapshot's collections. It only reads.
+// Check fails if the data to import has collections, and the cluster does not support collections yet. It writes
+// nothing.
 func (t Target) Check(ctx context.Context, s *Snapshot) error {
 	return s.probes.Check(ctx, t.Cluster, t.Options, new(bulk.Progress))
 }
 
-// eachBatch runs the callback concurrently over the snapshot's collections. If the argument small is true, the
-// callback gets the small collections in batches. Otherwise the callback gets each large collection alone. After an
-// error, no further call starts. Running calls are not cancelled, because their outcomes would be unknown.
+// eachBatch divides the snapshot's collections into batches, and runs the callback for each batch concurrently. If
+// "small" is true, it covers only the small collections. Otherwise it covers only the large ones, one per batch.
+//
+// After an error, no further call starts. Running calls are not cancelled, because the outcomes of their writes would
+// then be unknown.
 func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func([]spooled) error) error {
 	inflight, size := max(1, t.Options.Inflight), 1
 	if small {
@@ -69,8 +73,8 @@ type collectionWriter struct {
 	done *Progress
 
 	kept, unknown atomic.Int64
-	// locks serializes the loads of the same key. SCAN may return a key twice, and two concurrent loads of a
-	// collection with several pieces would disturb each other.
+	// locks keeps two goroutines from writing the same key at once, which could happen because SCAN may return a key
+	// twice. A large collection takes several requests to write, and the requests of two writers must not interleave.
 	locks [1024]sync.Mutex
 	seed  maphash.Seed
 }
@@ -149,8 +153,8 @@ func loadPieces(ctx context.Context, s *Snapshot, c spooled, load *bulk.Collecti
 	return nil
 }
 
-// comparison compares the digest of each collection in the cluster with the digest that the collection had in the
-// source.
+// comparison verifies the imported collections. It compares a checksum of each collection in the cluster with the
+// checksum of the same collection in the import's source.
 type comparison struct {
 	Target
 	from *Snapshot
@@ -170,8 +174,8 @@ func (t Target) compareCollections(ctx context.Context, s *Snapshot, done *Progr
 	return x.found, err
 }
 
-// compareSmall compares small collections with one batched read. If that read returns no elements for a key, the key
-// is read again on its own.
+// compareSmall reads a batch of small collections from the cluster in one call, and compares them with the source.
+// Any collection that the call does not return is then read and compared separately.
 func (x *comparison) compareSmall(ctx context.Context, batch []spooled) error {
 	keys := make([][]byte, len(batch))
 	for i, c := range batch {
@@ -223,7 +227,7 @@ func (x *comparison) describe(ctx context.Context, c spooled) (bulk.Difference, 
 	return k.Difference, nil
 }
 
-// comparedKey is a key whose pieces are being read from the cluster.
+// comparedKey holds the state of one collection's comparison while its elements are read from the cluster.
 type comparedKey struct {
 	bulk.Difference
 	horizon time.Time // Hash fields that expire by this time are ignored, both in the source and in the cluster.
@@ -231,13 +235,16 @@ type comparedKey struct {
 	read    int64 // the number of elements read so far
 }
 
-// begin starts the comparison of a collection, and fills in the source's digest. The key counts as missing from the
-// cluster until addPiece is called.
+// begin starts to compare an imported collection with its copy in the cluster. It computes the expected checksum from
+// the source's data. The caller then reads the copy, and passes each chunk to addPiece. If there is no chunk, the key
+// counts as missing.
 func (x *comparison) begin(c spooled) (*comparedKey, error) {
 	k := &comparedKey{horizon: time.Now().Add(soonExpired)}
 	want, err := c.digestAfter(x.from, k.horizon)
 	k.Difference = bulk.Difference{Key: c.Key, Want: []byte(want.String()), WantExpiry: expiryToMatch(c.ExpiryMs, x.KeepExisting)}
-	if want.Elements == 0 { // all fields of the hash expire soon, so the key may rightly be gone
+	// The checksum leaves out hash fields that expire soon. If no field is left, the whole key may have expired, so
+	// accept a missing key.
+	if want.Elements == 0 {
 		k.Has, k.HasExpiry = k.Want, c.expiry()
 	}
 	return k, err

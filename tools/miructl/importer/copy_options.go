@@ -18,7 +18,8 @@ type CopyOptions struct {
 	AcceptOmissions bool
 	// OmissionsFile, unless it is empty, names a new file that lists everything that the copy leaves out.
 	OmissionsFile string
-	// Merge and Overwrite each allow a target that holds keys. Merge keeps existing keys, and Overwrite replaces them.
+	// Merge and Overwrite each allow copying into a target that is not empty. If a copied key already exists there,
+	// Merge keeps the target's value, and Overwrite replaces it.
 	Merge, Overwrite bool
 	// Confirmed says that the user has already agreed to overwrite keys, so the command does not ask.
 	Confirmed bool

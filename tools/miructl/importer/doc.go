@@ -1,15 +1,16 @@
 // Package importer copies the keys of a Redis server, an RDB file or an etcd cluster into Miruvor.
 //
-// An import first reads the whole source into a Snapshot, which is in temporary files. So a damaged
-// source, and all that cannot be carried, is known before the first write, and a slow target does
-// not keep etcd's revision in use. Package bulk then writes the snapshot and compares it.
+// An import first reads the whole source into temporary files, called a Snapshot. Corrupt or unsupported data is thus
+// found before the first write, and etcd need not keep an old revision while a slow cluster is written. Package bulk
+// then writes the snapshot to the cluster, and reads the keys back to verify them.
 //
-// An omission is something that cannot be carried, which means that the cluster cannot hold it: a value that is too
-// large, for example, or a key of a module.
+// An omission is an item that is left out because the cluster cannot hold it, such as an oversized value or a key of
+// a Redis module.
 //
-// A Mirror compares a running Redis with a copy that another tool has made, and repairs that copy.
+// A Mirror compares a running Redis with a copy in Miruvor that another tool has made, and repairs that copy.
 //
-// Import and MirrorCheck run the whole commands, whose flags and output are in package cli. A source is only read.
+// The types Import and MirrorCheck implement the commands `import` and `import compare`. Their flags and output are
+// in package cli. A source is never written to.
 //
 //	to change                                    edit
 //	the steps of an import; what it refuses      import.go, copy_options.go

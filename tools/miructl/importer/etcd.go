@@ -16,13 +16,13 @@ import (
 // maxLeases bounds the number of leases whose expiry time is cached.
 const maxLeases = 1 << 20
 
-// Etcd reads a running cluster at one revision.
+// Etcd is a Source that reads all keys from the same revision of a running etcd cluster.
 type Etcd struct {
 	connection Connection
 	client     *clientv3.Client
 	revision   int64
-	// firstKey is the start of the imported range. The method Changed queries this key, because the etcd user is
-	// allowed to read it.
+	// firstKey is the start of the imported range. Etcd.Changed needs to read some key to learn etcd's current
+	// revision. It uses this one, because the etcd user may lack access to keys outside the range.
 	firstKey string
 	// leaseEnds maps a lease's ID to its expiry time in ms since 1970, or to 0 if the lease has ended.
 	leaseEnds map[int64]int64
@@ -31,7 +31,7 @@ type Etcd struct {
 // NewEtcd returns a Source for an etcd cluster. The connection is not opened until Read is called.
 func NewEtcd(c Connection) *Etcd { return &Etcd{connection: c, leaseEnds: map[int64]int64{}} }
 
-// Close implements Source.
+// Close closes the connection to etcd, if there is one.
 func (e *Etcd) Close() {
 	if e.client != nil {
 		e.client.Close()
@@ -52,8 +52,8 @@ func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error
 	e.firstKey = cmp.Or(prefix, "\x00")
 	for next := newEtcdPages(e.firstKey, prefix); !next.done; {
 		page, err := e.get(ctx, next.start, clientv3.WithRange(next.end), clientv3.WithLimit(next.limit), clientv3.WithRev(e.revision))
-		// If the revision is known, etcd has answered before. A timeout may then mean that the page is too large, so
-		// try a smaller page.
+		// Retry with a smaller page if the error suggests that the page was too large. Do so only after etcd has
+		// answered once, which sets e.revision. Before that, a timeout may just mean that etcd is unreachable.
 		if err != nil && e.revision != 0 && ctx.Err() == nil && next.shrinkAfter(err) {
 			continue
 		}
@@ -72,7 +72,8 @@ func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error
 	return nil
 }
 
-// Changed implements Source. A change of any key in etcd counts, even outside the imported prefix.
+// Changed reports whether etcd was written to since Read began. A change of any key counts, even outside the imported
+// prefix.
 func (e *Etcd) Changed(ctx context.Context) (bool, error) {
 	now, err := e.get(ctx, e.firstKey, clientv3.WithCountOnly())
 	if err != nil {
@@ -116,7 +117,8 @@ func (e *Etcd) leaseEnd(ctx context.Context, id int64) (int64, error) {
 	}
 	var end int64
 	if lease.TTL >= 0 {
-		// Add a second, because etcd rounds the TTL down, and a key that serves as a lock must not expire early.
+		// Add a second, because etcd rounds the TTL down. The imported key must not expire early, since an
+		// application may use it as a lock.
 		end = expiryAfter((lease.TTL + 1) * 1000)
 	}
 	if len(e.leaseEnds) == maxLeases {

@@ -9,16 +9,19 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// These are the number of keys in the first page, and the largest number in any page. etcd builds a page in memory,
-// and has no limit on the bytes of a page. The sizes of earlier values are no guide, because tiny values may be
-// followed by values of 1.5 MiB. So only maxPageKeys bounds the size of a reply.
+// firstPageKeys is how many keys the first request to etcd asks for, and maxPageKeys is the most that any request
+// asks for.
+//
+// maxPageKeys is low because etcd builds each reply in memory, with no limit in bytes. Earlier replies do not predict
+// the size of the next: tiny values may be followed by values of 1.5 MiB.
 const firstPageKeys, maxPageKeys = 16, 256
 
-// etcdPages chooses the range and the limit of each request.
+// etcdPages chooses the key range and the number of keys for each request of a paged read from etcd.
 //
-// For each page, etcd counts all keys in the requested range, so small pages over the whole range would take
-// quadratic time. A request therefore covers only the keys that share a prefix with the keys of the previous page.
-// Once all keys with that prefix are read, the next request covers the whole remaining range.
+// On every request, etcd counts all keys in the range, even those that it does not return. Always asking for the
+// whole remaining range would therefore take quadratic time. So a request is narrowed to a prefix that the keys of
+// the previous page share. Once all keys with that prefix are read, one request covers the whole remaining range
+// again.
 type etcdPages struct {
 	start, end string
 	limit      int64
@@ -32,7 +35,7 @@ func newEtcdPages(firstKey, prefix string) *etcdPages {
 	return &etcdPages{start: firstKey, end: clientv3.GetPrefixRangeEnd(prefix), limit: firstPageKeys, prefix: prefix, maxLimit: maxPageKeys}
 }
 
-// advance sets the range and the limit of the request that follows a page.
+// advance takes etcd's latest response, and chooses the key range and the number of keys for the next request.
 func (p *etcdPages) advance(page *clientv3.GetResponse) {
 	size := 0
 	for _, kv := range page.Kvs {

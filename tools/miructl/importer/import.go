@@ -18,7 +18,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// Import is one run of an import, from any source.
+// Import copies the keys of an external source, such as Redis or etcd, into the cluster. It holds the options and the
+// result of one run.
 type Import struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
@@ -27,7 +28,8 @@ type Import struct {
 	// Prefix limits the import to the keys with this prefix.
 	Prefix  string
 	Options bulk.Options
-	// Into is the destination of the first database that is read. Any further databases go into the same namespace.
+	// Into is the destination: a namespace, and a database in it. It receives the Redis database that --db selects,
+	// by default 0. Any other imported databases go to the same namespace, and keep their numbers.
 	Into keyspace.Keyspace
 
 	result Result
@@ -38,18 +40,20 @@ type Result struct {
 	Summary
 	// Refused says that nothing was written, because the source has data that the cluster cannot hold.
 	Refused bool
-	// Began says that the import has started to write. The field Imported says that the writing and the comparison
-	// have finished.
+	// Began says that the import has started to write. "Imported" says that it has written the keys, and has compared
+	// them with the source's data.
 	Began, Imported bool
-	// Kept counts the keys that already existed in the cluster and were left unchanged. The field ExpiredSince counts
-	// the keys that expired after they were read and before they could be written.
+	// These fields count keys. Kept counts those that already existed in the cluster and were left unchanged.
+	// ExpiredSince counts those that expired after they were read and before they could be written.
 	Written, Kept, ExpiredSince, Compared int64
 	Differences                           []bulk.Difference
 	// SourceChanged says that the source was written to during the import.
 	SourceChanged bool
 }
 
-// Check fails if the import was refused, or if the cluster differs from what was read.
+// Check returns an error in two cases:
+//   - The import was refused, because the cluster cannot hold some of the data.
+//   - The imported keys differ from what was read from the source.
 func (r Result) Check() error {
 	switch {
 	case r.Refused:
@@ -61,9 +65,9 @@ func (r Result) Check() error {
 	return nil
 }
 
-// FindKeyspace looks up the namespace of r.Into, and sets the destination of the given Database. An import of
-// database 0 into the root namespace needs no call to the placement driver, and so works while no driver is
-// reachable.
+// FindKeyspace looks up the import's destination namespace by name, and stores its details in r.Into and
+// database.Into. An import into database 0 of the root namespace needs no lookup, and so works even if no placement
+// driver is reachable.
 func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
 	checkDatabases := sync.OnceValue(func() error {
 		listed, err := r.Cluster.ListNamespaces(ctx)

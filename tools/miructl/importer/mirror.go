@@ -18,13 +18,14 @@ import (
 // MaxMismatches bounds the number of differing keys that a comparison keeps in memory.
 const MaxMismatches = 1_000_000
 
-// ErrTooManyMismatches ends a comparison early.
+// ErrTooManyMismatches is returned when a comparison gives up because more than MaxMismatches keys differ.
 var ErrTooManyMismatches = fmt.Errorf("more than %d keys differ: has the copy caught up, and is it the right namespace?", MaxMismatches)
 
-// ErrDoubtfulSource says that Redis may have lost its data, so that a repair from Redis could destroy the last copy.
+// ErrDoubtfulSource says that a repair was refused because Redis may have lost its data. Making the cluster match
+// Redis could then destroy the last copy of that data.
 var ErrDoubtfulSource = errors.New("nothing was repaired")
 
-// Key names a key of Redis, and its copy in the namespace.
+// Key identifies a key by its database number and name. Both are the same in Redis and in the cluster's copy.
 type Key struct {
 	Database int
 	Name     string
@@ -34,7 +35,7 @@ func (k Key) compare(other Key) int {
 	return cmp.Or(cmp.Compare(k.Database, other.Database), cmp.Compare(k.Name, other.Name))
 }
 
-// Mismatch is a key whose copy differs.
+// Mismatch describes a key that differs between Redis and the cluster.
 type Mismatch struct {
 	Key
 	// Problem describes the difference, as in "is missing". It is printed after the key's name.
@@ -47,11 +48,12 @@ const notInRedis = "is not in Redis"
 // IsSurplus reports whether the cluster has the key and Redis lacks it. A repair deletes such a key.
 func (m Mismatch) IsSurplus() bool { return m.Problem == notInRedis }
 
-// Mirror compares a Redis server with its copy in a namespace. A replication tool may still be writing to that copy.
+// Mirror compares a Redis server with a copy of its data in a Miruvor namespace. A replication tool may still be
+// writing to that copy.
 //
-// The comparison reads a page of keys from Redis and then from the cluster, so a key that is written meanwhile may
-// seem to differ. CompareAll therefore compares such keys again at the end. A key that still differs is either
-// damaged or written often. Once the writers have stopped, the method Compare can tell the two cases apart.
+// Each key is read first from Redis and then from the cluster, so a write between the two reads looks like a
+// difference. CompareAll therefore checks the differing keys again at the end. A key that still differs was either
+// copied wrongly or is written very often. To find out which, stop the writers and call Compare on that key.
 type Mirror struct {
 	// Compared counts the keys compared so far. Other goroutines may read it during a comparison.
 	Compared atomic.Int64
@@ -61,13 +63,14 @@ type Mirror struct {
 	namespace keyspace.Namespace
 }
 
-// OpenMirror connects to the source, which the caller closes.
+// OpenMirror connects to a Redis server, and returns a Mirror that compares the server's keys with their copy in the
+// given namespace. The caller must call source.Close.
 func OpenMirror(ctx context.Context, source *Redis, target Target, namespace keyspace.Namespace) (*Mirror, error) {
 	if err := source.connect(ctx); err != nil {
 		return nil, source.explain(err)
 	}
-	// Refuse a node of a Redis Cluster. The keys that were copied from the other nodes would seem to be missing from
-	// Redis.
+	// Refuse a node of a Redis Cluster, because it holds only some of the keys. The comparison would wrongly report
+	// the keys that were copied from the other nodes as absent from Redis.
 	if source.info["cluster_enabled"] == "1" {
 		return nil, source.explain(errors.New("it is a node of a Redis Cluster, and only a single server can be compared"))
 	}
@@ -79,7 +82,8 @@ func OpenMirror(ctx context.Context, source *Redis, target Target, namespace key
 	return &Mirror{source: source, target: target, namespace: namespace}, nil
 }
 
-// CompareAll compares all keys of Redis and of the copy, and returns the mismatches sorted by database and key.
+// CompareAll compares every key that exists in Redis or in the namespace. It returns the mismatches, sorted by
+// database and key.
 func (m *Mirror) CompareAll(ctx context.Context) ([]Mismatch, error) {
 	suspects := suspectSet{}
 	inSource := append(m.source.otherDatabases(), m.source.database.Number)
@@ -108,8 +112,9 @@ func (m *Mirror) Compare(ctx context.Context, keys []Key) ([]Mismatch, error) {
 // that field.
 func (m *Mirror) RunID() string { return m.source.info["run_id"] }
 
-// CheckSource fails with ErrDoubtfulSource if Redis has restarted since OpenMirror, or if Redis is empty and a repair
-// would delete keys from the copy. In these cases Redis has probably lost its data, or is the wrong server.
+// CheckSource checks that it is safe to repair the namespace from Redis. It fails with ErrDoubtfulSource if Redis has
+// restarted since OpenMirror, or if Redis is empty and the repair would delete keys. In these cases Redis has
+// probably lost its data, or is the wrong server.
 func (m *Mirror) CheckSource(ctx context.Context, found []Mismatch) error {
 	info, err := m.source.readInfo(ctx)
 	if err != nil {
@@ -129,8 +134,9 @@ func (m *Mirror) CheckSource(ctx context.Context, found []Mismatch) error {
 	return nil
 }
 
-// Repair copies the differing keys from Redis again, deletes the keys that Redis lacks, and returns the mismatches
-// that remain. No client may write to Redis or to the copy meanwhile. If CheckSource fails, Repair changes nothing.
+// Repair makes the cluster's copy match Redis for the given keys, and returns the mismatches that remain. It copies
+// each key again, or deletes it if Redis lacks it. No client may write to Redis or to the copy meanwhile. Repair
+// first calls CheckSource, and changes nothing if that fails.
 func (m *Mirror) Repair(ctx context.Context, found []Mismatch) ([]Mismatch, error) {
 	if err := m.CheckSource(ctx, found); err != nil {
 		return nil, err
@@ -164,8 +170,8 @@ func (s suspectSet) add(k Key) error {
 
 // findDifferent scans a database of Redis, and adds each key whose copy differs to the given set.
 func (m *Mirror) findDifferent(ctx context.Context, d mirrorDatabase, suspects suspectSet) error {
-	// pageErr is separate from the scan's error. It may come from the cluster, and so must not be reported as an
-	// error of Redis.
+	// Any error that scan returns is blamed on Redis. But comparePage can also fail because of the Miruvor cluster.
+	// So save its error in pageErr, and return that unchanged.
 	var pageErr error
 	comparePage := func(names []string) error {
 		found, err := d.compare(ctx, names)
@@ -187,7 +193,7 @@ func (m *Mirror) findDifferent(ctx context.Context, d mirrorDatabase, suspects s
 	return cmp.Or(pageErr, d.source.explain(err))
 }
 
-// findSurplus looks for keys that only the cluster has.
+// findSurplus finds the keys that exist in the Miruvor cluster but not in Redis, and adds them to "suspects".
 func findSurplus(ctx context.Context, d mirrorDatabase, suspects suspectSet) error {
 	prefix, pipe := d.keyspace.Prefix(), d.source.client.Pipeline()
 	asked := map[string]*redis.IntCmd{}

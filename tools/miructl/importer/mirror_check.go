@@ -36,13 +36,15 @@ type MirrorCheck struct {
 // MirrorResult says what a MirrorCheck has found and repaired.
 type MirrorResult struct {
 	Compared int64
-	// Deleted is how many of the repaired keys were deleted.
+	// Repaired counts the keys that were changed to match Redis. That includes the keys counted in Deleted, which
+	// were removed from the cluster because Redis lacks them.
 	Repaired, Deleted int
-	// Mismatches are the differences that remain.
+	// Mismatches lists the keys that still differ at the end of the run, after any repair.
 	Mismatches []Mismatch
 }
 
-// Validate refuses a repair of the root namespace. It must be called before Run.
+// Validate refuses --repair for the root namespace, where a repair could delete the keys of other applications. It
+// must be called before Run.
 func (r *MirrorCheck) Validate() error {
 	if r.Repair && r.Namespace == "" {
 		return exit.Misuse(errors.New("--repair needs --namespace, because in the root it could delete the keys of other applications"))
@@ -50,7 +52,8 @@ func (r *MirrorCheck) Validate() error {
 	return nil
 }
 
-// Run compares a Redis server with its copy, and repairs the copy if the field Repair is set.
+// Run compares a Redis server with the namespace that holds a copy of its data. If r.Repair is set, Run also makes
+// the differing keys match Redis.
 func (r *MirrorCheck) Run(ctx context.Context, source *Redis) (result MirrorResult, err error) {
 	keys, listedPair, err := readKeyList(r.KeysFile)
 	if err != nil {
@@ -118,8 +121,8 @@ func (r *MirrorCheck) compare(ctx context.Context, mirror *Mirror, keys []Key) (
 	return found, nil
 }
 
-// confirmRepair fails if Mirror.CheckSource suspects that Redis has lost its data. Otherwise it asks the user, unless
-// there is nothing to repair.
+// confirmRepair asks the user to confirm the repair of the differing keys, if there are any. It fails without asking
+// if Redis seems to have lost its data.
 func (r *MirrorCheck) confirmRepair(ctx context.Context, mirror *Mirror, found []Mismatch, copied *pdpb.NamespaceStatus) error {
 	err := mirror.CheckSource(ctx, found)
 	switch {
@@ -131,7 +134,7 @@ func (r *MirrorCheck) confirmRepair(ctx context.Context, mirror *Mirror, found [
 	return r.ConfirmRepair(found, copied)
 }
 
-// CountSurplus counts the keys that only the copy has, and that a repair therefore deletes.
+// CountSurplus counts the keys that the cluster has and Redis lacks. A repair deletes these keys.
 func CountSurplus(found []Mismatch) (count int) {
 	for _, m := range found {
 		if m.IsSurplus() {
@@ -141,8 +144,8 @@ func CountSurplus(found []Mismatch) (count int) {
 	return count
 }
 
-// repairCopy repairs the copy, and returns the mismatches that remain. It fails if clients still write to Redis,
-// because the copy would lack those writes.
+// repairCopy makes the differing keys in the cluster match Redis, and returns the mismatches that remain. It fails if
+// clients still write to Redis, because the cluster would miss those writes.
 func repairCopy(ctx context.Context, mirror *Mirror, source *Redis, found []Mismatch) ([]Mismatch, error) {
 	if err := checkUnchanged(ctx, source, "nothing was repaired"); err != nil {
 		return nil, err

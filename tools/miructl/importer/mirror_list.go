@@ -15,25 +15,26 @@ import (
 )
 
 const (
-	// pairPrefix begins the line that says which server and namespace were compared.
+	// pairPrefix begins the header line of a --differences-file. That line says which Redis server and which
+	// namespace were compared.
 	pairPrefix = "# "
-	// maxListedLine bounds a line of --keys-file. It is this large because the file also lists Redis keys that are
-	// too long for the cluster.
+	// maxListedLine is the maximum length of a line of --keys-file, in bytes. It is far above Miruvor's limit for
+	// keys, because the file can name any key that Redis holds.
 	maxListedLine = 1 << 30
 )
 
-// describePair returns the first line of a keyList, which identifies the Redis server and the namespace that were
-// compared.
+// describePair returns the header line of a --differences-file. The line identifies the Redis server and the
+// namespace that were compared.
 func describePair(runID string, namespaceID uint64) string {
 	return fmt.Sprintf("%sRedis run_id %s, namespace ID %d", pairPrefix, runID, namespaceID)
 }
 
-// keyList writes the file of --differences-file. The first line identifies the server and the namespace
-// (describePair). A line "database<TAB>escaped key" follows for each key. If the path is empty, the methods do
-// nothing.
+// keyList writes the differing keys to the file that --differences-file names. A header line identifies the Redis
+// server and the namespace. A line "database<TAB>escaped key" follows for each key. If the path is empty, the methods
+// do nothing.
 //
-// The file is created before the comparison, so that a bad path fails early. The file gets its final name only when
-// it is complete, so that a repair never uses a partial list.
+// The file is created under a temporary name before the comparison, so that a bad path fails early. It is renamed
+// only when it is complete, so that a later repair never reads a partial list.
 type keyList struct {
 	path string
 	file *os.File
@@ -68,7 +69,7 @@ func (l keyList) save(pair string, found []Mismatch) error {
 	return os.Rename(l.file.Name(), l.path)
 }
 
-// discard removes a list that was not saved.
+// discard removes the temporary file of the key list. It has no effect once save has given the file its final name.
 func (l keyList) discard() {
 	if l.file != nil {
 		l.file.Close()
@@ -76,8 +77,8 @@ func (l keyList) discard() {
 	}
 }
 
-// readKeyList reads a file that keyList has written. The second result is the line that identifies the Redis server
-// and the namespace, or "" if the file has no such line.
+// readKeyList reads the keys from a file that an earlier run has written with --differences-file. It also returns the
+// header line, which identifies the Redis server and the namespace, or "" if there is none.
 func readKeyList(path string) (keys []Key, pair string, err error) {
 	if path == "" {
 		return nil, "", nil

@@ -20,26 +20,29 @@ import (
 )
 
 const (
-	// expiryTolerance is how far the expiry of a copied key may differ from the key's expiry in Redis. Replication
-	// tools send the remaining TTL, so any delay of their command makes the copy expire later.
+	// expiryTolerance is how far the expiry of a copied key may differ from the key's expiry in Redis. The external
+	// tools that copy Redis data send each key's remaining TTL rather than an absolute time. Any delay on the way
+	// therefore makes the copy expire later.
 	expiryTolerance = 5 * time.Second
-	// pageAttempts bounds how often a page of keys is read from Redis, if a key changes its type during each read.
+	// pageAttempts is the maximum number of attempts to read a batch of keys from Redis. An attempt fails if a key
+	// changes its type during the read.
 	pageAttempts = 5
-	// shownBytes is how much of a value a mismatch shows.
+	// shownBytes is how many bytes of a value are printed when Redis and the cluster have different values.
 	shownBytes = 60
 )
 
-// mirrorDatabase compares and repairs pages of keys of one database.
+// mirrorDatabase compares one Redis database with its copy in the cluster, and repairs the copy. It works on one
+// batch of keys at a time.
 type mirrorDatabase struct {
 	source   *Redis
 	target   Target
 	keyspace keyspace.Keyspace
 }
 
-// page is what Redis holds under some keys.
+// page is the result of reading a batch of keys from Redis, in order to compare them with the cluster.
 type page struct {
 	*Snapshot
-	absent      []string   // the keys that Redis lacks
+	absent      []string   // the requested keys that do not exist in Redis
 	uncarriable []Mismatch // the keys that the cluster cannot hold
 }
 
@@ -85,8 +88,8 @@ func beginningOf(value []byte) string {
 	return kvtext.Escape(value)
 }
 
-// surplusAmong takes keys that Redis lacks, and returns those that the cluster holds. It ignores keys that are about
-// to expire.
+// surplusAmong takes keys that Redis lacks, and returns those that the cluster holds. It ignores keys that expire
+// within expiryTolerance, because a copied key may expire slightly later than the original.
 func (d mirrorDatabase) surplusAmong(ctx context.Context, absent []string) (found []Mismatch, err error) {
 	for names := range slices.Chunk(absent, scanCount) {
 		keys := make([][]byte, len(names))
@@ -151,8 +154,11 @@ func wasReplaced(err error) bool {
 	return ok && (strings.HasPrefix(reply.Error(), "WRONGTYPE") || strings.HasPrefix(reply.Error(), "NOGROUP"))
 }
 
-// sortOut classifies the names that the snapshot lacks. A name in the snapshot's list of omissions (the last
-// argument) goes to p.uncarriable. Any other name goes to p.absent.
+// After the named keys were read from Redis into p, some may be missing. sortOut puts each missing key into one of
+// two lists:
+//   - p.uncarriable, if the cluster cannot hold the key. The text "omitted" lists these keys, one "reason<TAB>name"
+//     per line.
+//   - p.absent otherwise, which means that Redis does not have the key.
 func (p *page) sortOut(database int, names []string, omitted string) error {
 	held, err := p.names()
 	if err != nil {
@@ -176,7 +182,8 @@ func (p *page) sortOut(database int, names []string, omitted string) error {
 	return nil
 }
 
-// names returns the keys of the snapshot, without their prefix.
+// names returns the names of the keys that were read from Redis into p. It strips the prefix that the cluster uses
+// for the namespace and the database.
 func (p *page) names() (map[string]bool, error) {
 	names := map[string]bool{}
 	for c, err := range p.collections() {

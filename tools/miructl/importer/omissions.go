@@ -10,19 +10,19 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// maxExamples is how many omitted keys are kept in memory as examples, for each reason for an omission.
+// maxExamples is how many omitted keys with the same reason are kept in memory as examples.
 const maxExamples = 3
 
 // Omission counts the keys, or other items, that cannot be copied for the same reason.
 type Omission struct {
 	Kind  string `json:"kind"`
 	Count int64  `json:"count"`
-	// Examples has a few of the names, with backslash escapes. A long name is truncated.
+	// Examples has the names of a few such items, with backslash escapes. A long name is truncated.
 	Examples []string `json:"examples"`
 }
 
-// Omissions counts the items that cannot be copied, grouped by the reason (their kind). It also writes every item's
-// name to a list.
+// Omissions counts the keys and other items that an import or export cannot copy, grouped by reason. It also writes a
+// line with each item's reason and name to "list".
 type Omissions struct {
 	kinds []Omission
 	list  *bufio.Writer // write errors are not checked until Finish flushes this writer
@@ -33,7 +33,7 @@ func NewOmissions(list io.Writer) Omissions {
 	return Omissions{kinds: []Omission{}, list: bufio.NewWriter(list)}
 }
 
-// Add records one key or other item that is not copied. The argument kind is the reason.
+// Add records one key or other item that is not copied. "kind" says why not.
 func (o *Omissions) Add(kind, name string) {
 	name = kvtext.Escape([]byte(name))
 	fmt.Fprintf(o.list, "%s\t%s\n", kind, name)

@@ -19,19 +19,22 @@ import (
 // RDB reads an RDB file by starting a private redis-server, because only Redis knows every version of the file
 // format. The server listens on a socket in a private directory, and never saves.
 type RDB struct {
-	// Path is the path of the RDB file. The field Program names redis-server or a compatible server.
+	// Path is the path of the RDB file. Program is the executable that loads the file: redis-server, or a compatible
+	// server.
 	Path, Program string
 	Database      Database
 	Timeout       time.Duration // the timeout of one request
 }
 
-// Changed implements Source.
+// Changed always reports false, because no client writes to an RDB file during its import.
 func (RDB) Changed(context.Context) (bool, error) { return false, nil }
 
-// Close implements Source. The server runs only during Read.
+// Close implements Source, and does nothing. Read starts a temporary redis-server, but also stops it before
+// returning.
 func (RDB) Close() {}
 
-// Read implements Source.
+// Read loads the RDB file into a temporary redis-server, and copies the keys with the given prefix from there into
+// the snapshot.
 func (f RDB) Read(ctx context.Context, prefix string, to *Snapshot) error {
 	if err := f.checkStart(); err != nil {
 		return err
@@ -52,7 +55,8 @@ func (f RDB) Read(ctx context.Context, prefix string, to *Snapshot) error {
 	if err := server.Read(ctx, prefix, to); err != nil {
 		return err
 	}
-	// INFO lacks this field before Redis 7.
+	// Count the keys that Redis dropped as expired when it loaded the file. Before Redis 7, INFO lacks this field,
+	// and the count is 0.
 	expired, _ := strconv.ParseInt(server.info["rdb_last_load_keys_expired"], 10, 64)
 	to.Expired += expired
 	return nil
@@ -72,7 +76,8 @@ var (
 		{"#TS:", isAOF},
 		{"file ", isAOF}, // the manifest of an append-only file
 	}
-	// loadFailures maps lines in the log of a redis-server that could not load the file to explanations for the user.
+	// loadFailures lists the messages that redis-server logs if it cannot load an RDB file, each with an explanation
+	// for the user.
 	loadFailures = []struct{ logged, verdict string }{
 		{">>> 'sanitize-dump-payload", "needs Redis 6.2 or newer, which checks what it loads: name one with --redis-server"},
 		{"Wrong RDB checksum", "has a wrong checksum: copy it again"},
@@ -141,7 +146,8 @@ func (f RDB) serve(ctx context.Context, dir, socket string) (stop func(), err er
 		stop()
 		return nil, errors.Join(context.Cause(ctx), err)
 	}
-	go func() { _, _ = io.Copy(io.Discard, log) }() // Discard the rest of the log, until the function stop closes the pipe.
+	// Discard the rest of the server's log. The goroutine ends when the server is stopped.
+	go func() { _, _ = io.Copy(io.Discard, log) }()
 	return stop, nil
 }
 

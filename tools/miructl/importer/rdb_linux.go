@@ -2,6 +2,7 @@ package importer
 
 import "syscall"
 
-// endWithParent returns attributes that make the kernel kill the child when miructl dies. Otherwise a kill -9 of
-// miructl would leave a redis-server that holds the whole file in memory.
+// endWithParent returns attributes that make the kernel kill a child process when miructl dies. The child is a
+// redis-server that loads an RDB file for an import. It would otherwise survive a kill -9 of miructl, with the whole
+// file in memory.
 func endWithParent() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// scanCount is about how many keys one SCAN looks at.
+	// scanCount is the COUNT argument of each SCAN command. Redis examines roughly this many keys per command.
 	scanCount = 1000
 	// fetchBytes bounds the total size of the values that one request asks for.
 	fetchBytes = 16 << 20
 )
 
-// Redis reads one running server with SCAN, which is not a consistent snapshot.
+// Redis is a Source that reads the keys of one running Redis server. It uses SCAN, so the result is not a consistent
+// snapshot.
 type Redis struct {
 	connection Connection
 	network    string
@@ -27,7 +28,9 @@ type Redis struct {
 	client     *redis.Client
 	info       map[string]string // the fields of the server's INFO at the start of Read
 
-	lacksFieldExpiry bool // the server has refused HPEXPIRETIME as unknown
+	// lacksFieldExpiry is true if the server cannot expire single fields of a hash. It is set when the server rejects
+	// HPEXPIRETIME as an unknown command.
+	lacksFieldExpiry bool
 }
 
 // NewRedis returns a Source for the Redis server at the connection's first address. It does not connect yet.
@@ -67,8 +70,9 @@ func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err erro
 	return r.readDatabases(ctx, prefix, to)
 }
 
-// connect reads the server's INFO. It refuses a server that may lack keys: a Sentinel, or a replica that has lost its
-// master.
+// connect reads the INFO of the source server, and checks that the server is fit for an import. It refuses a
+// Sentinel, which holds no keys. It also refuses a replica that has lost its master, because the replica's data may
+// be incomplete.
 func (r *Redis) connect(ctx context.Context) (err error) {
 	if r.info, err = r.readInfo(ctx); err != nil {
 		if _, answered := errors.AsType[redis.Error](err); !answered {
@@ -85,8 +89,8 @@ func (r *Redis) connect(ctx context.Context) (err error) {
 	return nil
 }
 
-// Changed implements Source. Redis counts changes only since its last save, so changes that were followed by a save
-// can go unnoticed.
+// Changed reports whether the data in Redis has changed since the import connected. It can miss a change, because
+// Redis resets its counter of changes whenever it saves to disk.
 func (r *Redis) Changed(ctx context.Context) (bool, error) {
 	const changes = "rdb_changes_since_last_save"
 	now, err := r.readInfo(ctx)
@@ -130,8 +134,9 @@ func ParseInfo(reply *redis.StringCmd) (map[string]string, error) {
 	return fields, err
 }
 
-// omitOtherNodes reports the other masters of a Redis Cluster as left out, because their keys are not imported. No
-// connection to those masters is made.
+// An import reads only one server, even if that server belongs to a Redis Cluster. omitOtherNodes adds the cluster's
+// other masters to the import's summary, so the user sees that their keys are not copied. It does not connect to
+// those masters.
 func (r *Redis) omitOtherNodes(ctx context.Context, to *Snapshot) error {
 	if r.info["cluster_enabled"] != "1" {
 		return nil
@@ -179,8 +184,8 @@ func scan(ctx context.Context, from *redis.Client, prefix string, page func([]st
 	}
 }
 
-// readPage adds the given keys to the snapshot. It asks for the lengths of strings first, so that a value that is too
-// large for the cluster is never fetched.
+// readPage reads the given keys from Redis into the import's temporary copy. It asks for the lengths of strings
+// first, so that it never fetches a value that is too large for the cluster.
 func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error {
 	keys, collections, err := r.sortByType(ctx, keys, to)
 	if err != nil {
@@ -257,7 +262,9 @@ func (r *Redis) fetch(ctx context.Context, keys []string, to *Snapshot) error {
 	pipe, values, ttls := r.client.Pipeline(), make([]*redis.StringCmd, len(keys)), make([]*redis.Cmd, len(keys))
 	for i, key := range keys {
 		values[i] = pipe.Get(ctx, key)
-		ttls[i] = pipe.Do(ctx, "pttl", key) // The client's method PTTL returns a time.Duration, which cannot hold every TTL.
+		// Send PTTL as a raw command. The client's PTTL method returns a time.Duration, which overflows for very long
+		// TTLs.
+		ttls[i] = pipe.Do(ctx, "pttl", key)
 	}
 	if _, err := pipe.Exec(ctx); err != nil && !errors.Is(err, redis.Nil) {
 		return err

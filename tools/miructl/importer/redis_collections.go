@@ -14,31 +14,36 @@ import (
 )
 
 const (
-	// The first page of a collection is small, because the size of its elements is not known yet.
+	// A collection is read from Redis in pages. firstPageElements is the number of elements to request for the first
+	// page. The number is low because the size of the elements is still unknown.
 	firstPageElements = 16
 	maxPageElements   = 512
-	// pageBytes is the approximate size of each page of a collection after the first page.
+	// pageBytes is the target size of one page, which is one Redis reply with some of a collection's elements. It
+	// does not apply to a collection's first page.
 	pageBytes = 4 << 20
-	// firstPages is how many collections are asked for their first page in one round trip.
+	// firstPages is the most collections per Redis pipeline. The pipeline fetches only the first few elements of each
+	// collection (its first page).
 	firstPages = 32
 )
 
-// pageElements returns how many elements the next request should ask for, based on the average size of the elements
-// read so far. The size is limited because a reply takes memory both in this process and in the source.
+// pageElements returns the number of elements to request for a collection's next page. It aims at a reply of at most
+// pageBytes, because replies take memory in both miructl and Redis. It assumes that the next elements have the same
+// average size as those already read.
 func (b *builder) pageElements() int {
 	const growth = maxPageElements / firstPageElements
 	read := int64(b.piece.Offset) + int64(len(b.piece.Elements))
 	return int(max(1, min(maxPageElements, growth*read, pageBytes*read/b.bytes)))
 }
 
-// typedKey is a collection in the source.
+// typedKey is the name and type of a Redis key that holds a collection.
 type typedKey struct {
 	name string
 	typ  collection.Type
 }
 
-// request returns the command that reads the collection's page at a cursor. For a stream, the command is XINFO
-// STREAM, which reads the stream's counters.
+// request builds the Redis command that reads the next part of a collection, such as HSCAN for a hash. The part
+// starts at the cursor, and has roughly "count" elements. For a stream the command is XINFO STREAM, which reads the
+// stream's metadata.
 func (k typedKey) request(cursor any, count int) []any {
 	switch k.typ {
 	case collection.Hash:
@@ -65,7 +70,8 @@ func (r *Redis) readCollections(ctx context.Context, keys []typedKey, to *Snapsh
 		if _, err := pipe.Exec(ctx); err != nil && !isGone(err) {
 			return err
 		}
-		// The TTLs are turned into times at once, because reading the elements may take long.
+		// Convert the TTLs to absolute times now. Reading the elements may take long, so a later conversion would
+		// make the keys expire too late.
 		expiries := make([]int64, len(batch))
 		for i := range batch {
 			ttl, err := ttls[i].Int64()
@@ -162,7 +168,8 @@ func (r *Redis) readMembers(ctx context.Context, key typedKey, page *redis.Cmd, 
 
 var errMalformed = errors.New("its reply has another form than that of Redis")
 
-// parseScan returns the elements of a page, with scores as Miruvor writes them.
+// parseScan parses a reply of HSCAN, SSCAN or ZSCAN into the next cursor and the elements. It rewrites the scores of
+// a sorted set in the number format that Miruvor uses.
 func parseScan(page *redis.Cmd, t collection.Type) (cursor string, elements [][]string, err error) {
 	reply, err := page.Slice()
 	if err != nil {
@@ -185,7 +192,7 @@ func parseScan(page *redis.Cmd, t collection.Type) (cursor string, elements [][]
 			return "", nil, errMalformed
 		}
 		if score == 0 {
-			score = 0 // turns a negative zero into a positive zero
+			score = 0 // This assignment turns -0 into +0.
 		}
 		words[1] = string(collection.AppendScore(nil, score))
 	}

@@ -9,18 +9,20 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 )
 
-// Database says which databases of Redis are read, and where their keys go.
+// Database holds an import's options for the numbered databases of Redis. The options select one database or all of
+// them, and name the destination in Miruvor.
 type Database struct {
-	// Number is the number of the source's database that is read first. The field Into is the keyspace that receives
-	// that database's keys.
+	// Number is the number of the Redis database to import. The field "Into" is the destination: a namespace and a
+	// database in Miruvor.
 	Number int
 	Into   keyspace.Keyspace
-	// Chosen is true if the user has selected the database in the field Number. The source's other databases are then
-	// ignored.
+	// Chosen is true if the user has set Number explicitly, with --db. The source's other databases are then ignored.
 	Chosen bool
-	// HasDatabases reports whether the cluster supports databases other than 0. If so, each further database of the
-	// source is copied to the database with the same number in Into.Namespace. If not, or if the function is nil, the
-	// keys of further databases are reported as left out.
+	// HasDatabases reports whether the destination cluster supports databases other than 0. The answer matters only
+	// for an import without --db:
+	//   - If it is true, the source's other databases are copied too, and keep their numbers.
+	//   - If it is false, or HasDatabases is nil, those databases are skipped. The import's summary tells the user
+	//     so.
 	HasDatabases func() bool
 }
 
@@ -45,7 +47,8 @@ func (r *Redis) readDatabases(ctx context.Context, prefix string, to *Snapshot) 
 	return nil
 }
 
-// otherDatabases lists the source's databases that have keys, except the database that this reader has selected.
+// otherDatabases returns the numbers of the Redis databases that hold keys. It leaves out the import's main database,
+// r.database.Number.
 func (r *Redis) otherDatabases() (numbers []int) {
 	for field := range r.info {
 		digits, isDatabase := strings.CutPrefix(field, "db")
@@ -86,8 +89,9 @@ func (r *Redis) readDatabase(ctx context.Context, number int, into keyspace.Keys
 	return err
 }
 
-// omitReserved reports the keys with a reserved prefix as left out, and returns the other keys. If such a key were
-// written to the root namespace, it would appear in another database or namespace.
+// omitReserved removes the keys with a reserved prefix, and records them as omitted. Miruvor uses those prefixes to
+// store the keys of namespaces and numbered databases. If such a key were imported into the root namespace, it would
+// appear in another namespace or database.
 func omitReserved(keys []string, to *Snapshot) []string {
 	return slices.DeleteFunc(keys, func(key string) bool {
 		reserved := keyspace.Reserved([]byte(key))

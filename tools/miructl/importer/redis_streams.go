@@ -31,8 +31,8 @@ func (p properties) text(name, otherwise string) string {
 	return fmt.Sprint(p[name])
 }
 
-// timeBefore turns an idle duration into a timestamp by this machine's clock, so that the source's clock does not
-// matter. The duration -1 means never, and is returned unchanged.
+// timeBefore returns the Unix time, in milliseconds, that lies idleMs in the past. It uses this machine's clock, so
+// the Redis server's clock does not matter. An idleMs of -1 means "never", and is returned unchanged.
 func timeBefore(idleMs any) string {
 	ms, _ := idleMs.(int64)
 	if ms == -1 {
@@ -41,8 +41,8 @@ func timeBefore(idleMs any) string {
 	return strconv.FormatInt(max(0, time.Now().UnixMilli()-ms), 10)
 }
 
-// readStream adds a stream to the builder: first the counters, then the entries, and then each group with its
-// consumers and pending entries.
+// readStream reads a stream from Redis into the builder. It adds the metadata first, such as the last ID, then the
+// entries, and then each consumer group with its consumers and pending entries.
 func (r *Redis) readStream(ctx context.Context, key string, info *redis.Cmd, b *builder) error {
 	if err := info.Err(); err != nil {
 		return err
@@ -89,7 +89,9 @@ func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *
 			return nil
 		}
 		known[name] = true
-		if inactive == nil { // Redis before 7.2 does not report this time
+		// Before Redis 7.2, XINFO CONSUMERS has no field "inactive". If that field is missing, use the value of
+		// "idle" in its place.
+		if inactive == nil {
 			inactive = idle
 		}
 		return b.add(collection.StreamConsumer, group, name, timeBefore(idle), timeBefore(inactive))
@@ -106,7 +108,8 @@ func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *
 			return err
 		}
 		id, owner, idle, deliveries := fmt.Sprint(pending[0]), fmt.Sprint(pending[1]), pending[2], fmt.Sprint(pending[3])
-		// The consumer may have joined the group after the consumers were listed.
+		// Add the consumer that owns this pending entry, unless it was already added. The consumer may have joined
+		// the group after XINFO CONSUMERS ran.
 		if err := addConsumer(owner, idle, nil); err != nil {
 			return err
 		}
@@ -117,8 +120,8 @@ func (r *Redis) readGroup(ctx context.Context, key string, about properties, b *
 	return nil
 }
 
-// byID pages through a stream command that takes a start ID, and yields the items of the replies. The argument width
-// is the number of fields in an item. The first field is the item's ID.
+// byID yields all items of XRANGE or XPENDING. It repeats the command, starting each time after the last ID that it
+// has received. Each item must be an array that starts with the ID and has at least "width" elements.
 func (r *Redis) byID(ctx context.Context, b *builder, width int, request func(from string, count int) []any) iter.Seq2[[]any, error] {
 	return func(yield func([]any, error) bool) {
 		for from, more := (collection.StreamID{}), true; more; {

@@ -16,60 +16,63 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// Summary says what a source held.
+// Summary counts the keys that an import has read, and lists what it cannot copy.
 type Summary struct {
-	Keys     int64 `json:"keys"` // the keys that can be copied
+	Keys     int64 `json:"keys"` // the number of keys that can be copied
 	Bytes    int64 `json:"bytes"`
 	Expiring int64 `json:"keys_with_expiry"`
 	// Collections counts the keys that are not strings. The field Elements counts the elements in those keys.
 	Collections int64 `json:"collections"`
 	Elements    int64 `json:"elements"`
-	// Expired counts the keys that the source's scan still listed, but that had expired or were gone when they were
-	// read.
+	// Expired counts the keys that vanished from the source during the import. They appeared in the list of keys, but
+	// expired or were deleted before their values were read.
 	Expired int64 `json:"expired_in_source"`
 	// Revision is the etcd revision that was read. It is zero for other sources.
 	Revision int64      `json:"revision,omitempty"`
 	Omitted  []Omission `json:"omitted"`
-	// Databases counts the keys for each database of the cluster. The field Ignored lists the source's databases that
-	// have keys, but were not selected.
+	// Databases has the number of keys to copy for each destination database. Ignored lists the source's databases
+	// that have keys, but that the user did not select.
 	Databases []DatabaseKeys `json:"databases,omitempty"`
 	Ignored   []int          `json:"ignored_databases,omitempty"`
 }
 
-// DatabaseKeys counts the keys for a database of the cluster.
+// DatabaseKeys is the number of keys to copy into one numbered database.
 type DatabaseKeys struct {
 	Database int   `json:"database"`
 	Keys     int64 `json:"keys"`
 }
 
-// Snapshot holds the keys of a source in temporary files. One goroutine fills it.
+// Snapshot holds the keys and values that an import has read, in temporary files. Only one goroutine may fill it.
 type Snapshot struct {
 	Summary
 
-	// These are the three temporary files:
-	//   - The field strings has an entry for each string key.
-	//   - The field index has a value of the type spooled for each collection that was read completely.
-	//   - The field pieces has the elements of the collections.
+	// These are the import's three temporary files:
+	//   - "strings" holds the string keys with their values.
+	//   - "index" holds the name and metadata of each collection that was read completely.
+	//   - "pieces" holds the elements of the collections.
 	strings, index, pieces *bulk.Spool
 	encoder, indexEncoder  *gob.Encoder
 	probes                 bulk.Probes
 	omitted                Omissions
 	seen                   *atomic.Int64
 
-	// keyPrefix is put before each key that is added. The field kindSuffix is appended to the reason that is given
-	// for each omitted key.
+	// keyPrefix is put before each imported key. It places the key in the destination's namespace and database.
+	//
+	// kindSuffix is a text such as " in database 3", and names the Redis database being read. It is appended to the
+	// message that tells the user why a key cannot be imported.
 	keyPrefix  []byte
 	kindSuffix string
 }
 
-// entry is a key of the type string, as the snapshot stores it.
+// entry is one imported string key, as it is stored in the import's temporary file.
 type entry struct {
 	Key, Value []byte
 	ExpiryMs   int64 // the expiry time in ms since 1970, or 0 for never
 }
 
-// Take reads a source into a Snapshot. For each item that the cluster cannot hold, it writes a line "kind<TAB>name"
-// to the writer. It adds keys and elements to the counter as it reads them.
+// Take reads the keys to import from a source, and keeps them in temporary files. For each item that the cluster
+// cannot hold, it writes a line "reason<TAB>name" to the given writer. It counts the keys and collection elements in
+// *seen as it goes, so that the caller can show progress.
 func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
 	return newSnapshot(list, seen, func(s *Snapshot) error { return from.Read(ctx, prefix, s) })
 }
@@ -99,7 +102,7 @@ func (s *Snapshot) fill(read func(*Snapshot) error) (err error) {
 	return temporaryFileError(errors.Join(s.strings.Flush(), s.index.Flush(), s.pieces.Flush()))
 }
 
-// Close removes the files.
+// Close removes the temporary files that hold the imported keys.
 func (s *Snapshot) Close() {
 	for _, file := range []*bulk.Spool{s.strings, s.index, s.pieces} {
 		if file != nil {
@@ -154,19 +157,22 @@ func (s *Snapshot) count(bytes, expiryMs int64) {
 	}
 }
 
-// expiryAfter turns a remaining lifetime into a time, so that the source's clock does not matter. Redis allows
-// later times than Miruvor, so the result is capped, at over 100 million years from now.
+// expiryAfter converts a TTL to an expiry time in ms since 1970. It uses this machine's clock, so the source's clock
+// does not matter. Redis allows later expiries than Miruvor, so the result is capped at command.MaxTime, which is
+// over 100 million years away.
 func expiryAfter(ms int64) int64 {
 	now := time.Now().UnixMilli()
 	return now + min(ms, command.MaxTime-now)
 }
 
-// records implements bulk.Records for the string keys of a snapshot.
+// An import first saves the source's string keys in a temporary file. The type "records" reads them back from that
+// file, and implements bulk.Records.
 type records struct {
 	decoder *gob.Decoder
 	number  int
 	bytes   int64
-	// anyExpiry makes the comparison check only whether a key has an expiry, and not its time.
+	// anyExpiry is used when the imported keys are verified against the cluster. If it is true, a key with an expiry
+	// must also have one in the cluster, but the two times may differ.
 	anyExpiry bool
 }
 

@@ -10,8 +10,8 @@ import (
 
 // Source is a database that keys are copied from.
 type Source interface {
-	// Read adds the keys with the given prefix to the snapshot. It also records in the snapshot what cannot be
-	// copied.
+	// Read copies the keys with the given prefix into a Snapshot, the import's temporary storage. It also records
+	// there what cannot be copied.
 	Read(ctx context.Context, prefix string, to *Snapshot) error
 	// Changed reports whether the source is known to have been written to since Read began.
 	Changed(ctx context.Context) (bool, error)
@@ -26,7 +26,7 @@ type Connection struct {
 	Timeout        time.Duration // the timeout of one request
 }
 
-// ErrUnreachable is the cause of an error if the source did not answer.
+// ErrUnreachable means that the Redis or etcd server did not answer. It is returned wrapped in another error.
 var ErrUnreachable = errors.New("no answer: is it running, and are its address and the --source-tls flags right?")
 
 // Hide removes the password from an error. An error can contain the password because a Redis server quotes the

@@ -26,8 +26,9 @@ type Target struct {
 	KeepExisting bool
 }
 
-// Progress counts the work of writing or comparing a snapshot. Other goroutines may read it meanwhile. The embedded
-// counter Records counts keys of every type.
+// Progress counts the imported data that has been written to the cluster, or compared with it. The embedded field
+// Records counts keys, and the field Elements counts the elements of collections. Other goroutines may read the
+// counters at any time.
 type Progress struct {
 	bulk.Progress
 	Elements atomic.Int64
@@ -36,8 +37,8 @@ type Progress struct {
 // Done returns the number of keys plus the number of elements that were processed so far.
 func (p *Progress) Done() int64 { return p.Records.Load() + p.Elements.Load() }
 
-// FirstKey looks in a keyspace for a key that begins with the prefix. It returns the key's full name, or nil if there
-// is no such key.
+// FirstKey searches one database of one namespace for a key with the given prefix. It returns the key as stored,
+// including the bytes that identify the namespace and the database. It returns nil if no key matches.
 func (t Target) FirstKey(ctx context.Context, in keyspace.Keyspace, prefix string) ([]byte, error) {
 	ranges := []client.Range{{Prefix: in.Key([]byte(prefix))}}
 	if len(ranges[0].Prefix) == 0 {
@@ -70,9 +71,11 @@ func ScanRanges(ctx context.Context, in Cluster, ranges []keyspace.Range, like c
 	}
 }
 
-// Write writes the snapshot. It returns the number of keys that already existed and were left unchanged; the counter
-// done.Records includes those keys. If a write takes effect but its answer is lost, the retry finds the key, so that
-// key counts as existing too.
+// Write writes the imported keys to the cluster. If t.KeepExisting is set, it skips the keys that already exist, and
+// returns their number. Skipped keys still count as progress.
+//
+// The returned number can be too high. If a write succeeds but its reply is lost, the retry finds the key and counts
+// it as existing.
 func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept int64, err error) {
 	var to bulk.Writer = t.Cluster
 	absent := &absentWriter{to: t.Cluster}
@@ -85,9 +88,10 @@ func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept in
 	return kept + absent.kept.Load(), err
 }
 
-// Compare returns the keys in which the cluster differs from the snapshot. If the field KeepExisting is set, Compare
-// checks only whether a key has an expiry, and ignores the time. The reason is that an existing key may come from an
-// earlier import, which computed a slightly different expiry time.
+// Compare checks the imported keys against the cluster, and returns the differences.
+//
+// If t.KeepExisting is set, a different expiry time does not count as a difference, but a missing expiry still does.
+// An existing key may come from an earlier import, which computed a slightly different expiry time.
 func (t Target) Compare(ctx context.Context, s *Snapshot, done *Progress) ([]bulk.Difference, error) {
 	want := s.records()
 	want.anyExpiry = t.KeepExisting

@@ -28,7 +28,8 @@ type API struct {
 	client                         *http.Client
 }
 
-// secret is a Kubernetes Secret, reduced to the fields that this package uses. Empty fields are left out of a patch.
+// secret is the JSON form of a Kubernetes Secret, with only the fields that this package needs. Empty fields are
+// omitted, so a PATCH request leaves their stored values unchanged.
 type secret struct {
 	Metadata metadata          `json:"metadata"`
 	Type     string            `json:"type,omitempty"`
@@ -83,7 +84,7 @@ func (a *API) get(ctx context.Context, name string) (*secret, error) {
 	return s, nil
 }
 
-// create fails if the secret exists.
+// create creates a Kubernetes secret. It fails if the secret already exists.
 func (a *API) create(ctx context.Context, s *secret) error {
 	if _, err := a.call(ctx, http.MethodPost, a.secretsURL, "application/json", s); err != nil {
 		return fmt.Errorf("create the secret %s: %w", s.Metadata.Name, err)
@@ -91,7 +92,8 @@ func (a *API) create(ctx context.Context, s *secret) error {
 	return nil
 }
 
-// patch sets the given keys and annotations. It fails if the secret no longer has the given version.
+// patch merges the data and annotations of s into the existing Kubernetes secret. It fails if that secret has changed
+// since s.Metadata.ResourceVersion.
 func (a *API) patch(ctx context.Context, s *secret) error {
 	if _, err := a.call(ctx, http.MethodPatch, a.secretsURL+"/"+url.PathEscape(s.Metadata.Name), "application/merge-patch+json", s); err != nil {
 		return fmt.Errorf("update the secret %s: %w", s.Metadata.Name, err)
@@ -99,8 +101,8 @@ func (a *API) patch(ctx context.Context, s *secret) error {
 	return nil
 }
 
-// DeleteRoleBinding deletes a role binding, so that a Kubernetes job can give up its own permissions. After an
-// installation with kubectl apply, the binding would otherwise stay for ever.
+// DeleteRoleBinding deletes a role binding, so that a Kubernetes job can give up its own permissions. If Miruvor was
+// installed with `kubectl apply`, nothing else would ever delete the binding.
 func (a *API) DeleteRoleBinding(ctx context.Context, name string) error {
 	if _, err := a.call(ctx, http.MethodDelete, a.bindingsURL+"/"+url.PathEscape(name), "", nil); err != nil && !errors.Is(err, errNotFound) {
 		return fmt.Errorf("delete the role binding %s: %w", name, err)
@@ -134,7 +136,8 @@ func (a *API) call(ctx context.Context, method, target, contentType string, s *s
 		return nil, errNotFound
 	case resp.StatusCode >= http.StatusMultipleChoices:
 		var status struct{ Message string }
-		_ = json.Unmarshal(text, &status) // a proxy may answer in another format
+		// If the body is not JSON, as may happen with an error from a proxy, the message just stays empty.
+		_ = json.Unmarshal(text, &status)
 		return nil, fmt.Errorf("%s: %.500s", resp.Status, status.Message)
 	}
 	return text, err

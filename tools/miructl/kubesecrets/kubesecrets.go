@@ -1,5 +1,6 @@
-// Package kubesecrets creates the secrets of the Helm chart from inside Kubernetes. That is needed with tools that
-// render the chart without seeing which secrets exist. The API server owns all state.
+// Package kubesecrets creates the secrets of the Helm chart from inside Kubernetes. Some deployment tools render the
+// chart without seeing which secrets exist, so the chart's templates cannot tell whether to generate new ones. This
+// package asks the Kubernetes API server, and keeps no state of its own.
 //
 // The package never replaces a password or a CA. Its secrets have the same form as the secrets from the chart's
 // templates, so an installation can switch between the two ways of creating them.
@@ -26,15 +27,16 @@ const (
 	typeTLS       = "kubernetes.io/tls"
 )
 
-// keep has the annotations that stop Helm and Argo CD from deleting a secret that no manifest lists.
+// keep is the set of annotations that protect a secret from Helm and Argo CD. Those tools could otherwise delete the
+// secret, because it is not in the rendered chart.
 var keep = map[string]string{
 	"helm.sh/resource-policy":            "keep",
 	"argocd.argoproj.io/sync-options":    "Prune=false,Delete=false",
 	"argocd.argoproj.io/compare-options": "IgnoreExtraneous",
 }
 
-// Secrets creates the Kubernetes secrets that are missing. Each exported method returns one line for each secret,
-// which says what was done.
+// Secrets is a helper that creates missing Kubernetes secrets. Its exported methods return a status line for each
+// secret, such as "created NAME".
 type Secrets struct {
 	API    *API
 	Labels map[string]string // the labels that newly created secrets get
@@ -56,15 +58,17 @@ func (s Secrets) EnsurePassword(ctx context.Context, name string) ([]string, err
 
 // Certificate describes the certificate of the pods.
 type Certificate struct {
-	// Secret names the Kubernetes secret with the certificate. The field AuthoritySecret names the secret with the
-	// CA. No pod mounts the CA's secret.
+	// Secret is the name of the Kubernetes secret that holds the certificate. AuthoritySecret is the name of a
+	// separate secret, which holds the CA and is not mounted by any pod.
 	Secret, AuthoritySecret string
 	Template                *x509.Certificate
 	Days                    int
 }
 
-// EnsureCertificate creates the CA and the pods' certificate, unless they exist. An existing certificate is renewed
-// if its names differ from the names in c.Template, or if half of its lifetime has passed.
+// EnsureCertificate creates the CA and the pods' certificate if they are missing. It renews an existing certificate
+// in two cases:
+//   - The certificate's DNS names or IP addresses differ from those in c.Template.
+//   - Half of the certificate's lifetime has passed.
 func (s Secrets) EnsureCertificate(ctx context.Context, c Certificate, now time.Time) ([]string, error) {
 	node, err := s.API.get(ctx, c.Secret)
 	if err != nil {
@@ -92,8 +96,11 @@ func (s Secrets) EnsureCertificate(ctx context.Context, c Certificate, now time.
 	return []string{outcome, "created " + c.Secret}, s.create(ctx, c.Secret, typeTLS, data)
 }
 
-// ensureAuthority returns the CA, and creates the CA if it is missing. A new CA is stored in its secret before any
-// certificate is signed, so that an interrupted run can be repeated.
+// ensureAuthority returns the CA, and creates one if there is none. It fails instead if the CA is missing while a
+// certificate is in use, because existing clients would not trust a new CA.
+//
+// A new CA is stored in its secret before it signs anything. An interrupted run therefore never leaves a certificate
+// whose CA is lost, and can be repeated.
 func (s Secrets) ensureAuthority(ctx context.Context, c Certificate, inUse bool) (data map[string][]byte, outcome string, err error) {
 	found, err := s.API.get(ctx, c.AuthoritySecret)
 	switch {
@@ -143,8 +150,8 @@ func issue(ca map[string][]byte, c Certificate) (map[string][]byte, error) {
 	})
 }
 
-// inTempDir runs a callback that creates a certificate and a key in a temporary directory. It returns both as the
-// data of a secret.
+// inTempDir gives the callback a temporary directory, where the callback creates a certificate file and a key file.
+// It returns the contents of the two files in the format of a Kubernetes TLS Secret.
 func inTempDir(write func(authority.Dir) (cert, key string, err error)) (map[string][]byte, error) {
 	dir, err := os.MkdirTemp("", "authority")
 	if err != nil {
@@ -164,8 +171,9 @@ func (s Secrets) create(ctx context.Context, name, kind string, data map[string]
 	return s.API.create(ctx, &secret{Metadata: metadata{Name: name, Labels: s.Labels, Annotations: keep}, Type: kind, Data: data})
 }
 
-// update sets the given keys of a secret, if there are any. It also adds the annotations that protect the secret from
-// deletion, which a secret from an older chart's manifest may lack.
+// update patches an existing Kubernetes Secret with the entries in "data", if there are any. It also adds annotations
+// that stop Helm and Argo CD from deleting the Secret. Those annotations may be missing if an older Helm chart
+// created the Secret.
 func (s Secrets) update(ctx context.Context, old *secret, data map[string][]byte) error {
 	missing := maps.Clone(keep)
 	maps.DeleteFunc(missing, func(key, value string) bool { return old.Metadata.Annotations[key] == value })

@@ -65,7 +65,8 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("      %d of %s up, every shard with a leader, nothing needs your attention\n", len(p.plan.stores), plural.Of(len(p.plan.stores), "store"))
 	if len(p.plan.stores) >= 3 {
 		victim := p.ready.Stores[0]
-		// The examples use the router in the first store's process, so they show how to kill the second store.
+		// If the routers run in the stores' processes, suggest killing the second store. Killing the first would also
+		// kill the router that the example commands use.
 		if p.plan.combined() {
 			victim = p.ready.Stores[1]
 		}
@@ -94,7 +95,8 @@ func (p *Playground) ctl() string {
 	return path + " --endpoints " + p.plan.router.addr
 }
 
-// shellPath shortens a path below the working directory, and quotes it if a shell needs that.
+// shellPath formats a path for use in a shell command. A path inside the working directory becomes relative. The
+// result is quoted if necessary.
 func shellPath(path string) string {
 	if dir, err := os.Getwd(); err == nil {
 		path = strings.TrimPrefix(path, dir+string(filepath.Separator))

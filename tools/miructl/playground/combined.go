@@ -12,8 +12,9 @@ import (
 // combine puts a router into each store's process. The first router gets the ports that a separate router would have.
 // Each further router gets the ports that follow its store's ports.
 func (p *plan) combine(c Config, ports *ports) {
-	// A new cluster gets a temporary random password, so that its routers never serve without authentication. The
-	// comment of protectBeforeStores has the details.
+	// Make the placement driver create a new cluster with a temporary random password. The real password can be set
+	// only after the stores have joined. But the routers start together with the stores, and must not serve without a
+	// password in between.
 	if c.AdminPassword != "" {
 		p.pd.spec.Args = append(p.pd.spec.Args, "--admin-password-file="+filepath.Join(p.dir, "run", "temporary-password"))
 	}
@@ -46,7 +47,7 @@ func (p plan) writeRouterConfigs() error {
 	return nil
 }
 
-// awaitEmbeddedRouters waits until the router of each store has its routes.
+// awaitEmbeddedRouters waits until the routers that run inside the stores' processes are ready for requests.
 func (p *Playground) awaitEmbeddedRouters(ctx context.Context) error {
 	return p.await(ctx, func() (bool, stage) {
 		for _, s := range p.plan.stores {

@@ -22,16 +22,16 @@ type Config struct {
 	RaftLog string
 	// ReadsLease makes the leaders of a new cluster serve reads under leases.
 	ReadsLease bool
-	// Combined runs a router in the process of each store, instead of a separate router process.
+	// Combined, if true, puts a router inside each store's process. There is then no separate router process.
 	Combined bool
-	// Memory is the total that is divided among the processes. The default is enough for 1 GiB per store, or the
-	// available memory if that is less.
+	// Memory is the total memory of all the playground's processes. The default gives each store 1 GiB, or less if
+	// the machine is short of memory.
 	Memory memory.Size
 	// StoreFlags and RouterFlags are extra flags for the stores and the routers. They come after the flags that the
 	// playground sets.
 	StoreFlags, RouterFlags []string
-	// DataDir keeps data, logs and pid files between runs. The default is data/playground. If the field Ephemeral is
-	// set, a new temporary directory is used instead.
+	// DataDir is the directory in which the data, log files and pid files are kept between runs. The default is
+	// data/playground. If the field Ephemeral is set, a new temporary directory is used instead.
 	DataDir string
 	// PortBase is the router's gRPC port, 7400 by default. All other ports are at fixed offsets from this port.
 	PortBase int
@@ -41,7 +41,8 @@ type Config struct {
 	// AdminPassword, if not empty, enables authentication, and becomes the password of the users "admin" and
 	// "default".
 	AdminPassword string
-	// NoPassword allows other machines to reach the cluster without authentication.
+	// NoPassword turns off a safety check. Normally the playground refuses to listen on a non-loopback address unless
+	// AdminPassword is set.
 	NoPassword bool
 	// Ephemeral makes the playground use any free ports, and remove its data when it stops.
 	Ephemeral bool
@@ -50,10 +51,11 @@ type Config struct {
 	// ReadyFile, if not empty, names a file that is written when the cluster is ready, and removed when the
 	// playground stops.
 	ReadyFile string
-	// BinDir holds the daemons' binaries. Required.
+	// BinDir is the directory with the daemons' binaries. Required.
 	BinDir string
-	// StartTimeout is how long the start may go without a further shard getting a leader. The default is 60 s plus
-	// half a second for each shard, because a store creates its replicas one by one.
+	// StartTimeout is how long the startup may go without progress before it fails. Progress means that one more
+	// shard has a leader. The default is 60 s plus half a second per shard, because the stores need time to create
+	// the replicas.
 	StartTimeout time.Duration
 	// Out receives progress messages. Required.
 	Out io.Writer

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// demoName is the name of the sample namespace and of its user. The user has a random token instead of a fixed
-// password, so that the user is no security hole if authentication is enabled later.
+// demoName is the name of the sample namespace and of its user account. The account has a random token, because a
+// well-known password would be a security hole if authentication were enabled later.
 const demoName = "demo"
 
 // demoPatience bounds the wait until the cluster accepts the creation of the sample namespace.
@@ -24,9 +24,9 @@ const demoPatience = 10 * time.Second
 
 func (p plan) demoTokenFile() string { return filepath.Join(p.dir, demoName+".token") }
 
-// prepareDemo creates the sample namespace and its user, unless the name is taken, and sets the field hasDemo. An
-// ephemeral playground gets neither, because such a playground is meant for programs. Nor does a playground with
-// authentication enabled.
+// prepareDemo creates the sample namespace "demo" and a user of the same name, unless that name is taken. It sets
+// p.hasDemo if the namespace is usable. It does nothing if authentication is enabled, or if the playground is
+// ephemeral and thus meant for automated use.
 func (p *Playground) prepareDemo(ctx context.Context, pd *pdclient.Client) error {
 	if p.config.Ephemeral {
 		return nil
@@ -56,8 +56,8 @@ func hasDemoName(policy *pdpb.AccessPolicy) bool {
 	return access.Find(policy.GetNamespaces(), demoName) != nil || access.Find(policy.GetUsers(), demoName) != nil
 }
 
-// awaitNamespaces waits until the cluster accepts namespaces. A router must first have checked that no existing key
-// has a prefix that is reserved for namespaces.
+// awaitNamespaces waits until namespaces can be created. The cluster allows that only after a router has checked that
+// no existing key uses a prefix reserved for namespaces.
 func awaitNamespaces(ctx context.Context, pd *pdclient.Client) error {
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		listed, err := pd.ListNamespaces(ctx)
@@ -74,7 +74,9 @@ func (p *Playground) tokenLeadsToDemo(ctx context.Context, pd *pdclient.Client) 
 	if err != nil {
 		return false
 	}
-	policy, err := pd.ExportAccess(ctx) // an export includes the hashes of the secrets
+	// Fetch the access policy with ExportAccess, which includes the tokens' hashes. Authenticate needs those to check
+	// the token.
+	policy, err := pd.ExportAccess(ctx)
 	if err != nil {
 		return false
 	}

@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// firstKeys are the sample keys of the banner's examples.
+// firstKeys are the sample keys that the playground writes at startup. They are used by the example commands in the
+// startup message.
 var firstKeys = [...]struct{ key, value string }{
 	{"hello", "world"},
 	{"fruit/apple", "red"},
@@ -26,8 +27,8 @@ var firstKeys = [...]struct{ key, value string }{
 // hide a bug.
 var errMisread = errors.New("a first key was not read back as written")
 
-// awaitFirstKeys writes the sample keys. It retries until ctx ends, because the router may not listen or have routes
-// yet. The writes are conditional, so it is safe to repeat them.
+// awaitFirstKeys writes the sample keys. It retries until ctx ends, because the router may still be starting. A key
+// is written only if it is absent, so retrying is safe.
 func (p *Playground) awaitFirstKeys(ctx context.Context) error {
 	p.stage.Store(&stage{text: "writing the first keys"})
 	var last error
@@ -38,7 +39,10 @@ func (p *Playground) awaitFirstKeys(ctx context.Context) error {
 			p.say("Authentication is enabled, so the examples need credentials. `miructl auth reset-admin` replaces a lost password.")
 			last = nil
 		case kvpb.Reason_REASON_QUOTA_EXCEEDED:
-			last = nil // the router serves, and an earlier run has written the keys
+			// Treat an exceeded quota as success, because the reply shows that the router is ready. The user must
+			// have set the quota during an earlier run of this playground. That run has already written the sample
+			// keys.
+			last = nil
 		}
 		return last == nil || errors.Is(last, errMisread), stage{text: fmt.Sprintf("the first keys could not be written and read back: %v", last)}
 	})

@@ -18,8 +18,8 @@ type node struct {
 	ports []string // all addresses on which the process listens
 
 	dataDir, raftLogDir string // set only for a store
-	// router describes the router that runs in this store's process, if there is one. In the router's field spec,
-	// only Args is set.
+	// router describes the router that runs in this store's process, or is nil. Such a router has no process of its
+	// own, so router.spec holds only Args.
 	router *node
 }
 
@@ -28,18 +28,21 @@ type plan struct {
 	dir    string // the absolute path of the data directory
 	pd     node
 	stores []node
-	router node // If the routers run in the stores' processes, this is the router of the first store.
+	// router is the playground's only router, unless each store's process runs one. In that case it is the first
+	// store's router.
+	router node
 }
 
-// ports allocates addresses, either at fixed offsets from a base port or on any free ports.
+// ports is an allocator of listening addresses. It uses fixed offsets from a base port, or any free ports if there is
+// no base port.
 type ports struct {
 	base int
-	free []string // free addresses, which are used in order if the field base is zero
+	free []string // free holds unused addresses. They are handed out in order if no base port is set.
 }
 
 const routerPorts, pdPorts, storePorts = 6, 4, 2
 
-// storeOffset returns the offset from the base port at which the ten ports of the nth store begin.
+// storeOffset returns the first port of the nth store, as an offset from the base port. Each store has ten ports.
 func storeOffset(n int) int { return 200 + 10*n }
 
 func newPorts(c Config) (*ports, error) {
@@ -72,8 +75,9 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	driver := launch.Driver{
 		Addr: addrs[0], EtcdClientAddr: addrs[1], EtcdPeerAddr: addrs[2], MetricsAddr: addrs[3],
 		DataDir: filepath.Join(dir, "pd-1"), InitialStores: c.Stores, Shards: c.Shards,
-		// --raft-log is passed to the placement driver only if the user has given it. Otherwise `cluster health`
-		// would report an ignored flag after any change of the setting raft.log.
+		// Pass --raft-log to the placement driver only if the user gave that flag; c.RaftLog is otherwise empty.
+		// Passing a default would cause a needless warning if the user later changed the setting raft.log. `cluster
+		// health` would then report that the flag is ignored.
 		RaftLog: c.RaftLog,
 	}
 	made.pd = made.node(c, "placement driver", "pd-1", launch.DriverBinary, addrs,
@@ -98,8 +102,9 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	return made, nil
 }
 
-// routerNode plans a router whose four client ports listen on Config.Listen. If that is a wildcard address, the
-// returned node has loopback addresses instead, at which this machine reaches the router.
+// routerNode chooses the addresses and flags of a router. Its gRPC, Redis, HTTP and Sentinel ports listen on
+// Config.Listen. The returned node holds the addresses to connect to, which are loopback addresses if Config.Listen
+// is a wildcard such as 0.0.0.0.
 func (p plan) routerNode(c Config, ports *ports, offset int) node {
 	at := func(n int) string { return ports.allocate(offset + n) }
 	addrs, masterAddr := []string{at(0), at(1), at(2), at(4), at(3)}, at(6)
@@ -114,24 +119,29 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 		Addr: bound[0], AdvertiseAddr: addrs[0], RedisAddr: bound[1], HTTPAddr: bound[2], SentinelAddr: bound[3],
 		MetricsAddr: addrs[4], PD: p.pd.addr,
 	}
-	// Use a separate port for Sentinel's master only on loopback. On other addresses, a firewall or a container may
-	// hide that port from the clients.
+	// Redis Sentinel clients ask the router for the address of the master. Give them a dedicated Redis port, but only
+	// if the router listens on loopback. Elsewhere a firewall or a container might block that extra port.
 	if c.Listen.IsLoopback() {
 		router.SentinelMasterAddr = net.JoinHostPort(c.Listen.String(), port(masterAddr))
 		addrs = slices.Insert(addrs, 4, router.SentinelMasterAddr)
 	}
 	n := node{addr: addrs[0], ports: addrs, spec: proc.Spec{Args: router.Args("--redis-allow-flush", "--admin-actions")}}
-	if c.Combined { // the router must stop quickly, to leave the store time for its own stop
+	// If the router runs inside a store's process, limit the time that the router takes to stop. The playground kills
+	// a process that stops too slowly, and the store needs time for its own shutdown.
+	if c.Combined {
 		n.spec.Args = append(n.spec.Args, "--stop-timeout="+routerGrace.String())
 	} else {
 		n = p.node(c, "router", "router", launch.RouterBinary, addrs, append(n.spec.Args, c.memoryFlag(memory.MinRouter)))
 	}
 	if c.AdminPassword == "" {
-		n.spec.Args = append(n.spec.Args, "--http-hosts=localhost") // stops DNS rebinding
+		// Refuse HTTP requests unless their Host header is localhost or an IP address. The cluster has no password,
+		// so a web page could otherwise reach it through DNS rebinding.
+		n.spec.Args = append(n.spec.Args, "--http-hosts=localhost")
 	}
 	if c.NoPassword {
-		// Allow the console for these host names, because a browser that comes through a container's published port
-		// does not connect from a loopback address.
+		// Without a password, the web console serves remote browsers only under the host names in --console-hosts.
+		// Even the user's own browser is remote if the playground runs in a container. So list "localhost" and the
+		// router's IP address in that flag.
 		host, _, _ := net.SplitHostPort(n.addr)
 		n.spec.Args = append(n.spec.Args, "--console-hosts=localhost,"+host)
 	}
@@ -139,8 +149,8 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 	return n
 }
 
-// node plans a process, with its log file and pid file. The flag --pid-file also serves to recognize the process in
-// the operating system's process table.
+// node returns the command line, log file and addresses for one daemon, without starting it. Each daemon gets a
+// different --pid-file flag, by which the playground can find it among the running processes.
 func (p plan) node(c Config, name, file, binary string, addrs, args []string) node {
 	mark := "--pid-file=" + filepath.Join(p.dir, "run", file+".pid")
 	return node{
@@ -159,10 +169,10 @@ func (p plan) node(c Config, name, file, binary string, addrs, args []string) no
 // http is where a router serves HTTP.
 func (n node) http() string { return n.ports[2] }
 
-// redis is where a router serves the Redis protocol.
+// redis returns the address of a router's Redis port.
 func (n node) redis() string { return n.ports[1] }
 
-// sentinel is where a router serves Redis Sentinel's discovery.
+// sentinel returns the address at which a router serves the Redis Sentinel protocol.
 func (n node) sentinel() string { return n.ports[3] }
 
 func (n node) metrics() string { return n.ports[len(n.ports)-1] }

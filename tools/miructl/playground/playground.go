@@ -23,7 +23,9 @@ type Playground struct {
 	children map[string]*proc.Child
 	ready    launch.Ready
 	reused   bool // true if an earlier run has created the cluster
-	hasDemo  bool // whether the sample namespace exists, and the token file gives access to it
+	// hasDemo is true if the playground's sample namespace exists, and a valid access token for it is saved in a
+	// file.
+	hasDemo  bool
 	stopLogs func()
 
 	stage  atomic.Pointer[stage] // how far the start has come

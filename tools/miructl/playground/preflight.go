@@ -50,8 +50,8 @@ func (p plan) checkBinaries() error {
 		"Without one, run (miruvor-kvnode needs g++ and librocksdb-dev):\n\n%s", strings.Join(names, ", "), dir, strings.Join(installs, "\n"))
 }
 
-// checkOrphans finds processes that an earlier playground left behind, or that
-// somebody started by hand.
+// checkOrphans returns an error if any daemon of this playground is already running. An earlier run may have left the
+// daemon behind, or the user may have started it by hand.
 func (p plan) checkOrphans() error {
 	orphans := proc.Find(specs(p.nodes()))
 	if len(orphans) == 0 {
@@ -66,8 +66,8 @@ func (p plan) checkOrphans() error {
 		p.dir, strings.Join(names, ", "), strings.Join(ids, " "))
 }
 
-// checkStores refuses to start fewer stores than the data directory has, because shards would then lack some or
-// all of their replicas.
+// checkStores returns an error if the playground is restarted with fewer stores than before. The shards would
+// otherwise lack their replicas on the omitted stores.
 func (p plan) checkStores() error {
 	last := 0
 	dirs, _ := filepath.Glob(filepath.Join(p.dir, "store-*"))

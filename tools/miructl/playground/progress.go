@@ -8,25 +8,25 @@ import (
 )
 
 const (
-	// reportInterval is how often the progress of a start is printed. A usual start takes less time than that, and so
-	// prints no progress.
+	// reportInterval is the time between progress messages during startup. Usually the playground is ready before the
+	// first message is due.
 	reportInterval = 5 * time.Second
 	// slowReplicas is the number of replicas per store above which the user is warned of a slow start. Creating that
 	// many replicas takes about half a minute, and twice as many take four times as long.
 	slowReplicas = 256
 )
 
-// stage says how far the playground's start has come. The field led counts the shards that have a leader, and the
-// field shards counts all shards. Both are zero until the playground begins to wait for leaders.
+// stage says how far the playground's startup has come. The field "led" counts the shards that have a leader, and
+// "shards" counts all shards. Both are zero until the playground begins to wait for leaders.
 type stage struct {
 	text        string
 	led, shards uint32
 }
 
-// progress estimates the remaining time of a start.
+// progress holds the state for estimating the time until the playground is ready.
 type progress struct {
-	// base is the elapsed time at the first progress message in which a shard had a leader. The field baseLed is the
-	// number of shards that had a leader at that time.
+	// The speed of the startup is measured from the moment when the first shard leaders are seen. "base" is the time
+	// from the start to that moment. baseLed is the number of shards that had a leader at that moment.
 	base    time.Duration
 	baseLed uint32
 }
@@ -41,7 +41,8 @@ func (p *progress) line(s stage, elapsed time.Duration) string {
 	if s.led <= p.baseLed {
 		return line
 	}
-	// For each new replica, RocksDB rewrites the options of all replicas of the store, so the work is quadratic.
+	// Estimate the remaining time. Creating n replicas takes a time proportional to n*n. The reason is that RocksDB
+	// rewrites its options file whenever replicas are added, and that file grows with each replica.
 	work := func(from, to uint32) float64 { return float64(to*to - from*from) }
 	left := time.Duration(float64(elapsed-p.base) * work(s.led, s.shards) / work(p.baseLed, s.led))
 	return fmt.Sprintf("%s; about %v left", line, max(left.Round(reportInterval), reportInterval))
@@ -49,9 +50,11 @@ func (p *progress) line(s stage, elapsed time.Duration) string {
 
 var errStalled = errors.New("the start makes no progress")
 
-// followProgress prints the progress of the start until the returned function is called. The returned context ends if
-// no further shard gets a leader for Config.StartTimeout. The printing runs on its own goroutine, because a call to a
-// busy cluster may block the caller.
+// followProgress prints progress messages during startup, until the caller calls "stop". A separate goroutine prints
+// them, because the caller may be blocked in a request to a busy cluster.
+//
+// The returned context is canceled if the startup stalls. A stall means that no further shard gets a leader within
+// Config.StartTimeout.
 func (p *Playground) followProgress(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	p.stage.Store(&stage{text: "waiting for the placement driver"})

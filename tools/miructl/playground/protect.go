@@ -13,9 +13,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// protect sets the administrator's password and enables authentication. It must run before the router starts. The
-// placement driver's flag --admin-password-file is not enough, because that flag does not protect a cluster that an
-// earlier run has created without a password.
+// protect sets the administrator's password and enables authentication. It must run before the router starts.
+//
+// The placement driver's flag --admin-password-file cannot replace this method, because the flag affects only new
+// clusters. The playground may be restarting an existing cluster that has no password.
 func (p *Playground) protect(ctx context.Context, pd *pdclient.Client) error {
 	if p.config.AdminPassword == "" {
 		return nil
@@ -35,11 +36,11 @@ func (p *Playground) protect(ctx context.Context, pd *pdclient.Client) error {
 	})
 }
 
-// protectBeforeStores enables authentication before the stores start, if the routers run in the stores' processes.
-// Those routers thus never serve without authentication.
+// protectBeforeStores enables authentication early if the routers run inside the stores' processes. Such routers
+// start together with the stores, and must never serve without a password.
 //
-// This works only for an existing cluster, because a new cluster cannot have users until its stores have joined. For
-// a new cluster, plan.combine makes the placement driver set a random password at the cluster's creation.
+// It acts only when an existing cluster is restarted. The users of a new cluster cannot be edited until the stores
+// have joined. So plan.combine has the placement driver create a new cluster with a temporary random password.
 func (p *Playground) protectBeforeStores(ctx context.Context, pd *pdclient.Client) error {
 	if !p.plan.combined() || p.config.AdminPassword == "" {
 		return nil
@@ -56,8 +57,9 @@ func (p *Playground) protectBeforeStores(ctx context.Context, pd *pdclient.Clien
 	return p.protect(ctx, pd)
 }
 
-// shareWithDefaultUser makes the user "default" an administrator with the given password, so that Redis clients can
-// log in without a user name. An existing user of that name is left unchanged if it was set up for another purpose.
+// shareWithDefaultUser gives the administrator's password to the user "default", so that Redis clients can log in
+// without a user name. If that user is missing, it is created as an administrator. An existing user is left unchanged
+// if it is anonymous, is limited to a namespace, or is not an administrator.
 func shareWithDefaultUser(policy *pdpb.AccessPolicy, password *pdpb.Secret) {
 	u := access.Find(policy.Users, access.DefaultUser)
 	if u == nil {

@@ -11,18 +11,20 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// By default, Raft logs are kept below /dev/shm, where they stay after the process has ended. These two files make
-// the data directory and its log directory refer to each other, so that logs without a data directory can be found
-// and removed.
+// By default, a playground keeps its Raft logs under /dev/shm, apart from its data directory. The logs stay there
+// even if the user deletes the data directory. Two small files, named below, therefore link the two directories to
+// each other. A later run uses them to find and remove such leftover logs.
 
 const (
-	placeFile = "raft-logs" // this file in the data directory names the log directory
-	ownerFile = "owner"     // this file in the log directory names the data directory
+	placeFile = "raft-logs" // placeFile is a file in the data directory. It holds the path of the Raft log directory.
+	// ownerFile is a file in the Raft log directory, and holds the path of the playground's data directory. If that
+	// data directory no longer exists, the logs can be removed.
+	ownerFile = "owner"
 )
 
-// raftLogs returns the Raft log directory that belongs to a data directory. A new log directory is put in /dev/shm.
-// If /dev/shm lacks space or disk logs are configured, the log directory is put beside the data instead, which works
-// too but is slower.
+// raftLogs returns the Raft log directory that belongs to a data directory, and creates it on first use. It is
+// normally in /dev/shm. If onDisk is true, or /dev/shm has too little space, it is in the data directory instead,
+// which is slower.
 func raftLogs(dir string, needBytes uint64, onDisk bool) (string, error) {
 	known, err := os.ReadFile(filepath.Join(dir, placeFile))
 	if err == nil {

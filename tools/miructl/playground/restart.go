@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// restart starts a process again if the process has ended. If the process keeps ending, restart fails, so that a
-// container exits instead of running an incomplete cluster. The map has the times of the recent restarts of each
-// process.
+// restart starts a daemon again if it has exited. The map holds the times of each daemon's recent restarts. If the
+// daemon keeps exiting, the method gives up and returns an error. The whole playground then stops, rather than run an
+// incomplete cluster.
 func (p *Playground) restart(n node, restarts map[string][]time.Time) error {
 	name := n.spec.Name
 	how, ended := p.children[name].Ended()

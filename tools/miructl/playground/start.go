@@ -15,16 +15,16 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// startCluster starts all processes, waits until every shard has a leader, and writes the
-// sample keys, the sample namespace and the ready file.
+// startCluster starts all processes, waits until every shard has a leader, and creates the sample keys and the sample
+// namespace. Finally it writes Config.ReadyFile, which tells other programs that the cluster is ready.
 func (p *Playground) startCluster(ctx context.Context) error {
 	pd, err := pdclient.Open([]string{p.plan.pd.addr}, pdclient.Options{})
 	if err != nil {
 		return err
 	}
 	defer pd.Close()
-	// Call the placement driver with the identity of a cluster node, because an earlier run may have enabled
-	// authentication.
+	// Mark the following requests to the placement driver as internal requests of the cluster, which need no
+	// password. This matters if an earlier run of the playground has enabled authentication.
 	ctx = pdclient.OnBehalfOf(ctx, tlsconfig.NodeName, "playground")
 
 	routers := "a router"
@@ -98,8 +98,8 @@ func (p *Playground) startAll(ctx context.Context, pd *pdclient.Client) error {
 	return p.start(p.plan.router)
 }
 
-// await polls a condition for as long as the start makes progress. It fails if a child exits, which is never a transient
-// problem during startup.
+// await polls the callback until it returns true. It fails if ctx ends, which happens when the startup stalls. It
+// also fails as soon as a daemon exits, because waiting longer would not help.
 func (p *Playground) await(ctx context.Context, holds func() (bool, stage)) error {
 	look := time.NewTicker(launch.PollInterval)
 	defer look.Stop()

@@ -19,8 +19,9 @@ const (
 	pdGrace     = 1200 * time.Millisecond
 )
 
-// Stop stops all daemons in order, including daemons that the user has restarted by hand. Once ctx ends, the
-// remaining daemons are killed. Stop is safe to call after any outcome of Run.
+// Stop stops the router, then the stores, and then the placement driver. It finds even daemons that the user has
+// restarted by hand. If ctx ends, it kills the remaining daemons. It is safe to call whether Run has succeeded or
+// failed.
 func (p *Playground) Stop(ctx context.Context) {
 	p.say("\nStopping.")
 	var killed []string
@@ -33,7 +34,7 @@ func (p *Playground) Stop(ctx context.Context) {
 	killed = append(killed, p.end(ctx, pdGrace, p.plan.pd)...)
 	p.stopLogs()
 	if p.config.ReadyFile != "" {
-		_ = os.Remove(p.config.ReadyFile) // the file is absent if the cluster never became ready
+		_ = os.Remove(p.config.ReadyFile) // Ignore the error, because the file is absent if the cluster never became ready.
 	}
 	if len(killed) > 0 {
 		p.say("Did not end in time and were killed: %s.", strings.Join(killed, ", "))

@@ -29,7 +29,8 @@ func (p *Playground) watch(ctx context.Context) error {
 	}
 }
 
-// observe detects the exit or restart of a process. The map holds the names of the processes that are down.
+// observe tells the user if the daemon n has exited or come back since the previous call. Between calls, the map
+// "gone" remembers which daemons are down.
 func (p *Playground) observe(n node, gone map[string]bool) {
 	name := n.spec.Name
 	how, ended := p.children[name].Ended()
@@ -48,8 +49,7 @@ func (p *Playground) observe(n node, gone map[string]bool) {
 	}
 }
 
-// lastPid returns the pid under which a process was last seen. The pid comes from p.ready, the content of the ready
-// file.
+// lastPid returns the last known process ID of a daemon, as recorded in p.ready.
 func (p *Playground) lastPid(n node) int {
 	for _, s := range p.ready.Stores {
 		if s.Addr == n.addr {

@@ -8,19 +8,30 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// rule says whether and how a field of a response goes into the report.
+// rule says how a field of a placement driver's response appears in the diagnostic report: unchanged, filtered or not
+// at all.
 type rule int
 
 const (
-	omit      rule = iota // the field is left out; this is also the rule of an unlisted field
-	keep                  // the field is kept, because no part of its content comes from a user
-	asAddress             // the field is kept if it is a plain host and port
-	asMessage             // filter.message hides any words that may be users' data
-	asAlias               // filter.alias replaces the value with a numbered placeholder
+	// The rule "omit" removes a protobuf field from the diagnostic report. It is the default for any field that could
+	// hold users' data.
+	omit rule = iota
+	// The rule "keep" puts a protobuf field into the diagnostic report unchanged. Use it only for fields that never
+	// hold users' data.
+	keep
+	// The rule asAddress is for fields that hold a network address. The diagnostic report hides the value unless it
+	// has the form host:port.
+	asAddress
+	// The rule asMessage is for free text, such as an error message. The diagnostic report shows the text, but hides
+	// words that may be users' data.
+	asMessage
+	// The rule asAlias replaces a name in the diagnostic report with a placeholder such as "(hidden 3)". Equal names
+	// get the same placeholder.
+	asAlias
 )
 
-// allowedFields has a rule for each response field that could hold users' data (needsRule). A test checks that no
-// such field is missing.
+// allowedFields says how the report treats each response field that could hold users' data: the field is kept,
+// filtered, replaced or omitted. A test checks that every field for which needsRule is true is listed here.
 var allowedFields = byField(map[rule]string{
 	keep: `ClusterStatusResponse.mode Finding.kind StoreProblem.kind ObservedMode.name HashRange.first HashRange.last
 		Operator.by Operator.from Operator.to Split.by Scheduler.name Setting.name Setting.default_value
@@ -54,8 +65,9 @@ func nameOf(field protoreflect.FieldDescriptor) string {
 	return string(field.Parent().Name() + "." + field.Name())
 }
 
-// needsRule reports whether a field could hold users' data. That includes fixed-size numbers, which the protocols
-// use for hashes and checksums.
+// needsRule reports whether a protobuf field could reveal users' data, and so needs an entry in allowedFields. That
+// is true of strings, bytes and maps. It is also true of fixed32 and fixed64 fields, which may hold hashes or
+// checksums of users' data.
 func needsRule(field protoreflect.FieldDescriptor) bool {
 	switch field.Kind() {
 	case protoreflect.StringKind, protoreflect.BytesKind, protoreflect.Fixed32Kind, protoreflect.Fixed64Kind:
@@ -65,11 +77,12 @@ func needsRule(field protoreflect.FieldDescriptor) bool {
 	}
 }
 
-// fields removes or hides the content of a response's fields in place, according to the rules in allowedFields.
+// The method "fields" prepares a protobuf response for the diagnostic report, by removing secrets and users' data in
+// place. The table allowedFields has the rule for each field.
 func (f *filter) fields(m protoreflect.Message) {
-	// Health issues about backups and standbys quote the errors of a backup process, so their text is hidden
-	// completely. That process handles users' keys and S3 secrets, and the filter is designed only for the messages
-	// of servers.
+	// If a health issue concerns a backup or a standby cluster, hide the issue's whole text. Such a text quotes
+	// errors of the backup process, which may contain users' keys or S3 secrets. The usual word-by-word filter is not
+	// safe here, because it is designed only for the servers' messages.
 	if issue, ok := m.Interface().(*pdpb.Finding); ok && (strings.HasPrefix(issue.Kind, "backup") || strings.HasPrefix(issue.Kind, "standby")) {
 		defer func() { issue.What = hidden }()
 	}

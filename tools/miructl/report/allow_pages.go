@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// allowedLabels are the metric labels whose values the servers choose. The value of any other label, such as the name
-// of a namespace, is replaced with a numbered placeholder.
+// allowedLabels are the metric labels whose values are safe to include in the report, because they never come from
+// users. The value of any other label, such as the name of a namespace, is replaced with a numbered placeholder.
 var allowedLabels = strings.Fields(`by call cause code commit direction from kind loss of outcome policy reason relayed result route
 	stage state status step verdict version which`)
 
@@ -33,8 +33,8 @@ func cleanVersion(page []byte) ([]byte, error) {
 	return nil, errMalformed
 }
 
-// cleanFlags checks only the structure of a process's list of flags, because the process has already hidden the
-// secret values.
+// cleanFlags validates and reformats the JSON in which a daemon lists its flags. It hides nothing, because the daemon
+// has already hidden the secret values.
 func cleanFlags(page []byte) ([]byte, error) {
 	var flags struct {
 		Set     map[string]string `json:"set"`
@@ -73,7 +73,8 @@ func (f *filter) metrics(page []byte) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// cleanProfile keeps call stacks and their counts. It leaves out labels, comments and the directory of the binary.
+// cleanProfile makes a pprof profile safe to share. It keeps the call stacks and their counts, and removes labels,
+// comments and the directory of the binary.
 func cleanProfile(page []byte) ([]byte, error) {
 	compressed, err := gzip.NewReader(bytes.NewReader(page))
 	if err != nil {

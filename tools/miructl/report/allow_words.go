@@ -12,7 +12,8 @@ import (
 // hidden is the placeholder for text that must not appear in the report.
 const hidden = "(hidden)"
 
-// vocabulary has the words of the messages in the servers' source code. To bring it up to date:
+// vocabulary lists the words that may stay visible when a server's message goes into the report. They are collected
+// from the messages in the servers' source code. To bring the list up to date:
 //
 //	go test ./tools/miructl/report -run Vocabulary -update
 //
@@ -20,25 +21,30 @@ const hidden = "(hidden)"
 var vocabulary string
 
 var (
-	// wordPattern matches one word of a message. A colon or a dot inside a word does not split it, so that the key
-	// user:1 is not taken for an allowed word and a number.
+	// wordPattern splits a server's message into words, each of which is then kept or hidden. A colon or a dot inside
+	// a word does not split it. Otherwise a key such as user:1 would leak into the report, because "user" and "1"
+	// each look harmless.
 	wordPattern = regexp.MustCompile("[^\\s,;()`]*[^\\s,;()`.:?]")
-	// quantity matches counts, durations, sizes, dates and the usual names of placement drivers. A number with more
-	// than six digits does not match, because it could be a key in hex.
+	// quantity matches words that are safe to show in the report: counts, durations, sizes, dates and names like
+	// pd-1. A number with more than six digits does not match, because it could be a user's key in hex.
 	quantity = regexp.MustCompile(`^((pd)?-?\d{1,6}(\.\d{1,3})?(%|[KMGT]i?B)?|-?(\d{1,4}(\.\d{1,9})?(h|m|s|ms|µs))+|` +
 		`\d{4}-\d\d-\d\d(T\d\d:\d\d:\d\dZ)?|\d\d:\d\d(:\d\d)?)$`)
-	// quotation matches the beginning of quoted text, or of bytes that are printed as a list of numbers.
+	// quotation matches an opening quote, or the start of a byte list such as [97 98]. Users' data may follow either,
+	// so the diagnostic report hides the rest of the message.
 	quotation = regexp.MustCompile(`"|\B'|\[\d+[ \]]`)
-	// shortHex matches a short key or value in hex, which the pattern quantity could mistake for a harmless number.
+	// shortHex matches text such as "key 6162", where the digits may be a user's data in hex. The diagnostic report
+	// normally shows short numbers, but it must hide these digits.
 	shortHex     = regexp.MustCompile(`\b((?:key|value|field|member|record|outcome)s?:? )(?:[\da-f]{2})+\b`)
 	hiddenRun    = regexp.MustCompile(`\(hidden\)([ ,;:]*\(hidden\))+`)
 	plainAddress = regexp.MustCompile(`^([\w.-]*|\[[\da-fA-F:.]+\]):\d{1,5}$`)
 )
 
-// filter removes everything that could be a secret or users' data from the answers of servers.
+// filter cleans the servers' responses for the report. It removes anything that could be a secret or users' data.
 type filter struct {
 	words map[string]bool
-	hosts map[string]bool // the hosts of the cluster's processes, which are all known before the filter is used
+	// hosts is the set of the cluster's own host names and IP addresses, which the report may show. The set is
+	// complete before any text is filtered.
+	hosts map[string]bool
 
 	mu      sync.Mutex
 	aliases map[string]string
@@ -58,12 +64,14 @@ func (f *filter) allowHostOf(addr string) {
 	}
 }
 
-// message removes users' data from a message of a server. The message may come from any release, and contain any
-// error text.
+// The method "message" hides users' data in a text from a server. The server may run any release, and the text may
+// include any error.
 //
-// Servers print keys and values in quotes or in hex. The filter therefore cuts the message at the first quote, which
-// hides even a key that is an ordinary word. In the text before the quote, only quantities, the cluster's addresses
-// and words from the servers' source code are kept.
+// Servers print keys and values in quotes or in hex. So the method hides the first quote and everything after it.
+// That protects even a key that is an ordinary word. Before the quote, only these remain visible:
+//   - short numbers, sizes and times
+//   - the cluster's addresses
+//   - words from the servers' source code
 func (f *filter) message(text string) string {
 	rest := ""
 	if at := quotation.FindStringIndex(text); at != nil {

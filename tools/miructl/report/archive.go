@@ -41,8 +41,8 @@ func (a *archive) add(name string, content []byte) error {
 	return nil
 }
 
-// finish adds the summary and closes the archive. The archive's size limit does not apply to the summary. No call of
-// the method add may be running.
+// finish adds the summary, even if that exceeds the archive's size limit, and closes the archive. It must not run
+// concurrently with archive.add.
 func (a *archive) finish(s Summary) error {
 	var text bytes.Buffer
 	s.print(&text)

@@ -11,7 +11,8 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 )
 
-// cause is an error whose text is fixed, and so may go into the archive.
+// cause is an error with a constant text. Such a text cannot contain users' data or secrets, and so is safe to
+// include in the report.
 type cause string
 
 func (c cause) Error() string { return string(c) }
@@ -43,7 +44,8 @@ var causesByCode = map[codes.Code]cause{
 	codes.PermissionDenied:  "permission denied: a full report needs TLS, and the role admin or a node certificate",
 }
 
-// causesByText recognizes, by a substring, the errors of which gRPC has kept only the text. The first match counts.
+// causesByText maps a substring of an error's text to an explanation for the report. The first match wins. These
+// errors are recognized by their text because gRPC does not preserve their types.
 var causesByText = []struct {
 	text string
 	is   cause
@@ -68,7 +70,8 @@ var causesByText = []struct {
 	{"i/o timeout", errTimeout},
 }
 
-// causeOf explains an error, and returns "" for nil. It never repeats the error's own text, which could quote anything.
+// causeOf returns a fixed explanation of an error for the report, or "" for nil. It never copies an arbitrary error's
+// text, which could contain secrets or users' data.
 func causeOf(err error) string {
 	var known cause
 	switch {
@@ -92,8 +95,8 @@ func causeOf(err error) string {
 	return string(errUnexpected)
 }
 
-// explain returns causeOf(err) for the archive. The text of an unrecognized error must not go into the archive, so
-// that text is printed for the user instead.
+// explain describes an error in words that are safe to include in the report. An unrecognized error could contain
+// secrets, so it gets only a generic description. Its original text is shown to the user as a progress message.
 func (c *collector) explain(subject string, err error) string {
 	why := causeOf(err)
 	if why == string(errUnexpected) {

@@ -17,8 +17,8 @@ import (
 type query struct {
 	file string
 	ask  func(*pdclient.Client, context.Context) (proto.Message, error)
-	// returns holds a value of the response's type. A test uses this field to check that allowedFields covers the
-	// response.
+	// The field "returns" tells a test the type of the response. Some fields of that type could hold users' data. The
+	// test checks that each of them has a redaction rule in allowedFields.
 	returns proto.Message
 }
 
@@ -50,7 +50,8 @@ type result struct {
 	err      error
 }
 
-// askDriver runs all queries at once, so that a cluster without a leader costs one timeout.
+// askDriver sends all of the report's queries to the placement driver concurrently. If the drivers have no leader,
+// the report thus waits for one timeout in total, instead of one for each query.
 func (c *collector) askDriver(ctx context.Context, endpoints []string) []result {
 	results := make([]result, len(queries))
 	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
@@ -79,8 +80,8 @@ func (c *collector) findDriver(ctx context.Context, endpoints []string) (*pdclie
 	return pdclient.Find(ctx, endpoints, pdclient.Options{Cluster: ident.ClusterID(c.clusterID), Credentials: c.creds, User: login.User, Secret: login.Secret})
 }
 
-// saveState writes the placement driver's responses to the archive. It must run after the cluster's processes have
-// been found, because the filter hides any address that does not belong to a known process.
+// saveState writes the placement driver's responses to the report's archive. To protect users' data, the report hides
+// any text that it does not recognize. So call findProcesses first, which makes the cluster's addresses known.
 func (c *collector) saveState(results []result, summary *Summary) {
 	for i, r := range results {
 		file := queries[i].file

@@ -17,13 +17,13 @@ const (
 	// maxProfileBytes bounds a profile after decompression.
 	maxProfileBytes = 32 << 20
 	maxProcesses    = 1000
-	// parallelProcesses is how many processes are read concurrently. It equals the number of diagnostic pages that a
-	// relaying router fetches at once.
+	// parallelProcesses limits how many processes are asked for their diagnostics at once. The requests may go
+	// through a router, and a router has the same limit for forwarding them.
 	parallelProcesses = 8
 	// profileSlack is the extra time that a process gets to deliver a CPU profile, on top of the profile's duration.
 	profileSlack = 2 * time.Second
-	// maxRelays is how many routers are asked to fetch the diagnostics of a process on behalf of miructl. The second
-	// router helps if the first router cannot reach the process.
+	// miructl can fetch a process's diagnostics through a router, which then acts as a relay. maxRelays is the most
+	// routers to try for one process. It is above 1 because one router may be unable to reach the process.
 	maxRelays = 2
 	// maxRelayCandidates bounds how many of the cluster's routers are asked whether they can fetch the diagnostics of
 	// other processes.
@@ -31,12 +31,13 @@ const (
 	maxOperations      = 1000
 )
 
-// Config says how to reach the cluster. Only the fields MetricsAddrs, TLS, Login and CPUProfile may be zero.
+// Config holds the options for collecting a diagnostic report. The fields MetricsAddrs, TLS, Login and CPUProfile are
+// optional. All other fields are required.
 type Config struct {
 	// Endpoints are routers or placement drivers.
 	Endpoints []string
-	// MetricsAddrs are the metrics addresses of further processes to read, in case the cluster cannot list those
-	// processes.
+	// MetricsAddrs names extra daemons to collect diagnostics from, by their metrics addresses. It helps when the
+	// cluster is unable to list its daemons.
 	MetricsAddrs []string
 	TLS          tlsconfig.Files
 	Login        access.Credentials

@@ -1,10 +1,11 @@
-// Package report writes the archive of miructl cluster report.
+// Package report writes the diagnostic archive of `miructl cluster report`.
 //
-// The archive is meant for strangers, so it must hold no secret, key or value. Everything that a server sends is
-// therefore parsed, and only what is on a list of allowed things is written. What a later change adds is hidden
-// until it is listed. Logs, hot keys, clients, users and command lines are never requested.
+// The archive is meant to be shared with outsiders, so it must hold no secret, key or value. Everything that a server
+// sends is therefore parsed, and filtered through allowlists. Text that a later release adds stays hidden until it is
+// added to those lists. Logs, hot keys, clients, users and command lines are never requested.
 //
-// The cluster may be broken, so no failure to collect something ends the report. It becomes a line of the summary.
+// The cluster may be broken, so the report continues if an item cannot be collected. The summary lists each such
+// failure.
 //
 //	to change                                    edit
 //	the steps; the limits                        report.go; config.go

@@ -24,7 +24,7 @@ const (
 	roleUnknown = "process"
 )
 
-// defaultMetricsPorts maps the default main port of each daemon to that daemon's default metrics port.
+// defaultMetricsPorts is used to guess a daemon's metrics port from its gRPC port. It covers only the default ports.
 var defaultMetricsPorts = map[string]string{"7400": "7403", "7510": "7513", "7520": "7523", "7530": "7533", "7610": "7611"}
 
 // process is a daemon whose diagnostics go into the report. One of its two addresses may be unknown.
@@ -39,9 +39,10 @@ var unsafeInFileName = regexp.MustCompile(`[^\w.]+`)
 
 func (p process) directory() string { return unsafeInFileName.ReplaceAllString(p.name(), "-") }
 
-// metricsPort returns the address at which to reach the process's metrics port, or "". A process reports its
-// listening address, whose host may be a wildcard or a loopback address. Such a host would lead to miructl's own
-// machine, so the host of the process's main address is used instead.
+// metricsPort returns the host:port from which miructl can fetch the process's metrics, or "" if that is unknown.
+//
+// A metrics address such as 0.0.0.0:7403 or 127.0.0.1:7403 would lead miructl to its own machine. So such a host is
+// replaced with the host in p.addr. If the metrics address is missing, the default port on that host is assumed.
 func (p process) metricsPort() string {
 	host, port, err := net.SplitHostPort(p.addr)
 	if err != nil {
@@ -94,8 +95,9 @@ func (c *collector) discoverAt(ctx context.Context, addr string) (*pdpb.Discover
 	return pdpb.NewDiscoveryClient(conn).Discover(ctx, &pdpb.DiscoverRequest{})
 }
 
-// findProcesses completes the fields processes and relays, using the placement driver's responses and the endpoints
-// that have answered.
+// findProcesses finds the daemons to collect diagnostics from, and adds them to c.processes. It also fills c.relays
+// with routers that can forward requests to those daemons. Its inputs are the placement driver's responses and the
+// list of endpoints that have answered.
 func (c *collector) findProcesses(ctx context.Context, answered []string, state []result, summary *Summary) {
 	listed := false
 	for _, r := range state {
@@ -132,8 +134,9 @@ func (c *collector) findProcesses(ctx context.Context, answered []string, state 
 	}
 }
 
-// findRelays looks for routers that can fetch the diagnostics of other processes. It tries the user's endpoints
-// first, because miructl may be connected through a tunnel, and unable to reach the routers' own addresses.
+// findRelays looks for relays, which are routers that fetch the diagnostics of other processes for miructl. It first
+// tries the user's endpoints, because only they may be reachable through a tunnel. If none of them works, it tries
+// the cluster's other routers.
 func (c *collector) findRelays(ctx context.Context, endpoints []string) {
 	c.tryRelays(ctx, endpoints)
 	if len(c.relays) > 0 {
@@ -148,8 +151,10 @@ func (c *collector) findRelays(ctx context.Context, endpoints []string) {
 	c.tryRelays(ctx, routers)
 }
 
-// tryRelays connects to routers, and adds the first routers that accept the user's login to c.relays. The stores that
-// the routers know are added to the processes to read.
+// tryRelays looks for relays among the given routers. A relay fetches the diagnostics of other processes for miructl.
+//
+// Each router is tested by asking it for its list of stores, with the user's login. Up to maxRelays routers that
+// answer are added to c.relays. The listed stores are added to c.processes.
 func (c *collector) tryRelays(ctx context.Context, addrs []string) {
 	type candidate struct {
 		conn   *grpc.ClientConn
@@ -158,7 +163,8 @@ func (c *collector) tryRelays(ctx context.Context, addrs []string) {
 	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
 	defer cancel()
 	candidates, errs := askEach(addrs, func(addr string) (candidate, error) {
-		// A router of another cluster must not get the credentials.
+		// Check the router's cluster ID before logging in, so that the user's credentials never go to another
+		// cluster.
 		if resp, err := c.discoverAt(ctx, addr); err != nil || resp.Cluster != c.clusterID {
 			return candidate{}, cmp.Or[error](err, errOtherCluster)
 		}
@@ -196,8 +202,8 @@ func (c *collector) addListed(drivers []string, routers []*pdpb.RouterReport) {
 	}
 }
 
-// addLostRouters adds the routers that health issues name as missing. The cluster no longer lists them, but they
-// may still run.
+// addLostRouters adds to c.processes each router that is reported as lost in a health issue. The cluster no longer
+// lists such a router, but the router may still be running.
 func (c *collector) addLostRouters(issues []*pdpb.Finding) {
 	for _, issue := range issues {
 		if issue.Kind == pdpb.FindingRouterLost && plainAddress.MatchString(issue.Router) {
@@ -206,8 +212,8 @@ func (c *collector) addLostRouters(issues []*pdpb.Finding) {
 	}
 }
 
-// addStore adds a store to the processes to read. If several stores have had the same address, it keeps the store
-// with the highest ID, because only the newest store can be running there.
+// addStore adds a store to the processes from which diagnostics are collected. If several stores have had the same
+// address, it keeps the one with the highest ID, because only the newest store can be running there.
 func (c *collector) addStore(id uint64, addr, metricsAddr string) {
 	if id > c.storeAt[addr] {
 		c.storeAt[addr] = id
@@ -216,8 +222,9 @@ func (c *collector) addStore(id uint64, addr, metricsAddr string) {
 	}
 }
 
-// addNeighbours guesses further processes. If a machine has a daemon on its default port, it assumes that the machine
-// also runs a router and a store, as `cluster init` sets it up.
+// addNeighbours guesses the addresses of more processes when the cluster cannot list them. If a known daemon uses its
+// default port, its machine is assumed to run a router and a store on their default ports too. That is the layout
+// that `cluster init` creates.
 func (c *collector) addNeighbours() {
 	for _, p := range c.processes {
 		if host, port, _ := net.SplitHostPort(p.addr); defaultMetricsPorts[port] != "" {
@@ -227,7 +234,7 @@ func (c *collector) addNeighbours() {
 	}
 }
 
-// add adds a process to the processes to read, unless that process is already listed.
+// add adds p to the processes from which diagnostics are collected, unless p is already listed.
 func (c *collector) add(p process) {
 	known := slices.ContainsFunc(c.processes, func(other process) bool {
 		if p.addr == "" {

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/proto/diagpb"
 )
 
-// collector holds the state of one call of Write. The fields processes and relays are complete before the processes
-// are read in parallel.
+// collector gathers the contents of one diagnostic report. The fields "processes" and "relays" need no lock, because
+// they are complete before diagnostics are fetched in parallel.
 type collector struct {
 	config  Config
 	creds   credentials.TransportCredentials
@@ -39,8 +39,8 @@ func Write(ctx context.Context, out io.Writer, config Config) (Summary, error) {
 	if err != nil {
 		return Summary{}, err
 	}
-	// Cancel with a timer instead of a deadline, because an exceeded deadline would be reported as the timeout of a
-	// process.
+	// Enforce maxDuration by cancelling ctx, not with a deadline. With a deadline, the requests in flight would fail
+	// as timeouts, and the report would wrongly blame the processes for not answering.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(maxDuration, cancel).Stop()
@@ -67,7 +67,7 @@ func Write(ctx context.Context, out io.Writer, config Config) (Summary, error) {
 			return nil
 		})
 	}
-	_ = group.Wait() // failures are in the summary
+	_ = group.Wait() // The goroutines never return an error, because they record their failures in the summary.
 	return summary, c.archive.finish(summary)
 }
 
@@ -79,9 +79,9 @@ type page struct {
 	clean func([]byte) ([]byte, error)
 }
 
-// pages lists the diagnostic outputs to read from each process. The version comes first, and also serves to test the
-// connection. The goroutine profile precedes the outputs that need locks, because a stuck process may never release a
-// lock.
+// pages returns the diagnostic pages to fetch from each process, in order. The version comes first, as a test of the
+// connection. The goroutine profile comes early, because it is needed to diagnose a deadlock. Some later pages take
+// locks, and would hang in a deadlocked process.
 func (c *collector) pages() []page {
 	all := []page{
 		{diagpb.Page_PAGE_VERSION, "version.txt", cleanVersion},

@@ -15,23 +15,23 @@ import (
 	"github.com/miruvor/miruvor/proto/diagpb"
 )
 
-// source is one way to fetch the diagnostics of a process: through a router, from the main port, or from the metrics
-// port.
+// source is one way to fetch the diagnostics of a process. The request goes through a router, or directly to the
+// process's gRPC port or metrics port.
 type source struct {
 	name string
 	get  func(context.Context, *diagpb.GetPageRequest) ([]byte, error)
 
 	contacted bool
-	// failure says why the first request through this source has failed, or is empty. A failed source is not used
-	// again, so an unresponsive process costs only one short wait.
+	// failure says why the first request to this source of diagnostics failed, or is "". A source that has failed is
+	// not tried again, so an unresponsive process costs only one short wait.
 	failure string
 }
 
-// sourcesOf returns the paths to a process in the order in which they are tried:
+// sourcesOf returns the ways to fetch a process's diagnostics, in the order in which they are tried:
 //
-//  1. A router, which needs only an administrator's login, and works through a tunnel.
-//  2. The main port, which needs a node certificate if there is TLS, and works without routers.
-//  3. The metrics port, which works with expired certificates, older releases and processes that are still starting.
+//  1. Through a router. This needs only an administrator's login, and works through a tunnel.
+//  2. From the main port. This works without routers, but needs a node certificate if there is TLS.
+//  3. From the metrics port. This works with expired certificates, older releases and processes that are starting.
 func (c *collector) sourcesOf(p process) (all []*source) {
 	call := func(ctx context.Context, conn *grpc.ClientConn, req *diagpb.GetPageRequest) ([]byte, error) {
 		resp, err := diagpb.NewDiagnosticsClient(conn).GetPage(ctx, req)
@@ -68,8 +68,9 @@ func (c *collector) sourcesOf(p process) (all []*source) {
 	return all
 }
 
-// readPage fetches one diagnostic output from the first source that delivers it, and returns the filtered content. If
-// all sources fail, the second result gives the reason for each source.
+// readPage fetches one diagnostic output of a process, such as its metrics, and returns it with users' data removed.
+// Each source is a way to reach the process, and the sources are tried in order. If all fail, the second result lists
+// the reasons.
 func (c *collector) readPage(ctx context.Context, sources []*source, p page) (content []byte, why string) {
 	var causes []string
 	for _, s := range sources {
@@ -91,9 +92,9 @@ func (c *collector) readPage(ctx context.Context, sources []*source, p page) (co
 	return nil, strings.Join(causes, "\n")
 }
 
-// readInTurn reads one diagnostic output. If the process is already taking a CPU profile, readInTurn waits for that
-// profile to end and tries again. That case arises when a store and a router share a process, because the report asks
-// both at once.
+// readInTurn reads one diagnostic output. If the process is busy with another CPU profile, readInTurn waits for that
+// profile to end and tries again. Two profiles collide when a store and a router share a process, because the report
+// asks both at the same time.
 func (c *collector) readInTurn(ctx context.Context, s *source, p page) (content []byte, why string) {
 	if content, why = c.readFrom(ctx, s, p, c.config.Timeout); why != string(errProfiling) {
 		return content, why
@@ -132,7 +133,7 @@ func getOverHTTP(ctx context.Context, addr string, req *diagpb.GetPageRequest) (
 		return nil, err
 	}
 	transport := &http.Transport{DialContext: dialMetricsPort, DisableKeepAlives: true}
-	defer transport.CloseIdleConnections() // also ends an attempt to connect
+	defer transport.CloseIdleConnections() // this also cancels a dial that is still in progress
 	resp, err := transport.RoundTrip(get)
 	if err != nil {
 		return nil, err

@@ -11,14 +11,16 @@ import (
 	"github.com/miruvor/miruvor/internal/adminview"
 )
 
-// Summary says what an archive holds, and what it lacks.
+// Summary lists what a diagnostic report contains, and what could not be collected.
 type Summary struct {
 	Time    time.Time `json:"time"`
 	Miructl string    `json:"miructl"`
-	// Health is nil if no placement driver has answered.
+	// Health is the cluster's health according to the placement driver. It is nil if no placement driver has
+	// answered.
 	Health    *adminview.Health `json:"health,omitempty"`
 	Processes []ProcessSummary  `json:"processes"`
-	// Missing lists the missing items that concern the whole cluster rather than one process.
+	// Missing lists the cluster-wide information that could not be collected. Failures that concern a single process
+	// are listed under Processes.
 	Missing Gaps `json:"missing,omitempty"`
 }
 
@@ -35,7 +37,7 @@ type ProcessSummary struct {
 // Gaps lists the items that could not be collected, grouped by cause.
 type Gaps []Gap
 
-// Gap lists the items that could not be collected for the same cause.
+// Gap is a group of items that are missing from the report, all for the same reason.
 type Gap struct {
 	What []string `json:"what"`
 	Why  string   `json:"why"`
@@ -49,7 +51,7 @@ func (g *Gaps) add(what, why string) {
 	*g = append(*g, Gap{[]string{what}, why})
 }
 
-// Complete reports whether nothing is missing.
+// Complete reports whether all diagnostics were collected, for the cluster and for each process.
 func (s Summary) Complete() bool {
 	return len(s.Missing) == 0 && !slices.ContainsFunc(s.Processes, func(p ProcessSummary) bool { return len(p.Missing) > 0 })
 }

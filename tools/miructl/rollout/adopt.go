@@ -15,21 +15,25 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// Adoption holds the options of Adopt, which rebuilds the plan of a running cluster from its machines.
+// Adoption holds the options of Adopt, which rebuilds the plan (the list of machines and their roles) by inspecting a
+// running cluster.
 type Adoption struct {
-	// Host is any machine of the cluster. An empty Host means the local machine.
+	// Host is the machine that Adopt asks first, to learn the cluster's endpoints and credentials. Any machine of the
+	// cluster will do. An empty Host means the local machine.
 	Host string
-	// Files are the paths of files with the output of `cluster describe-machine`. They are used if Rollout.Machines
-	// is nil, which means that the machines cannot be asked directly.
+	// Files is for the case that miructl cannot run commands on the machines, so Rollout.Machines is nil. The
+	// administrator then runs `cluster describe-machine` by hand, and saves the output in these files.
 	Files []string
 	// Password, if set, is used for the user admin instead of the password that is stored on the machines.
 	Password string
-	// From is the directory of the new CA. If this field is empty, a CA is created.
+	// From is an optional directory with a CA. Adopt cannot recover the private key of the cluster's CA, so it
+	// switches the cluster to this CA. If From is empty, Adopt creates a new CA instead.
 	From authority.Dir
 }
 
-// Adopt rebuilds the administrator's directory from a running cluster, and begins a rotation to a new CA. If the
-// directory already has a plan, Adopt only continues the rotation.
+// Adopt rebuilds the administrator's configuration directory (r.Dir) by inspecting a running cluster. That directory
+// holds the list of machines, the CA and the secrets. The inspection yields no private keys, so Adopt then begins a
+// rotation to a new CA. If the directory has already been rebuilt, Adopt only continues an unfinished rotation.
 func (r *Rollout) Adopt(ctx context.Context, a Adoption) (o Outcome, err error) {
 	if !r.Dir.HasPlan() {
 		found, password, err := r.discover(ctx, a)

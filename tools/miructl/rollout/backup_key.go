@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// RotateBackupKey generates a new key for the backup's encryption, and puts it into the machines' bundles.
+// RotateBackupKey generates a new encryption key for backups, and puts it into each machine's bundle (its file of
+// settings and secrets).
 func (r *Rollout) RotateBackupKey(ctx context.Context) (Outcome, error) {
 	return r.Change(ctx, func() (bundle.Result, error) {
 		_, missing := os.Stat(r.Dir.BackupKey())
@@ -19,8 +20,9 @@ func (r *Rollout) RotateBackupKey(ctx context.Context) (Outcome, error) {
 	})
 }
 
-// announceBackupKey tells the administrator to copy the new key to a safe place. It runs before the bundles are
-// installed, because the backup may already use the new key when an installation fails and ends the command.
+// announceBackupKey tells the administrator to copy the new encryption key to a safe place. Call it before the key is
+// installed on the machines. Otherwise, if the installation failed halfway, backups could be encrypted with a key
+// that the administrator was never told to save.
 func (r *Rollout) announceBackupKey(hasFormerKeys bool) {
 	r.sayf("%s has a new key. Copy it to a safe place now, and to each standby cluster.", r.Dir.BackupKey())
 	if !hasFormerKeys {

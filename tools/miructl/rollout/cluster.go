@@ -15,29 +15,31 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// silentAfterMs is how long a draining store may go without a report before the store counts as down. The value
-// covers several report intervals. This limit is needed because the state "draining" does not say whether the store
-// runs.
+// A draining store keeps the state "draining" even when it is down. So miructl checks when the store last reported to
+// the placement driver. After silentAfterMs without a report, the store counts as down. The value covers several
+// report intervals.
 const silentAfterMs = 5000
 
-// errLogin marks a failed login. It ends a retry loop, because retrying would not help.
+// errLogin marks a failed login, and its text tells the user what to do. This error is never retried.
 var errLogin = errors.New("if the password of the user admin has changed, give it with --password-file, or update admin-password in the directory")
 
-// Cluster holds the calls that a Rollout makes to the placement drivers.
+// Cluster is the interface through which a Rollout calls the placement drivers.
 type Cluster interface {
-	// Look returns the cluster's current state. It fails while the placement drivers have an incomplete view.
+	// Look returns the cluster's current state. It fails while the cluster is still being created, or while a new
+	// leader of the placement drivers is waiting for the stores to report.
 	Look(ctx context.Context) (View, error)
 	SteerStore(ctx context.Context, request *pdpb.SteerStoreRequest) error
 	// GrantStop asks for the permission to stop a store. It fails unless every shard stays available without the
 	// store.
 	GrantStop(ctx context.Context, store uint64) error
-	// ForgetRouter tells the cluster to stop reporting a router as missing. It also succeeds if no router is missing
-	// at that address.
+	// ForgetRouter tells the cluster to stop reporting the router at addr as missing. It does nothing if that router
+	// is not reported as missing.
 	ForgetRouter(ctx context.Context, addr string) error
 }
 
-// Drivers implements Cluster. The function must run each call with a new client, because a rollout can change the set
-// of placement drivers.
+// Drivers is a function type that implements Cluster. The function connects to the placement drivers, and runs the
+// callback with the client. It must create a new client each time, because reconfiguring the machines can change the
+// set of placement drivers.
 type Drivers func(ctx context.Context, call func(context.Context, *pdclient.Client) error) error
 
 // Look implements Cluster.
@@ -95,7 +97,7 @@ func (d Drivers) ForgetRouter(ctx context.Context, addr string) error {
 	})
 }
 
-// View is the cluster at one moment.
+// View is the state of the cluster at one moment, as the placement driver reports it.
 type View struct {
 	Status *pdpb.ClusterStatusResponse
 	// Stores lists all stores except the removed ones.
@@ -103,8 +105,8 @@ type View struct {
 	Shards []*pdpb.ShardStatus
 }
 
-// storesOf returns the stores that are registered at a machine's address, divided into stores that run and stores
-// that do not.
+// storesOf returns the stores that are registered at a machine's address. Those that are not running are returned as
+// "silent".
 func (v View) storesOf(m bundle.Machine) (running, silent []*pdpb.StoreStatus) {
 	for _, s := range v.Stores {
 		switch state := s.Store.State; {
@@ -125,7 +127,7 @@ func (v View) hasStore(m bundle.Machine) bool {
 
 func (v View) hasDriver(m bundle.Machine) bool { return slices.Contains(v.Status.Pds, m.DriverAddr()) }
 
-// checkDrivers fails if a placement driver of the plan does not run.
+// checkDrivers fails if a machine in p should run a placement driver, but that driver is not running.
 func (v View) checkDrivers(p bundle.Plan) error {
 	for _, m := range p.Machines {
 		if m.Driver != "" && !v.hasDriver(m) {
@@ -146,7 +148,9 @@ func (v View) checkStopped(m bundle.Machine) error {
 	return nil
 }
 
-// checkRebuilt fails if any shard has too few voters on existing stores. The error has the number of such shards.
+// checkRebuilt returns nil once the replicas of removed stores have been rebuilt elsewhere. Every shard must have the
+// configured number of voters, not counting voters on removed stores. Otherwise the error says how many shards still
+// lack a voter.
 func (v View) checkRebuilt() error {
 	exists := map[uint64]bool{}
 	for _, s := range v.Stores {
@@ -170,8 +174,8 @@ func (v View) checkRebuilt() error {
 	return nil
 }
 
-// looking returns a step for Rollout.await or Rollout.retry. The step fetches the cluster's current state, and passes
-// that state to the callback.
+// looking returns a function that fetches the cluster's current state and passes it to the given check. Use it with
+// Rollout.await or Rollout.retry to wait until the check succeeds.
 func looking(ctx context.Context, c Cluster, judge func(View) error) func() error {
 	return func() error {
 		v, err := c.Look(ctx)
@@ -182,8 +186,8 @@ func looking(ctx context.Context, c Cluster, judge func(View) error) func() erro
 	}
 }
 
-// grantStop gets the placement driver's permission to stop the machine's store, if that store runs. It fails if a
-// shard needs the store.
+// grantStop gets the placement driver's permission to stop the machine's store, if that store is running. It fails if
+// a shard would be unavailable without the store.
 func grantStop(ctx context.Context, c Cluster, v View, m bundle.Machine) error {
 	running, _ := v.storesOf(m)
 	if len(running) == 0 {

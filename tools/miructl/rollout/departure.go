@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// Depart moves, replaces or removes a machine. It also finishes any earlier such change that is still unfinished.
+// Depart moves a machine to a new address, replaces it, or removes it from the cluster. It also completes any move,
+// replacement or removal that an earlier command has left unfinished.
 func (r *Rollout) Depart(ctx context.Context, d bundle.Departure) (o Outcome, err error) {
 	before, err := r.Dir.State()
 	if err != nil {
@@ -39,8 +40,10 @@ func (r *Rollout) Depart(ctx context.Context, d bundle.Departure) (o Outcome, er
 	return o, cmp.Or(err, r.missed(o.State))
 }
 
-// checkSuccessors fails if a machine that must take over a role from the departing machine cannot be given its
-// bundle.
+// When a machine is moved, replaced or removed, other machines take over its work. checkSuccessors fails if one of
+// these successors is unreachable or broken. The successors are:
+//   - the machine at the new address, d.To
+//   - any machine that takes over the placement driver or the backup process
 func (r *Rollout) checkSuccessors(before, after bundle.State, d bundle.Departure) error {
 	if err := r.skipped[d.To]; err != nil {
 		return fmt.Errorf("%w\nGive the machine that address first. If ssh knows the key of a former machine there, run ssh-keygen -R %s", err, d.To)
@@ -54,7 +57,7 @@ func (r *Rollout) checkSuccessors(before, after bundle.State, d bundle.Departure
 	return nil
 }
 
-// prepare waits until the cluster no longer needs the departing machine at its old address.
+// prepare waits until it is safe to move, replace or remove a machine. For a removal, it drains the machine's store.
 func (r *Rollout) prepare(ctx context.Context, s bundle.State, d bundle.Departure) error {
 	c, err := r.cluster(s)
 	if err != nil {
@@ -80,8 +83,8 @@ func (r *Rollout) prepare(ctx context.Context, s bundle.State, d bundle.Departur
 	return r.checkSpare(ctx, s, d.To, false)
 }
 
-// checkSpareDriver fails if the machine's placement driver runs, and the other running drivers would be no majority
-// without that driver.
+// checkSpareDriver fails if stopping the machine's placement driver would leave the drivers without a quorum. It
+// succeeds if the machine runs no driver.
 func checkSpareDriver(v View, p bundle.Plan, m bundle.Machine) error {
 	seats := len(slices.DeleteFunc(slices.Clone(p.Machines), func(m bundle.Machine) bool { return m.Driver == "" }))
 	if running := len(v.Status.Pds); v.hasDriver(m) && 2*(running-1) <= seats {
@@ -90,9 +93,9 @@ func checkSpareDriver(v View, p bundle.Plan, m bundle.Machine) error {
 	return nil
 }
 
-// drain moves all replicas off the machine's store. It runs before the plan changes, so that `store undrain` can
-// still cancel the machine's removal. If the store is down, drain does not wait, and the replicas are rebuilt after
-// the store is removed.
+// drain moves all replicas off the store of a machine that is to be removed. It runs before the removal is saved in
+// the configuration, so the administrator can still back out with `store undrain`. If the store is down, drain does
+// not wait, and the replicas are rebuilt after the store is removed.
 func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.Machine) error {
 	err := r.retry(ctx, checkTimeout, looking(ctx, c, func(v View) error {
 		if err := v.checkStopped(m); err != nil && r.skipped[m.Host] != nil {
@@ -113,9 +116,9 @@ func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.
 				return remaining{int(s.Replicas), fmt.Sprintf("replicas to move off store %d", s.Store.Id)}
 			}
 		}
-		// Do a dry run of the removal while the store still runs. A store may have set aside a copy of a replica's
-		// data, with writes that the cluster has lost. The placement driver can rule that out only while the store
-		// runs.
+		// Try the store's removal as a dry run, before the store is stopped. Even a drained store may have old
+		// replica data with writes that the other stores have lost. The dry run makes the placement driver look for
+		// such data, which is possible only on a running store.
 		err := steer(ctx, c, slices.Concat(running, silent), pdpb.StoreAction_STORE_ACTION_REMOVE, true)
 		return cmp.Or(err, checkSpareDriver(v, p, m))
 	}))

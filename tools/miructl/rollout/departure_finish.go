@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// finishDepartures completes the moves, replacements and removals of machines. Once the daemons run at their new
-// addresses, it removes the old stores and routers from the cluster. It then waits until the shards have all replicas
-// again.
+// finishDepartures cleans up after machines were moved to new addresses, replaced or removed. Once the daemons run at
+// their new addresses, it removes the old stores and routers from the cluster. It then waits until every shard has
+// all its replicas again.
 func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
 	c, err := r.cluster(o.State)
 	unfinished := slices.DeleteFunc(slices.Clone(o.Unfinished), func(d bundle.Departure) bool {
@@ -41,11 +41,15 @@ func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
 	return nil
 }
 
-// checkFollowed fails until the daemons of a moved, replaced or removed machine have stopped at the former host, and
-// run at the new host if there is one.
+// checkFollowed returns nil once a machine's move, replacement or removal has taken effect. It checks that the
+// daemons run on the new host, if there is one. It also checks that no daemon runs on the old host, unless the
+// cluster has reused that address.
 func checkFollowed(v View, p bundle.Plan, d bundle.Departure) error {
 	switch m, planned := p.Machine(d.To); {
-	case !planned: // the machine was removed, or has since left the new host too
+	// d.To is the address of the machine that takes over from the old one. If the cluster has no such machine, skip
+	// the checks of its daemons. Either there never was a replacement, or a later command has removed the replacement
+	// too.
+	case !planned:
 	case !v.hasStore(m):
 		return fmt.Errorf("the store of %s has not joined", m.Host)
 	case m.Driver != "" && !v.hasDriver(m):
@@ -60,13 +64,14 @@ func checkFollowed(v View, p bundle.Plan, d bundle.Departure) error {
 	return v.checkDrivers(p)
 }
 
-// removeFormer removes the stopped stores and the router of the former host from the cluster. The placement driver
-// refuses to remove a store that a shard may need.
+// removeFormer is the cleanup after a machine was moved, replaced or removed. It makes the cluster forget the router
+// and the stopped stores at the old address, d.Host. No data is at risk: the placement driver refuses to remove a
+// store that a shard may still need.
 func (r *Rollout) removeFormer(ctx context.Context, c Cluster, v View, p bundle.Plan, d bundle.Departure) error {
 	old := bundle.Machine{Host: d.Host}
 	_, inUse := p.Machine(d.Host)
-	// Check again that the new store runs. A new store that has the former address and has stopped meanwhile would be
-	// removed together with the old stores.
+	// The code below removes every stopped store at the old machine's address. But a new machine may have taken over
+	// that address. So first make sure that the new store is running, or it would be removed too.
 	if err := checkFollowed(v, p, d); err != nil || inUse && d.Kind == bundle.Move {
 		return err
 	}

@@ -1,9 +1,11 @@
-// Package rollout carries a change of the plan to the machines and to the running cluster.
+// Package rollout applies a configuration change to the machines of a running cluster.
 //
-// A change has four steps: check that it is safe, write it to the directory, install the bundles,
-// and wait until the cluster shows it. The package has no state of its own. The directory says what is
-// unfinished and the cluster says how far it has come, so a repeated command continues.
-// The plan, the bundles and their installation on one machine are in package bundle, which defines these terms.
+// The administrator keeps a directory with the plan, which lists the machines and their roles. From the plan, package
+// bundle makes a bundle for each machine: one file with its settings and secrets.
+//
+// A change has four steps: check that it is safe, write it to the directory, install the bundles, and wait until it
+// takes effect in the cluster. This package has no state of its own. The directory records which changes are
+// unfinished, and the cluster shows their progress, so an interrupted command continues when it is run again.
 //
 //	to change                                  edit
 //	the order of installations; waiting        install.go; rollout.go

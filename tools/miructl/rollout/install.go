@@ -10,8 +10,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// inspect asks each machine of a plan to describe itself, including which revisions of the plan it has installed. A
-// machine that is down or broken is skipped, so that it cannot prevent the repair of another machine.
+// inspect asks each machine which version of the cluster's configuration it has installed, and saves the answers in
+// r.described. It fails if a machine has a version that the administrator's directory lacks. That directory is then
+// an outdated copy.
+//
+// A machine that is down or broken is skipped, so that it cannot block the repair of another machine.
 func (r *Rollout) inspect(ctx context.Context, s bundle.State) error {
 	if r.Machines == nil {
 		return nil
@@ -41,8 +44,8 @@ func (r *Rollout) inspect(ctx context.Context, s bundle.State) error {
 	return nil
 }
 
-// install installs the bundles one by one. It stops at the first failure, so that a bad change harms at most one
-// machine.
+// install installs each machine's bundle (its file of settings and secrets), one machine at a time. It stops at the
+// first failure, so that a bad change harms at most one machine.
 func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 	if err := r.inspect(ctx, result.State); err != nil || r.Machines == nil {
 		return err
@@ -66,8 +69,11 @@ func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 	return nil
 }
 
-// deliver installs one bundle. It records the machine's new bundle.Mode, so that a later bundle of this run does not
-// seem to change the mode again.
+// deliver installs a bundle (a file with settings and secrets) on its machine.
+//
+// The bundle may move the router into or out of the store's process. deliver marks that move as finished in
+// r.described, the cached state of the machines. A later step of the same command would otherwise think that the move
+// is still pending.
 func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) error {
 	r.sayf("installing %s", b.File)
 	if err := r.Machines.Install(ctx, b); err != nil {
@@ -80,12 +86,12 @@ func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) 
 	return nil
 }
 
-// turnOf returns the rank of a bundle in the order of installation.
-//
-// A machine that is being removed comes first. The machines that get a new address or take over a placement driver
-// follow directly, so that a driver is missing only briefly. The machines that run the backup come last, for two
-// reasons: the backup needs the other machines, and a failure of the backup's location must not hold up the other
-// installations.
+// turnOf decides the order in which the machines get their new configuration. A lower result means an earlier turn.
+//   - A machine that is being removed comes first. Its placement driver stops, if it has one.
+//   - Next come machines that take over a placement driver or get a new address. The cluster thus soon has all its
+//     drivers again.
+//   - Machines that run the backup come last. The backup needs the other machines, and a problem with its storage
+//     must not delay them.
 func (r *Rollout) turnOf(s bundle.State, b bundle.Written) int {
 	m, _ := s.Plan.Machine(b.Host)
 	switch d := r.described[b.Host]; {
@@ -101,15 +107,20 @@ func (r *Rollout) turnOf(s bundle.State, b bundle.Written) int {
 	return 3
 }
 
-// takesSeat reports whether a machine has yet to start a placement driver that it takes over from a removed machine.
+// When a machine with a placement driver is removed, another of the cluster's machines starts a driver instead.
+// takesSeat reports whether m is such a machine: it should run a driver, but has none yet.
 func (r *Rollout) takesSeat(p bundle.Plan, m bundle.Machine) bool {
 	d := r.described[m.Host]
 	return m.Driver != "" && d.Cluster == p.ID && !d.HasDriver
 }
 
-// checkSpare fails if the bundle of a host would stop a daemon that the cluster needs now. Every command needs this
-// check, because an earlier command may have left a machine's move, removal or change of mode unfinished. The next
-// bundle then carries out that change.
+// checkSpare fails if a machine's new configuration would stop a daemon that the cluster needs right now. Daemons
+// stop in these cases:
+//   - The machine is removed, or changes its address.
+//   - Its router moves into or out of the store's process.
+//
+// Every command that installs a configuration needs this check. The configuration may contain such a change from an
+// earlier, unfinished command.
 func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, retired bool) error {
 	d := r.described[host]
 	movesWhileServing := d.Cluster == s.Plan.ID && d.Host != host && d.HasHost
@@ -134,8 +145,9 @@ func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, r
 	}))
 }
 
-// postpone leaves a machine without its bundle in this run. If that machine is being removed, the machine that would
-// take over its placement driver gets no bundle either.
+// postpone makes the current command skip the machine b.Host, which therefore keeps its old configuration. If that
+// machine was to be removed, it keeps its placement driver for now. So the machine chosen to run the replacement
+// driver is skipped too.
 func (r *Rollout) postpone(p bundle.Plan, b bundle.Written, cause error) {
 	r.skipped[b.Host] = fmt.Errorf("%s: %w", b.Host, cause)
 	for _, m := range p.Machines {
@@ -145,7 +157,8 @@ func (r *Rollout) postpone(p bundle.Plan, b bundle.Written, cause error) {
 	}
 }
 
-// missed returns an error that names the machines of the plan that have not got their bundles, or nil.
+// missed returns an error that names the machines that were skipped, and so did not get the new configuration. It
+// returns nil if there are none.
 func (r *Rollout) missed(s bundle.State) (err error) {
 	for _, m := range s.Plan.Machines {
 		err = errors.Join(err, r.skipped[m.Host])

@@ -7,10 +7,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// Switch combines or separates the router and the store on the named machines, or on all machines if none is named.
+// Switch changes whether a machine's router runs inside the store's process or as a separate process. It applies to
+// the machines named in "args", or to all machines if none is named.
 //
-// The plan changes for one machine at a time, just before that machine's restart. After an interruption, at most one
-// restart is therefore pending. The next command that delivers bundles carries out that restart.
+// If miructl can run commands on the machines, Switch handles one machine at a time. It saves that machine's new
+// configuration, and then restarts the machine's daemons. After an interruption, at most one machine therefore still
+// needs its restart. The next command that installs the configuration restarts that machine's daemons.
 func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (Outcome, error) {
 	s, err := r.Dir.State()
 	if err != nil {
@@ -24,8 +26,8 @@ func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (
 		result, err := r.Dir.Switch(mode, hosts...)
 		return Outcome{Result: result}, err
 	}
-	// Refuse if a machine's move, replacement or removal is unfinished. The bundles for such a change must be
-	// installed in a different order than Switch uses.
+	// Refuse if a machine's move, replacement or removal is unfinished. Such a change must reach the machines in a
+	// particular order, which Switch does not follow.
 	if len(s.Unfinished) > 0 {
 		return Outcome{}, fmt.Errorf("an earlier change is not finished: first repeat %v", s.Unfinished[0])
 	}
@@ -44,7 +46,11 @@ func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (
 	})
 }
 
-// checkSwitch fails if a machine cannot get its bundle, or would refuse or ignore the mode.
+// checkSwitch checks that a machine can change to the given mode. The mode says whether the router runs inside the
+// store's process. The check fails in these cases:
+//   - The machine is unreachable, or is not set up for this cluster.
+//   - A manual edit of the machine's configuration would override the change.
+//   - The machine itself reports an obstacle.
 func (r *Rollout) checkSwitch(p bundle.Plan, host string, mode bundle.Mode) error {
 	switch d := r.described[host]; {
 	case r.skipped[host] != nil:
@@ -61,7 +67,8 @@ func (r *Rollout) checkSwitch(p bundle.Plan, host string, mode bundle.Mode) erro
 	return nil
 }
 
-// switchMachine combines or separates the router and the store of one machine, and waits until both serve again.
+// switchMachine moves one machine's router into or out of the store's process, as m.Mode says. It waits until the
+// router and the store serve again.
 func (r *Rollout) switchMachine(ctx context.Context, s bundle.State, m bundle.Machine) error {
 	c, err := r.cluster(s)
 	if err != nil {
@@ -69,8 +76,8 @@ func (r *Rollout) switchMachine(ctx context.Context, s bundle.State, m bundle.Ma
 	}
 	if state := r.described[m.Host].Mode; state.Switches(m.Mode) {
 		err := r.await(ctx, looking(ctx, c, func(v View) error {
-			// Only a switch to the mode Combined needs a running store. A switch to the mode Separate must work while
-			// the store is down, because the embedded router may be the cause of that failure.
+			// If the router is to move into the store's process, wait until the store is running. Do not require that
+			// for moving the router out. The router may be the very reason why the shared process is down.
 			if state.Configured == bundle.Separate && m.Mode == bundle.Combined && !v.hasStore(m) {
 				return fmt.Errorf("the store of %s does not run, so it cannot take over the router", m.Host)
 			}

@@ -13,44 +13,52 @@ import (
 )
 
 const (
-	// stallTimeout is how long a wait may go without progress before it fails. For comparison, a shard of 8 GiB moves
-	// in about two minutes.
+	// stallTimeout is how long a command waits for the cluster without seeing progress. It is long enough to move a
+	// shard of 8 GiB, which takes about two minutes.
 	stallTimeout = 5 * time.Minute
-	// checkTimeout is how long a safety check is retried before the change is refused. It gives the cluster time to
-	// notice a failure, or to elect a leader of the placement drivers. A new leader waits 15 s for a lost store.
+	// Before it changes a machine, miructl checks that the change is safe. It retries a failing check for
+	// checkTimeout, and then refuses the change.
+	//
+	// The time is enough for the cluster to notice a failure, or to elect a leading placement driver. It includes 15
+	// s in which a newly elected driver waits for reports from the stores.
 	checkTimeout = 40 * time.Second
 	// progressInterval is the least time between two progress messages during a wait.
 	progressInterval = 5 * time.Second
 )
 
-// Rollout is one run of a command that changes the plan of a cluster's machines and delivers the new bundles.
+// Rollout is one run of a command that reconfigures a cluster's machines. It updates the plan, which lists the
+// machines and their roles. It then gives each machine a new bundle, a file with that machine's settings and secrets.
 type Rollout struct {
 	Dir bundle.Dir
-	// Machines is nil if the administrator installs the bundles by hand.
+	// Machines runs commands on the cluster's machines, for example to install a new configuration. It is nil if the
+	// administrator installs the configuration by hand.
 	Machines Machines
 	// Connect returns a Cluster that uses the given endpoints and credentials.
 	Connect  func(bundle.Access) Cluster
 	Probe    func(ctx context.Context, addr string) (bundle.Handshake, error)
 	Progress io.Writer
 
-	// described has each host's description of itself. The field skipped has the reason for each host that gets no
-	// bundle in this run.
+	// Both maps are keyed by host. The map "described" says which configuration is installed on each machine. The map
+	// "skipped" says why the current command leaves a machine out, for example because it is unreachable.
 	described map[string]bundle.Description
 	skipped   map[string]error
 }
 
-// Outcome says how far a change has come.
+// Outcome is the result of a command that reconfigures machines. It also says what the change is still waiting for,
+// if anything.
 type Outcome struct {
 	bundle.Result
-	// AwaitsBundles is not empty if the administrator has yet to install the bundles. It describes an effect of the
-	// bundles that the cluster does not show yet.
+	// AwaitsBundles is non-empty if the command cannot finish until the administrator installs the bundles by hand. A
+	// bundle is a machine's configuration file. The text says what is still missing, as in "the store of HOST has not
+	// joined".
 	AwaitsBundles string
 	// AwaitsClients says that a CA rotation is paused until the clients trust the new CA.
 	AwaitsClients bool
 }
 
-// Change runs a callback that changes the plan, and installs the new bundles unless the field Machines is nil. It is
-// for changes that are complete once the bundles are installed.
+// Change applies a simple change to the cluster's machines. First the callback edits the configuration in r.Dir. Then
+// Change installs the result on the machines, provided that miructl can run commands there. It does not suit changes
+// that need further steps after the installation.
 func (r *Rollout) Change(ctx context.Context, change func() (bundle.Result, error)) (Outcome, error) {
 	if r.Dir.HasPlan() {
 		if _, err := r.begin(ctx); err != nil {
@@ -61,8 +69,9 @@ func (r *Rollout) Change(ctx context.Context, change func() (bundle.Result, erro
 	if err != nil || r.Machines == nil {
 		return Outcome{Result: result}, err
 	}
-	// Install bundles on all machines, even on machines that the change does not affect. Each machine thus learns the
-	// plan's new revision, and refuses bundles from a stale copy of the directory.
+	// Install the configuration on all machines, even on unaffected ones, so that each knows the latest revision. An
+	// administrator might later run miructl with an outdated copy of the configuration. Any machine can then
+	// recognize the copy as outdated, and refuse it.
 	if result, err = r.Dir.Bundles(); err != nil {
 		return Outcome{}, err
 	}
@@ -70,8 +79,8 @@ func (r *Rollout) Change(ctx context.Context, change func() (bundle.Result, erro
 	return Outcome{Result: result}, cmp.Or(err, r.missed(result.State))
 }
 
-// Add adds machines, each given as HOST or HOST=ZONE. If the field Machines is set, each host is contacted first, so
-// that a mistyped host does not get into the plan.
+// Add adds machines to the cluster, each given as HOST or HOST=ZONE. If miructl can run commands on the machines, Add
+// first contacts each new host, so that a mistyped name is not saved.
 func (r *Rollout) Add(ctx context.Context, machines []string) (Outcome, error) {
 	return r.Change(ctx, func() (bundle.Result, error) {
 		for _, arg := range machines {
@@ -86,8 +95,8 @@ func (r *Rollout) Add(ctx context.Context, machines []string) (Outcome, error) {
 	})
 }
 
-// begin returns the state from the administrator's directory. It fails if the directory is outdated: a machine has
-// installed a revision of the plan that the directory lacks.
+// begin loads the cluster's configuration from r.Dir, and asks the machines what they have installed. It fails if a
+// machine has a configuration change that r.Dir lacks, which means that the directory is outdated.
 func (r *Rollout) begin(ctx context.Context) (bundle.State, error) {
 	s, err := r.Dir.State()
 	if err != nil {
@@ -96,8 +105,10 @@ func (r *Rollout) begin(ctx context.Context) (bundle.State, error) {
 	return s, r.inspect(ctx, s)
 }
 
-// awaitEffect waits until the callback confirms that the bundles have taken effect. If the administrator installs the
-// bundles by hand, awaitEffect checks only once, and notes in the outcome what is missing.
+// awaitEffect waits for a change to take effect in the cluster, by repeating the callback until it returns nil.
+//
+// If the administrator installs the configuration by hand, the callback runs only once. Its error then means "not
+// yet", and is stored in o.AwaitsBundles instead of being returned. A failed login is still returned as an error.
 func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() error) error {
 	if r.Machines != nil {
 		return r.await(ctx, effect)
@@ -116,15 +127,15 @@ func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() err
 func (r *Rollout) await(ctx context.Context, step func() error) error {
 	err := r.retry(ctx, stallTimeout, step)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, errLogin) {
-		// Include only the error's text. A wrapped refusal would give the exit code that promises that nothing has
-		// changed.
+		// Do not wrap the error with %w. If the cluster has refused this step, wrapping would make miructl exit with
+		// CodeRefused. That code promises that nothing has changed, but earlier steps may have changed the cluster.
 		return fmt.Errorf("no progress for %v: %s\nSee miructl cluster health, and repeat the command to go on", stallTimeout, err.Error())
 	}
 	return err
 }
 
-// remaining is the error of a step that still has work to do. Rollout.await keeps waiting for as long as the field
-// count keeps falling.
+// remaining is an error that says how much work is left, such as the number of replicas still to move. Rollout.await
+// treats a falling number as progress, and keeps waiting.
 type remaining struct {
 	count int
 	what  string

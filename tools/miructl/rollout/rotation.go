@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// BeginRotation makes all machines trust a new CA in addition to the former CAs. If a rotation is already past that
-// stage, BeginRotation finishes the rotation.
+// BeginRotation runs the first stage of a CA rotation: it makes all machines trust a new CA in addition to the old
+// ones. If an earlier command has already advanced the rotation to a later stage, BeginRotation finishes that
+// rotation instead.
 func (r *Rollout) BeginRotation(ctx context.Context, from authority.Dir) (o Outcome, err error) {
 	if _, err := r.begin(ctx); err != nil {
 		return o, err
@@ -28,8 +29,9 @@ func (r *Rollout) BeginRotation(ctx context.Context, from authority.Dir) (o Outc
 	return o, err
 }
 
-// FinishRotation runs the remaining stages of a rotation, once the clients trust the new CA. It never begins a
-// rotation, so repeating the command cannot lock the clients out.
+// FinishRotation runs the remaining stages of a CA rotation. Call it once the clients trust the new CA. It never
+// starts a rotation. Otherwise running the command twice would switch to yet another CA, which the clients do not
+// trust.
 func (r *Rollout) FinishRotation(ctx context.Context) (o Outcome, err error) {
 	if o.State, err = r.begin(ctx); err != nil || o.Rotation.Stage == "" {
 		return o, err
@@ -47,8 +49,8 @@ func (r *Rollout) FinishRotation(ctx context.Context) (o Outcome, err error) {
 	return o, err
 }
 
-// runStage installs the bundles of the current stage of a CA rotation. It then checks which certificate and CAs each
-// machine's router has loaded.
+// runStage carries out the current stage of a CA rotation, by installing that stage's certificates and trusted CAs on
+// all machines. It then checks that each machine's router has loaded them.
 func (r *Rollout) runStage(ctx context.Context, o *Outcome) error {
 	r.sayf("%s", map[bundle.Stage]string{
 		bundle.TrustBoth: "round 1 of 3: the machines trust the new CA too",
@@ -83,8 +85,9 @@ func (r *Rollout) runStage(ctx context.Context, o *Outcome) error {
 	}))
 }
 
-// checkAllPlanned fails if the cluster has a store or placement driver outside the plan. Such a process gets no
-// bundle, and so would lose its connections in a CA rotation. A router outside the plan is treated like a client.
+// checkAllPlanned fails if the cluster has a store or placement driver that is missing from the plan (the list of
+// machines). Such a process would get no new certificate in a CA rotation, and would lose its connections. Routers
+// may be missing from the plan; the administrator must then update them, like clients.
 func checkAllPlanned(v View, p bundle.Plan) error {
 	addrs := slices.Clone(v.Status.Pds)
 	for _, s := range v.Stores {

@@ -18,31 +18,33 @@ import (
 )
 
 const (
-	// commandTimeout bounds a command on a machine. It exceeds the longest installation, in which a store waits for
-	// permission to stop.
+	// commandTimeout bounds a command on a machine. It is this long because an installation may have to wait for
+	// permission to stop the machine's store.
 	commandTimeout = 15 * time.Minute
-	// describeTimeout bounds Shell.Describe. It is long enough for the user to answer a prompt of ssh.
+	// describeTimeout bounds the command that asks a machine what it has installed. It leaves the user time to answer
+	// an ssh prompt.
 	describeTimeout = time.Minute
-	// asRoot is the prefix that runs a shell command as root. sudo must not ask for a password, because standard
-	// input carries a bundle.
+	// asRoot is the prefix that runs a shell command as root. The flag -n keeps sudo from asking for a password. A
+	// password could not be entered, because standard input carries the file that is being installed.
 	asRoot = `$([ "$(id -u)" = 0 ] || echo sudo -n) `
-	// codeUsage is miructl's exit code for a usage error. A miructl of an older release exits with this code if it
-	// lacks the command.
+	// codeUsage is miructl's exit code for a usage error. A machine returns it if its miructl is too old to have the
+	// command `cluster describe-machine`.
 	codeUsage = 2
 )
 
 var errOlderRelease = errors.New("upgrade that machine to the release of this miructl first")
 
-// Machines runs miructl on the machines of a cluster.
+// Machines is an interface for running miructl on the machines of a cluster.
 type Machines interface {
-	// Describe reports what is installed on a host. An empty host means this machine.
+	// Describe reports what is installed on a host. An empty host means the local machine. If "setup" is true, the
+	// result also has the machine's settings, including secrets.
 	Describe(ctx context.Context, host string, setup bool) (bundle.Description, error)
 	Install(ctx context.Context, b bundle.Written) error
 }
 
 // Shell reaches machines with the system's ssh program, so that the user's ssh configuration and ssh agent apply.
 type Shell struct {
-	// Progress gets the output of installations.
+	// Progress receives the output of `miructl cluster install` from each machine.
 	Progress io.Writer
 }
 
@@ -62,7 +64,8 @@ func (s Shell) Describe(ctx context.Context, host string, setup bool) (bundle.De
 
 var descriptionStart = regexp.MustCompile(`(?s)\{\s*"cluster".*`)
 
-// parseDescription parses a machine's description. It skips any text that a login script has printed around the JSON.
+// parseDescription parses the JSON output of `cluster describe-machine`. It skips any text that a login script has
+// printed around the JSON.
 func parseDescription(source string, text []byte) (d bundle.Description, err error) {
 	if json.NewDecoder(bytes.NewReader(descriptionStart.Find(text))).Decode(&d) != nil {
 		return d, fmt.Errorf("%s: expected the output of miructl cluster describe-machine -o json, in UTF-8", source)
@@ -96,7 +99,8 @@ func (Shell) run(ctx context.Context, host, args string, in io.Reader) (out []by
 		cmd = exec.CommandContext(ctx, "sh", "-c", "exec "+asRoot+`"$0" `+args, self)
 	}
 	var complaint strings.Builder
-	// WaitDelay is needed because a shared ssh connection can hold the pipes open after the command has ended.
+	// Set WaitDelay, so that cmd.Output does not hang after the command has ended. A multiplexed ssh connection can
+	// keep the output pipes open.
 	cmd.Stdin, cmd.Stderr, cmd.WaitDelay = in, &complaint, 5*time.Second
 	if out, err = cmd.Output(); err == nil || errors.Is(err, exec.ErrWaitDelay) {
 		return out, complaint.String(), nil

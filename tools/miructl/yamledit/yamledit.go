@@ -41,7 +41,8 @@ func Parse(text string) (*File, error) {
 	if len(f.document.Content) == 0 || f.document.Content[0].Kind != yaml.MappingNode {
 		return nil, errors.New(`the file must begin with lines of the form "key: value"`)
 	}
-	return f, f.document.Decode(new(map[string]any)) // this finds repeated keys and cycles of aliases
+	// Decode the document only to detect duplicate keys and cyclic YAML aliases.
+	return f, f.document.Decode(new(map[string]any))
 }
 
 // Section returns the mapping under a top-level key.
@@ -64,8 +65,8 @@ func (f *File) Encode() (string, error) {
 	if err := errors.Join(encoder.Encode(&f.document), encoder.Close()); err != nil {
 		return "", err
 	}
-	// Undo two effects of the encoder: restore the empty line before each section, and remove the tag !!merge before
-	// a merge key.
+	// The YAML encoder drops the empty line before each section, and writes the key "<<" as "!!merge <<". Undo both
+	// changes.
 	result := strings.ReplaceAll(sectionStart.ReplaceAllString(text.String(), "\n\n$1"), "!!merge <<", "<<")
 	_, err := Parse(result)
 	return result, err
@@ -117,7 +118,7 @@ func (m Mapping) Delete(key string) {
 }
 
 func (m Mapping) entries() (all map[string]yaml.Node) {
-	_ = m.node().Decode(&all) // a node that is not a mapping has no entries
+	_ = m.node().Decode(&all) // If the node is not a mapping, Decode fails, and the result is empty as intended.
 	return all
 }
 

@@ -47,17 +47,18 @@ func Run(ctx context.Context, c Config) (*result.Bench, error) {
 	return b.out, nil
 }
 
-// bench holds the state of one call of Run.
+// bench holds the state of a running benchmark, which compares Miruvor with other systems.
 type bench struct {
 	Config
 	began  time.Time
-	before float64 // the seconds that earlier runs took
+	before float64 // The field "before" is the time, in seconds, that the benchmark had already run before it was resumed.
 	clock  *clock
 	out    *result.Bench
 	cells  map[Load]*result.Cell
 }
 
-// newBench makes an empty result.Cell for each load to be measured, in the order of the report.
+// newBench prepares a benchmark run. It creates an empty result for each combination of system, workload and number
+// of callers, in the order in which the report lists them.
 func newBench(c Config, all []contender, notes []string) *bench {
 	b := &bench{Config: c, began: time.Now(), cells: map[Load]*result.Cell{}}
 	b.out = &result.Bench{
@@ -74,8 +75,8 @@ func newBench(c Config, all []contender, notes []string) *bench {
 	return b
 }
 
-// resume copies the results from Config.Earlier into this run, including the results of loads that this run does not
-// measure.
+// resume continues an interrupted benchmark, by copying the results in Config.Earlier into the new results. It copies
+// all earlier measurements, even those that are not selected this time.
 func (b *bench) resume() error {
 	if b.Earlier == nil {
 		return nil
@@ -109,16 +110,16 @@ func (b *bench) resume() error {
 	return nil
 }
 
-// visit is one start of a system under test in one repetition of the benchmark. It lists the loads to measure before
-// the system is stopped.
+// visit is one step of the benchmark: start a system such as etcd, take the measurements in "jobs", and stop the
+// system. Each system gets one visit per round (repetition of the benchmark).
 type visit struct {
 	round int
 	of    contender
 	jobs  []job
 }
 
-// visits lists what is still to be measured. The order of the systems under test rotates from one repetition of the
-// benchmark to the next.
+// The method "visits" returns the benchmark's remaining steps. Each step measures one system, such as etcd, in one
+// round (repetition of the benchmark). The order of the systems rotates from round to round.
 func (b *bench) visits(all []contender) (visits []visit) {
 	for round := range b.Rounds {
 		for i := range all {
@@ -132,7 +133,7 @@ func (b *bench) visits(all []contender) (visits []visit) {
 	return visits
 }
 
-// measure starts one system under test, measures its loads, and stops the system.
+// measure starts one system under test, makes the measurements in v.jobs, and stops the system.
 func (b *bench) measure(ctx context.Context, v visit) error {
 	left := b.clock.needs(cmp.Or(b.Window, b.clock.window(time.Now()))).Round(time.Second)
 	fmt.Fprintf(b.Out, "round %d of %d: %s (%s to go, about %v)\n", v.round+1, b.Rounds, v.of.name, plural.Of(b.clock.jobs, "load"), left)
@@ -172,7 +173,7 @@ func (b *bench) record(j job, r *result.Run) error {
 	return b.Save(b.out)
 }
 
-// errNotServed means that a cluster does not serve the protocol that a load needs.
+// errNotServed means that the cluster under test does not serve the client protocol that is to be measured.
 var errNotServed = errors.New("the protocol is not served")
 
 // note adds a note to the report, unless the report already has the same note.
@@ -190,7 +191,7 @@ func (b *bench) job(ctx context.Context, on *cluster.Cluster, j job, fill bool) 
 	var connections []target.KV
 	defer func() {
 		for _, kv := range connections {
-			_ = kv.Close() // no request is in flight any more
+			_ = kv.Close() // An error from Close does not matter, because all requests have ended.
 		}
 	}()
 	for range j.connections {

@@ -2,26 +2,30 @@ package bench
 
 import "time"
 
-// These are estimates of the overhead for each cluster (start, fill, stop) and for each measured load. Wrong
-// estimates do not accumulate, because the measuring window is recomputed for each load.
+// These constants estimate the time that a benchmark spends outside its measurements:
+//   - "overhead" is the time to start, fill and stop one cluster.
+//   - "warmup" is the warm-up before each measurement.
+//   - "between" is the time lost between two measurements.
+//
+// The estimates need not be exact, because each measurement's duration is computed from the time that is really left.
 const (
 	overhead = 8 * time.Second
 	warmup   = 1500 * time.Millisecond
 	between  = 200 * time.Millisecond
 )
 
-// These bound the time for which one load is measured. CPU time is counted in ticks of 10 ms, so a window of a
-// second keeps the error for each process at 1 % of a core.
+// minWindow and maxWindow bound the duration of one measurement. The kernel counts CPU time in ticks of 10 ms, which
+// is 1 % of a second. Below one second, the CPU figures would therefore be too coarse.
 const (
 	minWindow = time.Second
 	maxWindow = 15 * time.Second
 )
 
-// clock divides the time of Config.Budget among the loads to be measured.
+// clock divides the benchmark's total time limit, Config.Budget, among the measurements.
 type clock struct {
 	deadline time.Time
 	starts   int // the number of clusters still to be started
-	jobs     int // the number of loads still to be measured
+	jobs     int // the number of measurements still to be made
 }
 
 func newClock(now time.Time, budget time.Duration, visits []visit) *clock {
@@ -32,20 +36,21 @@ func newClock(now time.Time, budget time.Duration, visits []visit) *clock {
 	return c
 }
 
-// window returns how long the next load may be measured.
+// window returns how long the next measurement may last, based on an equal share of the remaining time.
 func (c *clock) window(now time.Time) time.Duration {
 	left := c.deadline.Sub(now) - time.Duration(c.starts)*overhead
 	each := left/time.Duration(max(c.jobs, 1)) - warmup - between
 	return min(max(each, minWindow), maxWindow).Truncate(10 * time.Millisecond)
 }
 
-// needs returns how long the rest of the run takes if each remaining load is measured for the given duration.
+// The method "needs" returns the estimated time to finish the benchmark. The argument is the assumed duration of each
+// remaining measurement.
 func (c *clock) needs(window time.Duration) time.Duration {
 	return time.Duration(c.starts)*overhead + time.Duration(c.jobs)*(window+warmupFor(window)+between)
 }
 
-// warmupFor returns the warm-up time before a measuring window. A window below minWindow gets a shorter warm-up,
-// because such a run gives no reliable figures anyway.
+// warmupFor returns the warm-up time for a measurement of the given duration. A measurement shorter than minWindow
+// gets a shorter warm-up, because its figures are unreliable anyway.
 func warmupFor(window time.Duration) time.Duration {
 	if window < minWindow {
 		return window

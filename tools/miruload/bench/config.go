@@ -16,7 +16,7 @@ import (
 
 // Config says what to compare, and how long that may take.
 type Config struct {
-	// BinDir holds miructl and the daemons. Required.
+	// BinDir is the directory with the binaries of miructl and the daemons. Required.
 	BinDir string
 	// Beside is the directory of a second build of Miruvor, which is measured under the name "base". If this field is
 	// empty, no second build is measured.
@@ -26,22 +26,23 @@ type Config struct {
 	Etcd, Redis string
 	// Oxia is the server program of Oxia. If this field is empty, Oxia is not measured.
 	Oxia string
-	// Loads replaces the default loads. A system that has no load in the list is not started.
+	// Loads, if set, lists the measurements to make instead of the default ones. Each names a system, a workload and
+	// a number of concurrent clients. A system that is not in the list is not started.
 	Loads []Load
-	// Window, if set, is how long each load is measured, regardless of the field Budget.
+	// Window, if set, is the duration of each measurement. The total time limit in Budget is then ignored.
 	Window time.Duration
-	// NoFill skips writing the keys in advance, so that the loads start on empty stores.
+	// NoFill skips writing the keys in advance, so that each system is empty when its measurements begin.
 	NoFill bool
 	// Earlier holds the results of a run that is to be resumed. Only the repetitions that are missing from those
 	// results are measured.
 	Earlier *result.Bench
-	// Save, if set, receives the results so far after each load.
+	// Save, if set, is called after each measurement with all results so far.
 	Save func(*result.Bench) error
-	// Only lists the names of the systems to measure. An empty list means all systems.
+	// Only, if not empty, restricts the benchmark to the systems with these names.
 	Only []string
 	// Budget bounds the duration of the whole run. Default 15 minutes.
 	Budget time.Duration
-	// Rounds is how often each load is measured. The default is 3, or 1 if the time in the field Budget is short.
+	// Rounds is how many times each measurement is made. The default is 3, or 1 if Budget allows little time.
 	Rounds int
 	// Keys is the number of keys that are written before the load begins. Default 100,000.
 	Keys uint64
@@ -88,8 +89,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// chosen returns the selected systems that can be measured, and a note for each selected system whose program is
-// missing.
+// chosen returns the systems to measure, as selected by c.Only and c.Loads. It leaves out any system whose binary is
+// not installed. The second result has a message for the report about each such system.
 func (c Config) chosen() (all []contender, missing []string) {
 	binaries := map[string]string{
 		"miruvor": filepath.Join(c.BinDir, "miructl"), "miruvor-settings": filepath.Join(c.BinDir, "miructl"),

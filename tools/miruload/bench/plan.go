@@ -33,7 +33,7 @@ const (
 	Get = "get"
 )
 
-// Few and Many are numbers of concurrent callers.
+// Few is the number of concurrent clients for a light load. Many is the number for a heavy load.
 const (
 	Few  = 64
 	Many = 256
@@ -44,10 +44,13 @@ type contender struct {
 	name  string
 	start func(context.Context) (*cluster.Cluster, error)
 	ways  []variant
-	loads []Load // loads is Config.Loads, which covers all systems. An empty list selects the default loads.
+	// The field "loads" holds the requested measurements for all systems in the benchmark. Each contender uses only
+	// the entries that name its own system. An empty list selects the default measurements.
+	loads []Load
 }
 
-// variant is one client configuration.
+// variant is one way for the benchmark's clients to use a system under test, such as through the Go client or over
+// the Redis protocol.
 type variant struct {
 	system      string
 	target      string
@@ -57,8 +60,8 @@ type variant struct {
 	works       []string
 }
 
-// grpcConnections is how many connections the callers of a plain gRPC client share. The number is the same for
-// Miruvor and etcd.
+// grpcConnections is how many connections a benchmark's goroutines share when they send unary gRPC calls. The number
+// is the same for Miruvor and etcd.
 const grpcConnections = 4
 
 func contenders(c Config) []contender {
@@ -118,7 +121,8 @@ func contenders(c Config) []contender {
 	return all
 }
 
-// build returns the system under test for the Miruvor binaries in the given directory.
+// build returns the benchmark setup for one build of Miruvor, whose binaries are in binDir. The arguments "stream"
+// and "unary" are the report's labels for the streaming client and the unary gRPC client.
 func build(name, binDir, stream, unary string, more ...variant) contender {
 	return contender{
 		name:  name,
@@ -139,7 +143,7 @@ func ContenderNames() []string {
 	return names
 }
 
-// job is one load to be measured: a client configuration, a workload and a number of callers.
+// job is one measurement of the benchmark: a client configuration, a workload and a number of concurrent clients.
 type job struct {
 	variant
 	work    string
@@ -150,7 +154,7 @@ func (j job) String() string {
 	return fmt.Sprintf("%s, %s, %s", j.system, j.work, plural.Of(j.callers, "caller"))
 }
 
-// endpoints returns the cluster's addresses to which the clients of this load connect.
+// endpoints returns the addresses that the clients connect to in this measurement.
 func (j job) endpoints(on *cluster.Cluster) []string {
 	all := on.Endpoints(j.target)
 	if j.first && len(all) > 0 {
@@ -159,16 +163,16 @@ func (j job) endpoints(on *cluster.Cluster) []string {
 	return all
 }
 
-// key returns the Load that identifies this measurement.
+// key returns the map key under which this measurement's results are stored.
 func (j job) key() Load { return Load{j.system, j.work, j.callers} }
 
-// Load identifies one measurement by its system, its workload and its number of callers.
+// Load identifies one measurement by the system under test, the workload and the number of concurrent clients.
 type Load struct {
 	System, Work string
 	Callers      int
 }
 
-// jobs lists the loads to measure on this system, in order.
+// jobs lists the measurements to make on this system, in order.
 func (c contender) jobs() []job {
 	var all []job
 	if len(c.loads) > 0 {

@@ -2,8 +2,8 @@ package bench
 
 import "github.com/miruvor/miruvor/tools/miruload/result"
 
-// goal is a performance target of Miruvor, relative to another system (the peer). The figures assume an otherwise
-// idle machine.
+// goal is a performance target of Miruvor, relative to another system (the peer). The goals assume that nothing else
+// runs on the machine.
 type goal struct {
 	text    string
 	system  string
@@ -11,10 +11,14 @@ type goal struct {
 	callers int
 	metric  result.Metric
 
-	peer   string
-	than   result.Metric // the other system's figure to compare with
-	factor float64       // the target for Miruvor's figure divided by the other system's figure
-	least  bool          // true if the field factor is a lower bound, false if it is an upper bound
+	peer string
+	// The field "than" says which metric of the other system to compare with. For example, one goal compares
+	// Miruvor's p99 latency with etcd's p50.
+	than   result.Metric
+	factor float64 // the goal for the ratio of Miruvor's result to the other system's result
+	// If "least" is true, Miruvor's result divided by the other system's must be at least "factor". Otherwise it must
+	// be at most "factor".
+	least bool
 }
 
 func goals() []goal {
@@ -40,8 +44,8 @@ func goals() []goal {
 	}
 }
 
-// judge compares the measurements with the performance goals. A goal is left out if a load that it needs was not
-// measured.
+// judge compares the results with the performance goals. It skips a goal unless both Miruvor and the other system
+// were measured for it.
 func judge(b *result.Bench) []result.Verdict {
 	var all []result.Verdict
 	for _, g := range goals() {

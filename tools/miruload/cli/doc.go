@@ -1,3 +1,4 @@
-// Package cli is the command line of miruload. The file study.go lists the studies (experiments with several loads),
-// and builds their commands. Every other command has its own file, and is registered in root.go.
+// Package cli is the command line of miruload. A study is an experiment that consists of several measurements;
+// study.go lists the studies and builds a command for each. Every other command has its own file, and is registered
+// in root.go.
 package cli

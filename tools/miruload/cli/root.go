@@ -22,7 +22,8 @@ func Run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	return cmdline.Run[runner.CheckError](ctx, newRoot, args, out, errOut)
 }
 
-// newRoot builds the commands for cmdline.Run.
+// newRoot builds the command tree of miruload. *began is set to true once the command line has been parsed and a
+// command is about to run.
 func newRoot(began *bool) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "miruload",

@@ -104,7 +104,7 @@ func (f *runFlags) run(ctx context.Context, out, errOut io.Writer) error {
 		return err
 	}
 	if f.load.Warmup == 0 {
-		// --warmup=0 asks for no warm-up. In load.Config, that takes a negative value, because 0 selects the default.
+		// --warmup=0 asks for no warm-up. Pass that on as -1, because load.Config would treat 0 as "use the default".
 		f.load.Warmup = -1
 	}
 	f.load.Target = f.target
@@ -114,7 +114,7 @@ func (f *runFlags) run(ctx context.Context, out, errOut io.Writer) error {
 	}
 	defer func() {
 		for _, kv := range f.load.Connections {
-			_ = kv.Close() // no request is in flight any more
+			_ = kv.Close() // An error from Close does not matter, because all requests have ended.
 		}
 	}()
 	if err := f.connect(ctx); err != nil {
@@ -244,8 +244,8 @@ func terminal(out io.Writer) *os.File {
 	return nil
 }
 
-// filling returns a callback that shows how many of the initial keys are written, in steps of 1 %. It returns nil if
-// the writer is not a terminal.
+// Before a measurement, miruload fills the cluster with keys. The function "filling" returns a callback that prints
+// the progress of that step, once per 1 %. It returns nil if "out" is not a terminal.
 func filling(out io.Writer, keys uint64) func(int) {
 	f := terminal(out)
 	if f == nil {
@@ -260,7 +260,8 @@ func filling(out io.Writer, keys uint64) func(int) {
 	}
 }
 
-// progress returns a callback that shows the figures of each interval on a terminal.
+// progress returns a callback that shows the current throughput, latency and errors. It returns nil if "out" is not a
+// terminal.
 func progress(out io.Writer) func(result.Interval) {
 	f := terminal(out)
 	if f == nil {

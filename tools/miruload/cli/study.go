@@ -28,7 +28,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/watch"
 )
 
-// studies lists the function that declares each study. Each study becomes a command of miruload.
+// studies lists the constructors of all studies. A study is a benchmark that has its own subcommand of miruload.
 var studies = []func(*runner.Runner) runner.Study{
 	backup.Study,
 	big.Study,
@@ -48,8 +48,8 @@ var studies = []func(*runner.Runner) runner.Study{
 	watch.Study,
 }
 
-// newStudy builds the command of a study. The command prints the report and writes it in each file format, even if
-// the study has failed after completing only some tables.
+// newStudy builds the subcommand for one benchmark. The subcommand prints the report and saves it in each file
+// format. If the benchmark fails partway, the results so far are still reported.
 func newStudy(declare func(*runner.Runner) runner.Study) *cobra.Command {
 	r := &runner.Runner{}
 	study := declare(r)

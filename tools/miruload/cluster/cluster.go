@@ -36,15 +36,18 @@ type Cluster struct {
 // not serve that client's protocol.
 func (c *Cluster) Endpoints(target string) []string { return c.endpoints(target) }
 
-// Dir returns the directory with the logs. For a system other than Miruvor, the directory also holds the data.
+// Dir returns the temporary directory with the processes' log files. For a system other than Miruvor, the directory
+// also holds the data.
 func (c *Cluster) Dir() string { return c.dir }
 
-// everywhere returns a value for Cluster.endpoints that gives every kind of client the same addresses.
+// Cluster.endpoints is a function that returns the server addresses for a kind of client. "everywhere" builds such a
+// function for a cluster whose clients all use the same addresses.
 func everywhere(addrs ...string) func(string) []string {
 	return func(string) []string { return addrs }
 }
 
-// start makes a cluster with a temporary directory and no processes yet.
+// start is the first step of starting any cluster. It creates a temporary directory and returns an empty Cluster. The
+// caller then starts the processes.
 func start(name string, grace time.Duration) (*Cluster, error) {
 	dir, err := os.MkdirTemp("", "miruload-"+name+"-")
 	if err != nil {
@@ -64,7 +67,8 @@ func (c *Cluster) run(name, binary string, args ...string) (*proc.Child, error) 
 	return child, err
 }
 
-// started is like Cluster.run, but also adds the new process to c.Processes, so that its CPU time is measured.
+// The method "started" launches a server process. It adds the process to c.Processes, so that the benchmark measures
+// the process's CPU time.
 func (c *Cluster) started(kind, name, binary string, args ...string) error {
 	child, err := c.run(name, binary, args...)
 	if err == nil {
@@ -77,8 +81,9 @@ const (
 	startTimeout = time.Minute
 	lookEvery    = launch.PollInterval
 
-	// These are the times that a process gets to stop. A playground needs time to clean up after its children. The
-	// servers of other systems need no graceful stop.
+	// A process is killed if it does not stop within its grace period. playgroundGrace is long, because `miructl
+	// playground` must stop its daemons and clean up. peerGrace is for other systems, such as etcd and Redis, which
+	// need no clean shutdown.
 	playgroundGrace = 15 * time.Second
 	peerGrace       = time.Second
 )

@@ -12,19 +12,20 @@ import (
 )
 
 const (
-	// combinedMemory is the memory flag of a local store that also runs a router. The value is the sum of what the
-	// two get as separate processes.
+	// combinedMemory sets the memory of a local process that runs both a store and a router. It gets as much as a
+	// separate store and a separate router together.
 	combinedMemory = "--memory=1792MiB"
-	// followTimeout bounds the wait for a shard's leadership to move to the store whose embedded router gets the
-	// shard's requests.
+	// If a router runs inside a store's process, the cluster moves a shard's leader there to serve that router's
+	// reads. followTimeout is how long AwaitLocalReads waits for this move.
 	followTimeout = 2 * time.Minute
 )
 
-// CombinedWithLeases returns a layout with a router in the first store's process, and with lease reads. That router
-// can serve a read without a network hop.
+// CombinedWithLeases returns a layout in which a router runs in the first store's process, and leaders serve reads
+// without asking their followers. If that store leads a shard, the router reads from it without any network hop.
 func CombinedWithLeases() Layout { return Layout{Combined: true, PDFlags: []string{"--reads-lease"}} }
 
-// addRouterTo makes a store run the cluster's first router.
+// addRouterTo configures a store to run a router inside its own process. This router takes the place of one of the
+// cluster's separate routers.
 func (s *starter) addRouterTo(store *launch.Store) error {
 	addrs, err := launch.FreeAddrs(3)
 	if err != nil {
@@ -36,9 +37,9 @@ func (s *starter) addRouterTo(store *launch.Store) error {
 	return launch.WriteRouterConfig(store.RouterConfig, slices.Concat(c.routerArgs(c.combined, s.memoryFlag("router")), c.tlsFlags(), s.RouterFlags))
 }
 
-// AwaitLocalReads repeats a read through the router that runs in a store's process (Layout.Combined). It returns once
-// the shard's leadership has moved to that store, so that the reads need no network hop. The cluster must have lease
-// reads enabled.
+// AwaitLocalReads waits until reads need no network hop between router and store. It repeats the given read, which
+// must go through the router that runs in a store's process (Layout.Combined). That traffic makes the cluster move
+// the shard's leadership to this store. The cluster must have lease reads enabled.
 func (c *Cluster) AwaitLocalReads(ctx context.Context, read func(context.Context) error) error {
 	const reads = 200
 	return c.Await(ctx, followTimeout, func(ctx context.Context) error {

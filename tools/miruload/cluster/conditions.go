@@ -9,12 +9,12 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/delay"
 )
 
-// Delays are artificial latencies for the stores of a cluster on this machine. The CPU time for injecting the delays
-// does not count as the cluster's CPU time.
+// Delays holds artificial latencies for the stores of a local cluster. Proxies delay the network traffic, and strace
+// delays the disk syncs. The benchmark does not count the CPU time of these tools.
 type Delays struct {
 	// RoundTrip is added to each network round trip between a store and any process that connects to the store.
 	RoundTrip time.Duration
-	// Sync is added to each disk sync of a store. This delay needs the program that delay.Tracer names.
+	// Sync is the delay that is added to each disk sync of a store. It requires strace to be installed.
 	Sync time.Duration
 }
 

@@ -26,10 +26,11 @@ type Layout struct {
 	LogOnDisk bool
 	// Namespace, if set, names a namespace that is created during the cluster's start.
 	Namespace string
-	// Combined runs the first router in the process of the first store. That store must run on this machine.
+	// Combined, if true, puts the first router inside the first store's process. It works only if that store runs on
+	// the local machine.
 	Combined bool
-	// TLS encrypts every connection, with certificates on both sides. This field and the field Delays work only for
-	// daemons on this machine.
+	// TLS enables mutual TLS on every connection. Delays adds artificial network and disk latencies. Both work only
+	// if the daemons run on this machine.
 	TLS    bool
 	Delays Delays
 	// Flags are extra flags for all daemons. The other three fields are extra flags for one kind of daemon each. All
@@ -51,9 +52,9 @@ func (l Layout) memoryFlag(kind string) string {
 	return "--memory=" + map[string]string{"pd": "640MiB", "kvnode": "1GiB", "router": "768MiB"}[kind]
 }
 
-// Daemons starts Miruvor's daemons directly. It is for layouts that a playground cannot offer, because a playground
-// has one machine, one router and no flags for the placement driver. Daemons waits for the leaders to be spread
-// evenly. Automatic splits are off.
+// Daemons starts the daemons of a Miruvor cluster directly. Unlike `miructl playground`, it supports several
+// machines, several separate routers, and flags for the placement driver. It waits until the shards' leaders are
+// spread evenly over the stores. Automatic splits are off.
 func Daemons(ctx context.Context, binDir string, l Layout, warnings io.Writer) (*Cluster, error) {
 	c, err := start("daemons", peerGrace)
 	if err != nil {
@@ -67,7 +68,7 @@ func Daemons(ctx context.Context, binDir string, l Layout, warnings io.Writer) (
 	return c, nil
 }
 
-// starter holds the state of one call of Daemons.
+// starter starts the placement driver, stores and routers of one cluster, for the function Daemons.
 type starter struct {
 	Layout
 	cluster  *Cluster
@@ -165,11 +166,11 @@ func (s *starter) storeHost(store int) string {
 type placement struct {
 	host        *host
 	addrs       []string
-	metricsAddr string // always on loopback
+	metricsAddr string // where the daemon serves its metrics; always a loopback address
 }
 
-// place chooses the given number of listening addresses for a daemon on a machine, and one more address for the
-// daemon's metrics.
+// The method "place" chooses the addresses for a new daemon on the given machine. The daemon gets one port for each
+// of its listeners, and one more port for its metrics.
 func (s *starter) place(ctx context.Context, machine string, listeners int) (placement, error) {
 	h, err := s.host(ctx, machine)
 	if err != nil {
@@ -200,7 +201,8 @@ func (s *starter) start(h *host, kind, name string, wrapper, args []string) erro
 	return nil
 }
 
-// host returns the shell on the named machine. The first call for a machine opens the shell.
+// miruload controls each machine through one long-running sh process. The method "host" returns that shell for the
+// named machine, and starts it on first use.
 func (s *starter) host(ctx context.Context, name string) (*host, error) {
 	c := s.cluster
 	if i := slices.IndexFunc(c.hosts, func(h *host) bool { return h.name == name }); i >= 0 {
@@ -238,12 +240,12 @@ func (s *starter) takePorts(n int) (ports []int, _ error) {
 	return ports, nil
 }
 
-// balanceTimeout bounds the wait for the leaders to be spread evenly. That may never happen, because a store
-// that seems slow gets no leaders.
+// balanceTimeout is how long miruload waits for the shard leaders to spread evenly over the stores. They may never do
+// so, because the cluster gives no leaders to a store that seems slow.
 const balanceTimeout = 20 * time.Second
 
-// awaitLeaders waits until all shards have leaders, and then until the stores' numbers of leaders differ by at most
-// one. If the leaders stay uneven, it only warns.
+// awaitLeaders waits until every shard has a leader, and then until all stores lead the same number of shards, give
+// or take one. If the second wait times out, it only prints a warning.
 func (s *starter) awaitLeaders(ctx context.Context) error {
 	c := s.cluster
 	if err := c.await(ctx, func(ctx context.Context) error { return listening(ctx, c.pds[0]) }); err != nil {
@@ -258,8 +260,8 @@ func (s *starter) awaitLeaders(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// checkLeaders fails if a shard has no leader, or if the numbers of leaders on two stores differ by more than the
-// argument maxGap.
+// checkLeaders fails if a shard has no leader, or if the leaders are spread unevenly. A store may lead at most maxGap
+// more shards than any other.
 func (s *starter) checkLeaders(ctx context.Context, maxGap int) error {
 	pd, err := s.cluster.OpenPD()
 	if err != nil {

@@ -1,4 +1,7 @@
-// Package cluster starts three-replica clusters on loopback, one file per system, and reads
-// the ready files of playgrounds. It also starts Miruvor's daemons in any layout (daemons.go),
-// on this machine or over ssh (host.go). One goroutine owns a Cluster.
+// Package cluster starts and stops the clusters that miruload measures. Each system, such as Miruvor, etcd or Redis,
+// has its own source file, and normally runs with three replicas on this machine. Miruvor is usually started by
+// `miructl playground`. For other layouts, the package starts the daemons itself (daemons.go), locally or over ssh
+// (host.go).
+//
+// A Cluster is not safe for concurrent use.
 package cluster

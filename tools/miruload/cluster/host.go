@@ -16,21 +16,21 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
-// host is a shell that runs daemons, either on this machine or on a remote machine through ssh.
+// host is an sh process that starts daemons, either on this machine or on a remote machine through ssh.
 //
-// The shell reads its commands from a pipe, so the only command that the remote user's login shell sees is "sh". When
-// the pipe closes, the shell kills its daemons and removes their directories. The pipe also closes if miruload is
-// killed, or if sshd finds the connection broken.
+// Commands go straight to sh through a pipe, so the remote user's login shell never has to parse them. When the pipe
+// closes, sh kills its daemons and removes their directories. The pipe also closes if miruload is killed, or if sshd
+// finds the connection broken.
 type host struct {
 	name    string
 	shell   *proc.Child
 	in, out *os.File
-	lines   *bufio.Reader // reads from the field out
+	lines   *bufio.Reader // buffers the shell's output
 	// marker is a random text that the shell prints after each command, to mark the end of the command's output.
 	marker   string
 	warnings io.Writer
 
-	// host.prepare sets these fields.
+	// ip is the IP address on which this host's daemons listen.
 	ip       string
 	raftLogs string // the directory on tmpfs for the stores' Raft logs
 	daemons  []daemon
@@ -42,20 +42,22 @@ type daemon struct {
 }
 
 const (
-	// commandTimeout bounds one command in a host's shell. It is long enough for an ssh login, and for the removal of
-	// the data.
+	// commandTimeout bounds one shell command. It is long enough for an ssh login, and for deleting the daemons' data
+	// directories.
 	commandTimeout = time.Minute
-	// maxOutputLines bounds the output of a command, or of a login script.
+	// maxOutputLines is the most lines of output that are accepted from one shell command. It leaves room for
+	// messages from the user's login scripts, which arrive with the first command's output.
 	maxOutputLines = 1000
 )
 
-// openHost starts a shell, either directly or through ssh as the given proc.Spec says, and connects pipes to it.
+// openHost starts a shell, and connects pipes to its input and output. The argument "shell" is the command to run:
+// sh, or ssh for a remote machine.
 func openHost(name string, shell proc.Spec, warnings io.Writer) (_ *host, err error) {
 	h := &host{name: name, marker: rand.Text(), warnings: warnings}
 	if shell.Stdin, h.in, err = os.Pipe(); err != nil {
 		return nil, err
 	}
-	defer shell.Stdin.Close() // the shell has its own descriptor
+	defer shell.Stdin.Close() // once started, the shell has its own copy of this end of the pipe
 	if h.out, shell.Stdout, err = os.Pipe(); err != nil {
 		return nil, errors.Join(err, h.in.Close())
 	}
@@ -67,9 +69,11 @@ func openHost(name string, shell proc.Spec, warnings io.Writer) (_ *host, err er
 	return h, nil
 }
 
-// cleanUpAtExit is a script that makes the shell kill its daemons and remove their data when the shell exits. The
-// script kills a pid only if that process is still a child of the shell, because the pid of a daemon that has ended
-// may have been reused.
+// miruload starts each machine's daemons from one sh process. The script cleanUpAtExit sets a trap in that shell.
+// When the shell exits, the trap kills the daemons and removes their data.
+//
+// The trap kills only children of the shell. If a daemon has already exited, its pid may belong to an unrelated
+// process.
 const cleanUpAtExit = `
 pids='' data='' logs='' bin=''
 finish() {
@@ -85,10 +89,11 @@ trap finish EXIT
 trap 'exit 1' HUP INT TERM PIPE
 unset CDPATH $(env | sed -n 's/^\(MIRUVOR_[A-Z0-9_]*\)=.*/\1/p')`
 
-// prepare creates the temporary directories, and makes the data directory the shell's working directory. If the
-// argument binDir is empty, the daemons are looked up on the PATH.
+// prepare sets up the host's shell for starting daemons. It creates temporary directories for the data and the Raft
+// logs, and changes into the data directory. If binDir is empty, the daemons' binaries are looked up on the PATH.
 func (h *host) prepare(ctx context.Context, binDir, dataParent string) (err error) {
-	// Interrupt a blocked read when ctx ends. Pipes support deadlines, so the error can be ignored.
+	// When ctx ends, interrupt any read of the shell's output by setting a deadline. Pipes support deadlines, so
+	// there is no error to handle.
 	defer context.AfterFunc(ctx, func() { _ = h.out.SetReadDeadline(time.Now()) })()
 	if _, err := h.do(cleanUpAtExit); err != nil {
 		return err
@@ -106,7 +111,7 @@ func (h *host) prepare(ctx context.Context, binDir, dataParent string) (err erro
 	return nil
 }
 
-// do runs a script in the shell, and returns its output without surrounding space.
+// The method "do" runs a shell script on the host. It returns the script's output, trimmed of white space.
 func (h *host) do(script string) (string, error) {
 	if err := h.out.SetReadDeadline(time.Now().Add(commandTimeout)); err != nil {
 		return "", err
@@ -138,8 +143,9 @@ func (h *host) lost(cause error) error {
 	return fmt.Errorf("%s: the shell does not answer (%w): %s", h.name, cause, proc.Tail(h.shell.Spec.Log, 10))
 }
 
-// start runs a daemon in the background. The optional argument wrapper is a command that is put before the daemon's
-// command line. That command must exec the daemon, or otherwise give the daemon the command's own pid.
+// start runs a daemon in the background. The optional wrapper is a prefix for the daemon's command line. The wrapper
+// must exec the daemon, not run it as a child, because the pid that the shell reports is used to measure and kill the
+// daemon.
 func (h *host) start(kind, name string, wrapper, args []string) (usage.Process, error) {
 	command := `"$bin"` + proc.Spec{Path: "miruvor-" + kind, Args: args}.Command()
 	if len(wrapper) > 0 {
@@ -158,7 +164,7 @@ func (h *host) start(kind, name string, wrapper, args []string) (usage.Process, 
 	return p, nil
 }
 
-// ReadFile reads a small text file, without starting a process.
+// ReadFile reads a small text file on the host's machine. It uses only shell builtins, so it starts no process there.
 func (h *host) ReadFile(path string) ([]byte, error) {
 	text, err := h.do(`while IFS= read -r line; do printf '%s\n' "$line"; done <` + proc.Quote(path))
 	return []byte(text), err
@@ -179,7 +185,8 @@ func (h *host) checkRunning() error {
 	return nil
 }
 
-// close waits until the shell has cleaned up. It warns if the shell has not confirmed the cleanup.
+// close stops the host's daemons and removes their data. It closes the input of the sh process that started the
+// daemons, and sh cleans up as it exits. If sh fails or does not exit in time, close prints a warning.
 func (h *host) close() {
 	defer h.out.Close()
 	h.in.Close()

@@ -6,14 +6,16 @@ import (
 	"syscall"
 )
 
-// LogBytes returns the space that the stores' Raft logs take. On tmpfs, that space is memory in addition to the
-// resident size of the processes. The result is 0 for systems other than Miruvor.
+// LogBytes returns the total size of the stores' Raft log files. Files on tmpfs use memory, but do not count towards
+// the resident size of any process. The result is 0 unless `miructl playground` started the cluster.
 func (c *Cluster) LogBytes() (sum int64) {
-	ready, _ := c.Ready() // only a playground has a ready file
+	// Ignore the error. It means that the cluster was not started by `miructl playground`. The list of stores is then
+	// empty, and the result is 0.
+	ready, _ := c.Ready()
 	for _, s := range ready.Stores {
 		_ = filepath.WalkDir(s.LogDir, func(path string, _ fs.DirEntry, _ error) error {
 			var stat syscall.Stat_t
-			if syscall.Stat(path, &stat) == nil { // the store may have deleted the file meanwhile
+			if syscall.Stat(path, &stat) == nil { // Skip the file if Stat fails, because the store may just have deleted it.
 				sum += stat.Blocks * 512
 			}
 			return nil

@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
-// Miruvor runs `miructl playground` from the given directory, with the given flags. The playground has a placement
-// driver, three stores and a router. The settings are the defaults, except that automatic splits are off, so that the
-// number of shards stays fixed during a measurement.
+// Miruvor returns a new local cluster with a placement driver, three stores and a router. It starts the cluster by
+// running `miructl playground` from binDir, with the given flags. Automatic splits are off, so that the number of
+// shards stays fixed during a measurement. All other settings are the defaults.
 func Miruvor(ctx context.Context, binDir string, flags ...string) (*Cluster, error) {
 	c, err := start("miruvor", playgroundGrace)
 	if err != nil {
@@ -46,7 +46,8 @@ func (c *Cluster) playground(ctx context.Context, binDir string, flags []string)
 		c.Processes = ready.Processes()
 		c.endpoints = ready.Endpoints
 		c.pds = ready.PDs()
-		// A refusal is ignored, because a release without splits lacks this setting.
+		// Turn automatic splits off. Ignore a refusal, which comes from an older release that has neither splits nor
+		// this setting.
 		if err := c.Set(ctx, "split.auto", "off"); !pdclient.Refused(err) {
 			return err
 		}
@@ -54,7 +55,8 @@ func (c *Cluster) playground(ctx context.Context, binDir string, flags []string)
 	})
 }
 
-// Set changes a setting of a Miruvor cluster, and gives the confirmation that a risky setting needs.
+// Set assigns a value to a setting of a Miruvor cluster. Risky changes normally need the administrator's
+// confirmation, which Set always gives.
 func (c *Cluster) Set(ctx context.Context, name, value string) error {
 	pd, err := c.OpenPD()
 	if err != nil {
@@ -65,7 +67,8 @@ func (c *Cluster) Set(ctx context.Context, name, value string) error {
 	return err
 }
 
-// CreateNamespace creates the cluster's only namespace, with one shard, and adds the given users.
+// CreateNamespace creates a namespace with one shard, and adds the given users. Call it only once for a cluster,
+// because it replaces the whole list of namespaces.
 func (c *Cluster) CreateNamespace(ctx context.Context, name string, users ...*pdpb.User) error {
 	pd, err := c.OpenPD()
 	if err != nil {
@@ -82,8 +85,8 @@ func (c *Cluster) CreateNamespace(ctx context.Context, name string, users ...*pd
 	return nil
 }
 
-// OpenPD returns a client of the placement drivers that does not log in as any user. The caller must close the
-// client.
+// OpenPD returns a client for the placement drivers. The client does not log in as any user, and the caller must
+// close it.
 func (c *Cluster) OpenPD() (*pdclient.Client, error) {
 	credentials, err := c.tls.Client()
 	if err != nil {
@@ -131,7 +134,8 @@ func (c *Cluster) awaitRouter(ctx context.Context, r Router) error {
 	client := redis.NewClient(&redis.Options{Addr: r.Redis, TLSConfig: config})
 	defer client.Close()
 	return c.await(ctx, func(ctx context.Context) error {
-		// Check the port first, because the Redis client would log a failure to connect.
+		// Send PING only once the port is open. Otherwise the Redis client would print a log message for each failed
+		// connection.
 		if err := listening(ctx, r.Redis); err != nil {
 			return err
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// Oxia starts a coordinator and three servers that do not sync their logs.
+// Oxia starts a cluster of Oxia, a key-value store that Miruvor is compared with. The cluster has a coordinator and
+// three servers, which do not sync their logs.
 func Oxia(ctx context.Context, binary string) (*Cluster, error) {
 	c, err := start("oxia", peerGrace)
 	if err != nil {
@@ -24,8 +25,8 @@ func Oxia(ctx context.Context, binary string) (*Cluster, error) {
 	return c, nil
 }
 
-// oxiaConfig turns off two features of Oxia that cost work which Miruvor does not do: recording notifications, and
-// sorting keys as paths.
+// oxiaConfig is the start of Oxia's cluster configuration. For a fair comparison, it turns off two kinds of work that
+// Miruvor does not do: recording change notifications, and sorting keys as paths.
 const oxiaConfig = `namespaces:
   - {name: default, initialShardCount: 16, replicationFactor: 3, notificationsEnabled: false, keySorting: natural}
 servers:
@@ -52,7 +53,8 @@ func (c *Cluster) oxia(ctx context.Context, binary string) error {
 			return err
 		}
 	}
-	// Wait for the servers first, because Oxia's coordinator would back off from a server that does not listen yet.
+	// Wait until the servers listen before starting Oxia's coordinator. If the coordinator failed to reach a server,
+	// its retry backoff would delay the start.
 	for n := range replicas {
 		if err := c.await(ctx, func(ctx context.Context) error { return listening(ctx, addr(n, public)) }); err != nil {
 			return err

@@ -7,13 +7,14 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
-// Ready is the content of the ready file of `miructl playground`.
+// Ready lists the processes and addresses of a local cluster. `miructl playground` writes it to its --ready-file once
+// the cluster runs.
 type Ready launch.Ready
 
-// ReadyStore describes a store in a playground's ready file, including the command that restarts the store.
+// ReadyStore describes a store that `miructl playground` has started, including the command that restarts it.
 type ReadyStore = launch.ReadyStore
 
-// ReadReady reads the ready file of a playground.
+// ReadReady reads the file in which `miructl playground` lists its cluster's processes and addresses (--ready-file).
 func ReadReady(path string) (Ready, error) {
 	r, err := launch.ReadReady(path)
 	return Ready(r), err

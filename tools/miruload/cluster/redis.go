@@ -22,8 +22,8 @@ func Redis(ctx context.Context, binary, fsync string) (*Cluster, error) {
 		"--repl-diskless-sync-delay", "0") // this setting only makes the start quicker
 }
 
-// Kvrocks starts a master and two replicas with default settings, which do not sync RocksDB's log. If the last
-// argument is true, each server syncs every write instead.
+// Kvrocks starts a Kvrocks master and two replicas. If syncs is true, each server syncs RocksDB's log after every
+// write. Otherwise the servers have their default settings, and do not sync.
 func Kvrocks(ctx context.Context, binary string, syncs bool) (*Cluster, error) {
 	if syncs {
 		return startReplicated(ctx, "kvrocks", binary, replicas, "--rocksdb.write_options.sync", "yes")
@@ -76,9 +76,10 @@ func (c *Cluster) replicate(ctx context.Context, kind, binary string, servers in
 	return c.await(ctx, func(ctx context.Context) error { return replicated(ctx, addr) })
 }
 
-// replicated succeeds once a write to the master has reached all replicas.
+// replicated writes a key on the Redis master at addr, and returns an error unless all replicas confirm the write.
 func replicated(ctx context.Context, addr string) error {
-	// Check the port first, because the Redis client would log a failure to connect.
+	// Create the Redis client only once the port is open. Otherwise it would print a log message for each failed
+	// connection.
 	if err := listening(ctx, addr); err != nil {
 		return err
 	}

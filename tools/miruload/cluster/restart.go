@@ -13,7 +13,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// Ready reads the playground's ready file again, because the pids in it change when stores restart.
+// Ready returns the processes and addresses of a cluster that `miructl playground` has started. It reads them from
+// the playground's file on each call, because a restarted store has a new pid.
 func (c *Cluster) Ready() (Ready, error) { return ReadReady(filepath.Join(c.dir, readyFile)) }
 
 // Kill sends SIGKILL to a store and waits for its exit.
@@ -26,7 +27,7 @@ func (c *Cluster) Terminate(ctx context.Context, store uint64) error {
 	return c.end(ctx, store, syscall.SIGTERM)
 }
 
-// endTimeout bounds how long a store may take to end.
+// endTimeout is how long a store may take to exit after SIGTERM or SIGKILL.
 const endTimeout = 30 * time.Second
 
 func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) error {
@@ -39,7 +40,9 @@ func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
-	const often = time.Millisecond // poll often, because the caller's measurements start when the store exits
+	// Poll often to notice the store's exit promptly. The caller measures from that moment, so a delay would distort
+	// its results.
+	const often = time.Millisecond
 	return poll(ctx, often, func() error {
 		if alive(s.PID) {
 			return fmt.Errorf("store %d (pid %d) still runs after %v", store, s.PID, how)
@@ -52,8 +55,8 @@ func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) err
 // busy machine.
 const restartTimeout = 5 * time.Minute
 
-// Restart starts a stopped store again with its original command line, and waits until the playground's ready file
-// shows the new pid.
+// Restart starts a stopped store again with its original command line. It waits until `miructl playground` has
+// noticed, so that c.Ready returns the new pid.
 func (c *Cluster) Restart(ctx context.Context, store uint64) error {
 	before, err := c.store(store)
 	if err != nil {

@@ -10,20 +10,21 @@ import (
 	"strings"
 )
 
-// SSH says how daemons run on other machines.
+// SSH holds the settings for running the daemons on remote machines.
 type SSH struct {
 	// Hosts lists the machines as [user@]host. Each machine runs one store, and the first machine also runs the
 	// placement driver.
 	Hosts []string
-	// RouterHosts lists the machines over which the routers are distributed round-robin. The default is the field
-	// Hosts.
+	// RouterHosts lists the machines over which the routers are distributed round-robin. By default, the routers run
+	// on the stores' machines.
 	RouterHosts []string
 	Config      string // a file for ssh -F; optional
 	BinDir      string // the daemons' directory on the remote machines; empty means the PATH
-	Dir         string // the parent of the temporary directory on each machine
-	PortBase    int    // the first port that the daemons listen on
-	// Insecure allows the daemons to listen on public addresses, although they run without TLS and without
-	// authentication.
+	// Dir is a directory on the remote machines. The daemons keep their data in a temporary subdirectory of it.
+	Dir      string
+	PortBase int // the first port that the daemons listen on
+	// Insecure allows the daemons to listen on public IP addresses. That is refused by default, because they run
+	// without TLS and without authentication.
 	Insecure bool
 }
 
@@ -31,7 +32,8 @@ type SSH struct {
 // special to the shell that runs a ProxyCommand.
 var hostName = regexp.MustCompile(`^(\w[\w.-]*@)?[\w:][\w.:-]*$`)
 
-// Validate checks the host names, and that the configuration can run the given number of stores.
+// Validate checks the settings for a cluster with the given number of stores. In particular, each store needs its own
+// machine, and the host names must be well-formed.
 func (s SSH) Validate(stores int) error {
 	for _, name := range slices.Concat(s.Hosts, s.RouterHosts) {
 		if !hostName.MatchString(name) {
@@ -59,8 +61,8 @@ func (s SSH) routerHost(router int) string {
 	return s.Hosts[router%len(s.Hosts)]
 }
 
-// args returns the arguments that make ssh run a shell without any prompt. Keys and host key checks follow the user's
-// ssh configuration.
+// args returns the arguments that make ssh run a shell without any prompt. The user's ssh configuration decides which
+// key to log in with, and how host keys are checked.
 func (s SSH) args(name string) []string {
 	args := []string{"-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=20", "-o", "ServerAliveInterval=10"}
 	if s.Config != "" {

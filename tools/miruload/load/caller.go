@@ -13,22 +13,24 @@ const afterError = 10 * time.Millisecond
 
 // caller is one goroutine of the load. It makes one operation at a time.
 type caller struct {
-	number  int
-	kv      target.KV
-	ops     *workload.Generator
-	shared  *shared
-	written uint64 // the number of this caller's writes so far; used only without Config.Verify
-	missing bool   // the last operation read a key that was not there
+	number int
+	kv     target.KV
+	ops    *workload.Generator
+	shared *shared
+	// The field "written" counts this goroutine's writes. The count seeds the next value to write, so that successive
+	// values differ. With Config.Verify, each key has its own counter instead.
+	written uint64
+	missing bool // the last operation read a key that was not there
 }
 
-// shared is the state that all callers of a load share.
+// shared is the state that is common to all goroutines of a load generator.
 type shared struct {
 	config     Config
 	keys       workload.Keys
 	population *workload.Population
 	schedule   schedule
 	recorder   *recorder
-	ledger     *ledger // nil if reads are not verified
+	ledger     *ledger // checks each read against the earlier writes; nil without Config.Verify
 	run        uint64
 }
 
@@ -61,8 +63,8 @@ func (c *caller) do(ctx context.Context, op workload.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, c.shared.config.Timeout)
 	defer cancel()
 	c.missing = false
-	// Each operation gets a newly allocated key, because a client that has timed out may still be sending the
-	// previous key.
+	// Build the key in a newly allocated buffer. Reusing a buffer would be unsafe: after a timeout, the client
+	// library may still be reading the previous key.
 	key := c.shared.keys.Key(op.Index)
 	switch op.Kind {
 	case workload.Read:
@@ -76,7 +78,7 @@ func (c *caller) do(ctx context.Context, op workload.Op) error {
 		}
 	case workload.Insert:
 		defer c.shared.population.Inserted(op.Index)
-	case workload.Update: // an update consists only of the write below
+	case workload.Update: // An update needs no extra step before the call of c.write below.
 	}
 	return c.write(ctx, op.Index, key)
 }
@@ -142,8 +144,9 @@ func (c *caller) record(op workload.Op, due time.Time, err error) {
 	})
 }
 
-// unsent records an operation that was due, but that no caller was free to send before the measured window ended. The
-// time that the operation has waited is recorded as its latency, although the real latency would be longer.
+// unsent records an operation that was due but never sent, because all sending goroutines were busy until the
+// measurement ended. This happens only in a load with a fixed rate. The time that the operation has waited counts as
+// its latency, although the real latency would be longer.
 func (c *caller) unsent(op workload.Op, due time.Time) {
 	now := time.Now()
 	if op.Kind == workload.Insert {

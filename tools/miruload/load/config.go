@@ -16,7 +16,8 @@ import (
 // Config describes a load and the system that it runs against.
 type Config struct {
 	Target string // the name of the system under test, for the result
-	// Connections are shared by the callers evenly. Required.
+	// Connections are the clients of the system under test. The goroutines that send operations are spread evenly
+	// over them. Required.
 	Connections []target.KV
 	// Servers are the processes whose CPU time is measured. The list may be empty.
 	Servers []usage.Process
@@ -24,39 +25,46 @@ type Config struct {
 	// Mix is the mix of operations: "get", "put", "ycsb-a" to "ycsb-f", or weights such as "read=9,update=1". The
 	// default is "get".
 	Mix string
-	// Distribution says how keys are chosen: "uniform", "zipfian" or "latest". The default depends on the field Mix.
+	// Distribution says how each operation picks its key:
+	//   - "uniform": all keys are equally likely.
+	//   - "zipfian": a few keys are very popular.
+	//   - "latest": the most recently inserted keys are the most popular.
+	//
+	// Each workload in the field Mix has its own default.
 	Distribution string
 	// Keys is the number of keys that exist before the load begins. Default 100,000.
 	Keys uint64
 	// KeyBytes is the size of a key. Default 16.
 	KeyBytes int
-	// OrderedKeys makes the key order match the order of the keys' indexes. Load.Fill then writes in key order, and
-	// causes few compactions.
+	// OrderedKeys generates the keys so that key number n sorts before key number n+1. Load.Fill then writes in key
+	// order, which causes few compactions.
 	OrderedKeys bool
 	// ValueBytes is the size of a value. Default 100; at most 4 MiB.
 	ValueBytes int
-	// Seed determines the keys and operations.
+	// Seed is the seed for the random choice of operations and of their keys.
 	Seed uint64
 
-	// Callers is the number of concurrent callers. Default 64. In an open loop it bounds the operations in flight.
+	// Callers is the number of goroutines that send operations. Default 64. Each has at most one operation in flight,
+	// even if Rate is set.
 	Callers int
-	// Rate is how many operations are due per second, however fast the store answers (an open loop). If it is 0, each
-	// caller sends its next operation when the previous operation is answered (a closed loop).
+	// Rate is the fixed number of operations that are scheduled per second, regardless of how fast the system
+	// answers. If it is 0, each goroutine sends its next operation as soon as its previous one is answered.
 	Rate float64
 	// Warmup is how long the load runs before the measurement begins. The default is 2 s. A negative value means no
 	// warm-up.
 	Warmup time.Duration
-	// Interval is the time between two points of the result's timeline. If it is not positive, it is derived from the
-	// field Duration.
+	// Interval is how often throughput and latency are recorded in result.Run.Timeline. If it is not positive, it is
+	// derived from the field Duration.
 	Interval time.Duration
 	// Duration is how long the load is measured. The default is 10 s.
 	Duration time.Duration
 	// Timeout bounds one operation. Default 10 s.
 	Timeout time.Duration
-	// Verify checks every read against the acknowledged writes. If it is set, writes to the same key run one at a
-	// time.
+	// Verify, if true, makes the load check that no read returns a stale or wrong value. Writes to the same key then
+	// run one at a time, so that their order is known.
 	Verify bool
-	// Progress, if set, is called after every interval.
+	// Progress, if set, is called periodically during the measurement, with the throughput and latency since the
+	// previous call.
 	Progress func(result.Interval)
 	// Filled, if set, receives the number of keys that Fill just wrote. Calls are concurrent.
 	Filled func(keys int)
@@ -67,7 +75,7 @@ const (
 	maxRate    = 10_000_000
 )
 
-// WithDefaults fills in what was left out.
+// WithDefaults returns a copy of c in which unset fields have their default values.
 func (c Config) WithDefaults() Config {
 	c.Mix = cmp.Or(c.Mix, "get")
 	c.Keys = cmp.Or(c.Keys, 100_000)
@@ -117,8 +125,9 @@ func (c Config) Validate() error {
 	return err
 }
 
-// keys returns the generator of the load's keys. If keys have 16 bytes or more, the generator has room for 2^32
-// further keys from inserts.
+// The method "keys" returns a generator that turns a key's number into the key's bytes. Some workloads insert new
+// keys, with numbers beyond c.Keys. The generator allows 2^32 such numbers, provided that keys are at least 16 bytes
+// long.
 func (c Config) keys() (workload.Keys, error) {
 	const room = 1 << 32
 	if c.KeyBytes >= 16 {

@@ -1,4 +1,4 @@
-// Package load puts a workload on a store and measures what happens.
+// Package load puts a workload on a key-value system, and measures throughput, latency and CPU time.
 //
 //	Config     what to do
 //	Fill       write the keys that are to be there
@@ -7,12 +7,11 @@
 //	recorder   latencies and errors, striped, taken once per interval
 //	ledger     what was acknowledged, to check every read against
 //
-// In a closed loop each caller sends its next operation when the last one was
-// answered, so that a slow store is asked less. In an open loop operations are
-// due at a constant rate whatever the store does, and their latency counts from
-// the moment they were due: a pause of the store is felt by every operation
-// that it kept waiting (coordinated omission is corrected).
+// A caller is a goroutine that sends one operation at a time. In a closed loop, it sends the next operation as soon
+// as the previous one is answered, so a slow system gets fewer operations. In an open loop, operations are scheduled
+// at a constant rate, and latency counts from the scheduled time. A stall then shows in the latency of every
+// operation that it has delayed, which avoids coordinated omission.
 //
-// A caller is a goroutine that owns its generator. The recorder's stripes have
-// a lock each, held for one addition. Everything ends with Run.
+// Each caller has its own generator of operations. Results go into several buffers (stripes), each of which is locked
+// only while one result is added. No goroutine outlives Run.
 package load

@@ -15,14 +15,15 @@ import (
 // value.
 const fillAttempts = 20
 
-// fillPause is the backoff between attempts. It is multiplied by the number of attempts so far.
+// fillPause is the backoff after a failed write, while the initial keys are being written. The pause after the nth
+// failure is n times fillPause.
 const fillPause = 50 * time.Millisecond
 
 // preloaders is the least number of concurrent writers that Preload uses. It is enough to fill a store quickly.
 const preloaders = 256
 
-// Preload writes the initial keys for a load that does not set Config.Verify. The keys are written with high
-// concurrency, even if Config.Callers is small.
+// Preload writes a workload's initial keys, with high concurrency even if Config.Callers is small. Use Load.Fill
+// instead if reads will be verified: verification needs a record of the writes, and Preload keeps none.
 func Preload(ctx context.Context, c Config) error {
 	c.Callers = max(c.Callers, preloaders)
 	l, err := New(c)

@@ -9,33 +9,47 @@ import (
 type keyState struct {
 	writing chan struct{} // a semaphore that is held during each write of the key
 
-	mu      sync.Mutex
-	last    uint64 // the sequence number of the last write that began
-	floor   uint64 // the highest sequence number that was acknowledged or read
-	seen    uint64 // the highest sequence number that was read
+	mu   sync.Mutex
+	last uint64 // the sequence number of the last write that began
+	// floor is the sequence number of the newest write that is known to have taken effect, because it was
+	// acknowledged or a read has returned it.
+	floor   uint64
+	seen    uint64 // the sequence number of the newest write that a read has returned
 	refused map[uint64]bool
 	late    map[uint64]*late
 
-	// ends is a logical clock that orders the completions of reads and writes.
-	ends  uint64
-	began uint64 // the value of the field ends when the last write began
-	// shown lists the sequence numbers of the writes with an unknown outcome that a read has returned, and that no
-	// other write has replaced since.
+	// The counter "ends" goes up whenever a read or write of this key succeeds. It serves as a logical clock, to tell
+	// whether one operation ended before another began.
+	ends uint64
+	// The field "began" says when the key's latest write started. Time is measured here by counting the key's
+	// successful reads and writes.
+	began uint64
+	// A write's outcome can be unknown, as after a timeout. If a read later returns that write's value, the write's
+	// sequence number is added to "shown". The number is removed once the value is known to be overwritten.
 	shown []uint64
 }
 
-// late is a write that may take effect long after its call has returned.
+// late tracks a write whose outcome is unknown, as after a timeout. Such a write may still take effect at any later
+// time.
 type late struct {
-	again    bool // the write may take effect more than once, so it never counts as replaced
-	seen     uint64
-	replaced uint64 // the value of keyState.ends when another write replaced this one, or 0
+	// The field "again" is true if the write was sent several times. The write may then take effect more than once,
+	// so its value may come back after it was overwritten.
+	again bool
+	seen  uint64
+	// The field "replaced" says when this write was found to be overwritten, and is 0 until then. Time is measured
+	// here by counting the key's successful reads and writes (keyState.ends).
+	replaced uint64
 	by       uint64
 }
 
-// readStart is the state of a key when a read began.
+// readStart is a copy of a key's state from the moment when a read began. It is used to decide whether the read's
+// result is stale.
+//   - "floor" is the sequence number of the newest write known to have taken effect.
+//   - "ends" is the number of successful operations on the key so far, which tells when the read began.
 type readStart struct{ floor, ends uint64 }
 
-// mayBeLate records a write that may still take effect.
+// mayBeLate records a write with an unknown outcome, which may still take effect. If "again" is true, the write may
+// take effect more than once.
 func (p *keyState) mayBeLate(sequence uint64, again bool) {
 	if p.late == nil {
 		p.late = map[uint64]*late{}
@@ -43,9 +57,12 @@ func (p *keyState) mayBeLate(sequence uint64, again bool) {
 	p.late[sequence] = &late{again: again}
 }
 
-// observe records that the write with this sequence number was the key's value at some time during an operation that
-// ends now. The second argument is the logical time at which the operation began. Any other write with an unknown
-// outcome that a read had returned by that time now counts as replaced, and must not be seen again.
+// observe records that a write has taken effect. Call it when the write is acknowledged, or when a read returns the
+// write's value. The argument "began" is the value of the counter p.ends at the start of that operation.
+//
+// A timed-out write must not take effect twice. Suppose that a read returned the value of a timed-out write A. A
+// later operation then observes write B. In that case observe marks A as overwritten, and any later read of A's value
+// is an error.
 func (p *keyState) observe(sequence, began uint64) {
 	p.ends++
 	p.shown = slices.DeleteFunc(p.shown, func(other uint64) bool {

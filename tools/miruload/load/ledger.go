@@ -7,11 +7,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// ledger records for every key which writes were acknowledged, and checks each read against those writes.
+// A ledger detects stale or wrong reads. It tracks the outcome of the writes to each key, and checks every read
+// against them.
 //
-// Writes to one key are serialized, so their order is known. A read that begins after write n was acknowledged or
-// read must see write n or a later write. A write with an unknown outcome may take effect at any later time, but only
-// once. A refused write must never be seen.
+// Writes to one key run one at a time, so their order is known. The rules are:
+//   - Once write n has been acknowledged or read, every new read must return write n or a later write.
+//   - A write with an unknown outcome may take effect at any later time, but only once.
+//   - A refused write must never be seen.
 type ledger struct {
 	run    uint64
 	size   int // the size of each value
@@ -46,8 +48,8 @@ func (l *ledger) keyState(index uint64) *keyState {
 	return p
 }
 
-// beginWrite waits until the key's previous write has ended. It returns the stamp (run, key index and sequence
-// number) that identifies the next write. The caller must call endWrite afterwards.
+// beginWrite waits until the key's previous write has ended. It returns a stamp, which identifies the new write. The
+// caller must write the bytes from stamp.value to the key, and then call endWrite.
 func (l *ledger) beginWrite(index uint64) stamp {
 	p := l.keyState(index)
 	p.writing <- struct{}{}
@@ -94,8 +96,8 @@ func (l *ledger) endWrite(s stamp, o outcome) {
 	}
 }
 
-// beginRead returns the key's state at the start of a read. That state determines the oldest write that the read may
-// return.
+// beginRead must be called before a read is sent. It notes which writes of the key have already taken effect, so that
+// endRead can recognise a stale value.
 func (l *ledger) beginRead(index uint64) readStart {
 	p := l.keyState(index)
 	p.mu.Lock()
@@ -103,7 +105,8 @@ func (l *ledger) beginRead(index uint64) readStart {
 	return readStart{p.floor, p.ends}
 }
 
-// endRead checks the result of a read against the key's writes, and records any violation.
+// endRead checks the result of a read against the key's writes. It records the read as wrong if, for example, the
+// value is stale, missing or corrupt.
 func (l *ledger) endRead(index uint64, before readStart, value []byte, found bool) {
 	floor := before.floor
 	l.count(func(v *result.Verify) { v.Reads++ })
@@ -163,7 +166,7 @@ func (l *ledger) count(how func(*result.Verify)) {
 	how(&l.found)
 }
 
-// verdict returns the results of the checks so far.
+// verdict returns the results of the verification so far, such as the numbers of checked reads and of wrong reads.
 func (l *ledger) verdict() *result.Verify {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,16 +11,19 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Load is a workload for a store. Call Fill if the keys do not exist yet, and then Run. Runs must not overlap.
+// Load sends a workload to the system under test. Call Fill if the keys do not exist yet, and then Run. Calls of Run
+// must not overlap.
 type Load struct {
 	config       Config
 	mix          workload.Mix
 	distribution workload.Distribution
 	shared       *shared
-	callers      uint64 // callers counts the callers of all runs, so that each caller gets its own random sequence.
+	// callers is the number of sending goroutines started so far, over all calls of Run. Each new goroutine includes
+	// this number in its random seed, so that no two send the same operations.
+	callers uint64
 }
 
-// New prepares a load.
+// New validates the configuration and returns a load generator. It sends no requests yet.
 func New(c Config) (*Load, error) {
 	c = c.WithDefaults()
 	if err := c.Validate(); err != nil {
@@ -57,19 +60,20 @@ func New(c Config) (*Load, error) {
 // Key returns the key with the given index.
 func (l *Load) Key(index uint64) []byte { return l.shared.keys.Key(index) }
 
-// Judge checks a value that was read from a copy of the data after the last run, as if the load itself had read the
-// value. Config.Verify must be set.
+// Judge verifies a value that the caller has read itself, for example from a copy of the cluster's data. It checks
+// the value against this Load's writes to the key with the given index. Call it after the last Run, and get the
+// result from Verdict. Config.Verify must be set.
 func (l *Load) Judge(index uint64, value []byte, found bool) {
 	ledger := l.shared.ledger
 	ledger.endRead(index, ledger.beginRead(index), value, found)
 }
 
-// Verdict returns the results of verifying all reads, including the values passed to the method Judge. Config.Verify
-// must be set.
+// Verdict reports whether any reads returned stale or wrong values. It covers the Load's own reads, and any reads
+// that the caller has submitted through Judge. Config.Verify must be set.
 func (l *Load) Verdict() *result.Verify { return l.shared.ledger.verdict() }
 
-// Run generates the load and returns the measurements. If ctx ends within the measured window, it returns the result
-// so far together with the error.
+// Run generates the load and returns the measurements. If ctx ends after the warm-up, Run returns the results so far
+// together with the error.
 func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 	start := time.Now()
 	w := window{begin: start.Add(l.config.Warmup)}

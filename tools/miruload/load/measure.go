@@ -11,23 +11,25 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// measurement collects the results of one measured time window. Only the goroutine that calls Load.Run uses it.
+// measurement collects the results of one call of Load.Run, after its warm-up. Only the goroutine that calls Run uses
+// it.
 type measurement struct {
 	load *Load
 	window
 	total    tally
 	timeline []result.Interval
-	last     time.Time // the end of the last interval
+	last     time.Time // when the timeline's latest interval ended
 
 	interrupted bool // true if the measurement ended early; window.end is then the actual end
 
 	begun           marks
 	servers, client []usage.Spent
-	others          time.Duration // the CPU time of all other processes on the machine
+	others          time.Duration // the CPU time of all processes except the servers and miruload
 	notes           []string
 }
 
-// intervals is the default number of points in a timeline. A short run has fewer.
+// A result includes a timeline of throughput and latency. The constant "intervals" is the default number of points on
+// that timeline. A short measurement has fewer points.
 const intervals = 60
 
 const (
@@ -35,8 +37,8 @@ const (
 	maxInterval = 10 * time.Second
 )
 
-// watch samples the processes' resource usage at the start and at the end of the measured window. In between, it
-// collects the callers' results once per interval.
+// watch waits for the warm-up to end, and then collects latencies and errors at regular intervals until the
+// measurement ends. It samples the processes' CPU time and memory at the start and at the end.
 func (m *measurement) watch(ctx context.Context) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -69,14 +71,15 @@ func (m *measurement) watch(ctx context.Context) error {
 	return nil
 }
 
-// interrupt ends the window now.
+// interrupt ends the measurement now, before its planned end.
 func (m *measurement) interrupt() {
 	m.interrupted, m.end = true, time.Now()
 	m.notes = append(m.notes, fmt.Sprintf("Interrupted before the planned %v had passed.", m.load.config.Duration))
 	m.charge()
 }
 
-// marks holds the resource usage of the processes at the start or the end of the measured window.
+// The type "marks" holds the CPU time and memory use of the servers and of miruload at one moment. One reading is
+// taken at the start of a measurement, and another at the end.
 type marks struct {
 	servers, client []usage.Sample
 	busy            time.Duration
@@ -93,8 +96,8 @@ func (m *measurement) mark() (at marks, err error) {
 	return at, err
 }
 
-// charge computes the CPU time that was used during the measured window. If that fails, as after the death of a
-// server, the result only gets a note, because the latencies are still valid.
+// charge computes the CPU time that was used during the measurement. If it cannot, for example because a server has
+// died, it only adds a note to the result. It returns no error, because the measured latencies are still valid.
 func (m *measurement) charge() {
 	now, err := m.mark()
 	if err == nil {
@@ -113,8 +116,9 @@ func (m *measurement) charge() {
 	}
 }
 
-// pass adds the callers' latest results to the total. It also appends them to the timeline, as an interval that ends
-// at the given time. A zero time marks results that arrived after the measured window, which count only in the total.
+// The method "pass" records the results of one interval of the measurement, which ended at the time "now". It adds
+// them to the totals, and appends a point to the timeline. For replies that arrive after the measurement, give a zero
+// time: only the totals are then updated.
 func (m *measurement) pass(t *tally, now time.Time) {
 	m.total.merge(t)
 	if now.IsZero() {

@@ -17,11 +17,12 @@ const (
 
 func newHistogram() *hdr.Histogram { return hdr.New(1, maxMicros, digits) }
 
-// tally holds the results of one interval.
+// tally holds the latencies and the counts of operations and errors for some period of a measurement.
 type tally struct {
-	latency [workload.Kinds]*hdr.Histogram // nil for a kind of operation that has not occurred
+	// latency has a histogram for each kind of operation. An entry is nil until that kind first occurs.
+	latency [workload.Kinds]*hdr.Histogram
 	errors  map[string]int64
-	done    int64 // the number of operations that were answered within the measured window
+	done    int64 // the operations that were answered after the warm-up, and before the measurement ended
 	missing int64
 	unsent  int64
 }
@@ -34,7 +35,7 @@ func (t *tally) add(kind workload.Kind, took time.Duration) {
 	_ = t.latency[kind].RecordValue(min(max(took.Microseconds(), 1), maxMicros))
 }
 
-// merge adds another tally.
+// merge adds the latencies and counts of o to t.
 func (t *tally) merge(o *tally) {
 	for kind, h := range o.latency {
 		if h == nil {
@@ -78,8 +79,9 @@ func (t *tally) failures() (n int64) {
 	return n
 }
 
-// recorder collects the callers' results. The callers share a fixed number of stripes, each with its own lock. That
-// limits both lock contention and memory.
+// recorder collects latencies and errors from the goroutines that send operations. They share a fixed number of
+// buffers (stripes), each with its own lock. A single buffer would be contended, and one per goroutine would take too
+// much memory.
 type recorder struct{ stripes []stripe }
 
 type stripe struct {
@@ -97,7 +99,9 @@ func newRecorder(callers int) *recorder {
 	return r
 }
 
-// note runs the callback on the results of a caller's stripe, while it holds the stripe's lock.
+// The method "note" lets a goroutine of the load record a result. The results are spread over several buffers
+// (stripes), each with its own lock. The goroutine's number selects a buffer, and the callback updates that buffer
+// under its lock.
 func (r *recorder) note(caller int, what func(*tally)) {
 	s := &r.stripes[caller%len(r.stripes)]
 	s.mu.Lock()
@@ -105,7 +109,7 @@ func (r *recorder) note(caller int, what func(*tally)) {
 	what(s.now)
 }
 
-// drain returns and resets the results.
+// drain returns the latencies and counts that were recorded since the previous call, and resets them.
 func (r *recorder) drain() *tally {
 	sum := &tally{}
 	for i := range r.stripes {

@@ -11,18 +11,22 @@ type window struct{ begin, end time.Time }
 
 func (w window) holds(t time.Time) bool { return !t.Before(w.begin) && t.Before(w.end) }
 
-// schedule says when operations are due.
+// schedule decides when each operation should be sent, and which operations are measured.
 type schedule interface {
-	// next waits until the caller's next operation is due. The second result is true if no caller was free to send
-	// the operation before the measured window ended. The third result is false when the schedule or ctx has ended.
+	// next waits until the next operation is due, and returns the operation's scheduled time.
+	//   - If "late" is true, do not send the operation. The measurement ended before any goroutine was free for it.
+	//   - If "ok" is false, stop. The schedule or ctx has ended.
 	next(ctx context.Context, timer *time.Timer) (due time.Time, late, ok bool)
-	// counts reports whether the latency of an operation belongs to the window.
+	// The method "counts" reports whether an operation belongs in the latency statistics. Operations of the warm-up
+	// do not. The arguments are the operation's scheduled time and the time of its reply.
 	counts(due, answered time.Time) bool
-	// holds reports whether a time is in the measured window. Only responses within the window count as throughput.
+	// The method "holds" reports whether a time falls within the measured period, which follows the warm-up. Only
+	// replies in that period count towards the throughput.
 	holds(time.Time) bool
 }
 
-// closed is a closed loop: the next operation is due immediately.
+// The type "closed" schedules a closed-loop load, which has no fixed rate. Each goroutine sends its next operation as
+// soon as the previous one is answered.
 type closed struct{ window }
 
 func (c closed) next(ctx context.Context, _ *time.Timer) (due time.Time, late, ok bool) {
@@ -30,12 +34,13 @@ func (c closed) next(ctx context.Context, _ *time.Timer) (due time.Time, late, o
 	return now, false, now.Before(c.end) && ctx.Err() == nil
 }
 
-// counts reports whether an operation's latency is recorded. Operations that are still in flight at the end of the
-// measured window are recorded too, so that the latencies reveal a stalled store.
+// The method "counts" reports whether an operation belongs in the latency statistics. Every reply after the warm-up
+// does, even if the measurement is already over. Ignoring such late replies would hide a stall at the end of the
+// measurement.
 func (c closed) counts(_, answered time.Time) bool { return !answered.Before(c.begin) }
 
-// open is the schedule of an open loop: operations are due at a constant rate, and any free caller sends the next
-// operation.
+// The type "open" schedules an open-loop load, which has a fixed rate. Operations are due at regular intervals,
+// however fast the replies come. Any idle goroutine sends the next operation.
 type open struct {
 	window
 	start time.Time

@@ -7,13 +7,16 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/workload"
 )
 
-// headerBytes is the size of the stamp with which a value begins, if the value is large enough. The stamp holds the
-// run's ID, the key's index and the write's sequence number. The value's remaining bytes are derived from the stamp.
+// headerBytes is the size of the header at the start of each written value. The header tells a reader which write
+// produced the value. It holds the run's random ID, the key's index and the write's sequence number. The remaining
+// bytes are generated from these three numbers. A value shorter than headerBytes has no header.
 const headerBytes = 24
 
 type stamp struct{ run, index, sequence uint64 }
 
-// value returns the value of the given size for the write that this stamp identifies.
+// The method "value" generates the bytes to store for one write. They begin with the stamp: the run's ID, the key's
+// index and the write's sequence number. A reader can thus tell which write it sees. If the size is too small, the
+// stamp is left out.
 func (s stamp) value(size int) []byte {
 	b := make([]byte, size)
 	rest := b
@@ -27,8 +30,8 @@ func (s stamp) value(size int) []byte {
 	return b
 }
 
-// stampOf reads the stamp at the start of a value. The second result is false unless the whole value is exactly what
-// that stamp generates.
+// stampOf decodes the stamp at the start of a value. The stamp identifies the write that produced the value. To
+// detect corruption, stampOf generates the value again from the stamp, and returns false if the two differ.
 func stampOf(value []byte, size int) (s stamp, ok bool) {
 	if len(value) != size || size < headerBytes {
 		return stamp{}, false

@@ -61,10 +61,10 @@ func SVG(out io.Writer, b *result.Bench) error {
 type chart struct {
 	plot *plot.Plot
 	y    float64 // the position of the current row
-	err  error   // the errors from adding rows, which the method write returns
+	err  error   // err collects the errors from adding rows; chart.write returns them.
 }
 
-// addRow starts a row with a text at the left margin.
+// addRow starts a new row of the chart, and writes the row's label at the left margin.
 func (c *chart) addRow(text string, size vg.Length) {
 	c.y--
 	c.addText(text, size, 0, -namesWidth)
@@ -87,8 +87,8 @@ func (c *chart) addBar(s system, cell *result.Cell) {
 	c.addText(fmt.Sprintf("%s us, at %s per second", rounded(cpu), rounded(rate)), textSize, cpu, textSize/2)
 }
 
-// addText writes a text in the current row. The argument x is a position on the scale of the bars, and the argument
-// offset shifts the text from that position.
+// addText writes a text in the current row. Its horizontal position is the value x on the X axis, shifted by "offset"
+// points.
 func (c *chart) addText(text string, size vg.Length, x float64, offset vg.Length) {
 	label, err := plotter.NewLabels(plotter.XYLabels{XYs: plotter.XYs{{X: x, Y: c.y}}, Labels: []string{text}})
 	if err != nil {

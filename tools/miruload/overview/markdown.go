@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Markdown writes the tables. Loads that have not been measured are left out.
+// Markdown writes the tables that compare Miruvor with etcd and Redis. Workloads that have not been measured are left
+// out.
 func Markdown(out io.Writer, b *result.Bench) error {
 	parts := slices.Concat([]string{"# Miruvor beside etcd and Redis"}, report.Preamble(b), remarks(b), []string{
 		"## Puts and gets", putsAndGets(b),
@@ -43,7 +44,8 @@ func ycsbTable(b *result.Bench) string {
 	return strings.Join(lines, "\n")
 }
 
-// rows returns a table row for each system, with the workloads side by side. Only the first row shows the heading.
+// The function "rows" returns one Markdown table row per measured system. Each workload takes four columns. The
+// argument "heading" goes into the first cell of the first row.
 func rows(b *result.Bench, heading string, callers int, works ...string) (lines []string) {
 	for _, s := range systems {
 		cells, measured := []string{heading, s.label}, false

@@ -1,5 +1,5 @@
-// Package overview lists the loads behind the manual's main figures, and turns their results into compact tables and
-// a chart. The package bench does the measuring.
+// Package overview produces the main performance tables and the chart of the manual. It lists the workloads and
+// formats their results. Package bench does the measuring.
 package overview
 
 import (
@@ -13,7 +13,8 @@ type system struct {
 	name  string // the system's name in package bench
 	label string
 	ours  bool
-	// brief says that the system is measured only with the loads that the chart shows.
+	// If "brief" is true, the system gets only the measurements that the bar chart shows: puts and gets at one level
+	// of concurrency.
 	brief bool
 }
 
@@ -46,15 +47,17 @@ var ycsb = []struct{ mix, label string }{
 	{"ycsb-f", "F: read-modify-write"},
 }
 
-// ChartLoads lists the loads that the chart shows, and the puts and gets of a single client.
+// ChartLoads returns the few measurements that are needed to draw the manual's bar chart. They are puts and gets,
+// each measured with one client and with chartCallers concurrent clients.
 func ChartLoads() []bench.Load {
 	return slices.DeleteFunc(Loads(), func(l bench.Load) bool {
 		return l.Callers != chartCallers && l.Callers != 1 || !slices.Contains(works, l.Work)
 	})
 }
 
-// Loads lists what the overview measures, in order. YCSB comes last because it adds keys. All of Miruvor's client
-// protocols are measured on the same cluster, so those keys would affect later loads.
+// Loads lists the workloads to measure, in order. The YCSB workloads come last, because they insert keys. All of
+// Miruvor's client protocols are measured on one cluster, so those extra keys would distort any later measurement of
+// puts and gets.
 func Loads() (loads []bench.Load) {
 	for _, s := range systems {
 		for _, work := range works {

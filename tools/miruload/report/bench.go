@@ -56,7 +56,8 @@ func verdicts(b *result.Bench) section {
 	return s
 }
 
-// ratios returns the table that compares each configuration of Miruvor with each other system on the same workload.
+// The function "ratios" builds the table that compares Miruvor with systems such as etcd and Redis. Each row divides
+// the results of one Miruvor configuration by another system's results for the same workload.
 func ratios(b *result.Bench) section {
 	s := section{
 		title:  "Miruvor beside its peers",
@@ -83,8 +84,9 @@ func ratios(b *result.Bench) section {
 
 func ours(c *result.Cell) bool { return strings.HasPrefix(c.System, "Miruvor") }
 
-// matches reports whether a result of Miruvor can be compared with a result of another system. If that system is
-// another build of Miruvor, both results must also come from the same kind of client.
+// The function "matches" reports whether Miruvor's result ("own") is comparable with another system's result. Both
+// need the same workload and number of concurrent clients. The other system may be a second build of Miruvor, whose
+// name starts with "Base". In that case the client protocol must be the same too.
 func matches(own, peer *result.Cell) bool {
 	if peer.Work != own.Work || peer.Callers != own.Callers {
 		return false
@@ -125,7 +127,8 @@ func spread(s result.Spread, write func(float64) string) string {
 	return fmt.Sprintf("%s (%s-%s)", write(s.Median), write(s.Min), write(s.Max))
 }
 
-// Preamble describes the machine and the limits of the measurement.
+// Preamble returns the opening paragraphs of a report. They describe the machine and the workload, and warn if the
+// figures are unreliable.
 func Preamble(b *result.Bench) []string {
 	rounds, others := 0, 0.0
 	for _, c := range b.Cells {

@@ -23,8 +23,10 @@ import (
 type chart struct {
 	title, x, y string
 	logX, logY  bool
-	tail        bool // true if the X axis shows percentiles, as mapped by tailOf
-	lines       []line
+	// If "tail" is true, the chart shows tail latency. Its X axis then has the percentiles 90, 99 and 99.9 at equal
+	// distances.
+	tail  bool
+	lines []line
 }
 
 type line struct {
@@ -37,7 +39,7 @@ const (
 	chartHeight = 9 * vg.Centimeter
 )
 
-// palette is safe for colour-blind readers (Okabe and Ito).
+// palette holds the colours of a chart's lines. It follows the Okabe-Ito palette, which suits colour-blind readers.
 var palette = []color.RGBA{
 	{R: 0, G: 114, B: 178, A: 255},
 	{R: 213, G: 94, B: 0, A: 255},
@@ -69,7 +71,9 @@ func (c chart) svg() (template.HTML, error) {
 	p.Y.Min = 0
 	if c.logY {
 		p.Y.Scale, p.Y.Tick.Marker = plot.LogScale{}, plot.TickerFunc(latencyTicks)
-		p.Y.Min = math.Inf(1) // adding the points lowers this to their minimum
+		// A logarithmic axis cannot start at 0. Start from infinity, which p.Add below lowers to the smallest Y
+		// value.
+		p.Y.Min = math.Inf(1)
 	}
 	if c.logX {
 		p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, plot.ConstantTicks(pointTicks(c.lines))
@@ -88,7 +92,8 @@ func (c chart) svg() (template.HTML, error) {
 		p.Add(drawn)
 	}
 	for _, axis := range []*plot.Axis{&p.X, &p.Y} {
-		if axis.Min == axis.Max && axis.Min > 0 { // with only a single value, the axis would have no length
+		// If all points have the same value on an axis, widen the axis, which would otherwise have no length.
+		if axis.Min == axis.Max && axis.Min > 0 {
 			axis.Min, axis.Max = axis.Min/2, axis.Max*2
 		}
 	}
@@ -99,12 +104,12 @@ func (c chart) svg() (template.HTML, error) {
 	if _, err := canvas.WriteTo(&out); err != nil {
 		return "", err
 	}
-	// Inline SVG needs no XML header.
+	// Cut off the XML header, because the SVG will be embedded in HTML.
 	svg := out.Bytes()[bytes.Index(out.Bytes(), []byte("<svg")):]
-	return template.HTML(svg), nil // the library escapes what it writes
+	return template.HTML(svg), nil // safe as HTML, because the plotting library escapes all text
 }
 
-// plain sets all text in the page's font.
+// plain gives the axis labels a small sans-serif font, to match the HTML page.
 func plain(p *plot.Plot) {
 	for _, style := range []*text.Style{
 		&p.X.Label.TextStyle, &p.Y.Label.TextStyle,
@@ -129,7 +134,7 @@ func tailTicks(_, last float64) []plot.Tick {
 	return ticks
 }
 
-// latencyTicks marks 1, 2 and 5 of each power of ten, in milliseconds.
+// latencyTicks returns the ticks for a logarithmic axis of milliseconds: 0.5, 1, 2, 5, 10, 20 and so on.
 func latencyTicks(first, last float64) []plot.Tick {
 	var ticks []plot.Tick
 	for power := math.Floor(math.Log10(first)); power <= math.Log10(last); power++ {
@@ -143,7 +148,7 @@ func latencyTicks(first, last float64) []plot.Tick {
 	return ticks
 }
 
-// pointTicks returns an axis tick for the X value of each point of the first line.
+// pointTicks returns ticks for a chart's X axis, one at each data point. It uses only the points of lines[0].
 func pointTicks(lines []line) (ticks []plot.Tick) {
 	for _, p := range lines[0].points {
 		ticks = append(ticks, plot.Tick{Value: p.X, Label: strconv.FormatFloat(p.X, 'f', -1, 64)})

@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Compare prints what changed from one result to another, for every load that both contain. It returns the number of
-// compared loads.
+// Compare prints the differences between two benchmark results. It covers the workloads that were measured in both,
+// and returns their number.
 func Compare(out io.Writer, from, to *result.Bench) (compared int) {
 	for _, warning := range caveats(from, to) {
 		fmt.Fprintln(out, warning)
@@ -39,14 +39,16 @@ func Compare(out io.Writer, from, to *result.Bench) (compared int) {
 	return compared
 }
 
-// change formats the medians of a figure in two results, and their difference in percent. If the ranges of the
-// repeated measurements overlap, the difference counts as noise and is shown as "~".
+// The function "change" shows how a metric differs between two benchmark runs. It returns two table cells, such as
+// "200 -> 220" and "+10.0 %". The numbers are medians of repeated measurements. If the two runs' ranges overlap, the
+// difference counts as noise, and the second cell is "~".
 func change(before, after *result.Cell, m result.Metric, unit float64, write func(float64) string) []any {
 	a, b := before.Of(m), after.Of(m)
 	if a.Median == 0 {
 		return []any{"", ""}
 	}
-	if b.Median == 0 { // the second run got no answers, or did not measure this figure
+	// A median of 0 means that the second run got no answers, or did not measure this metric. Show it as "none".
+	if b.Median == 0 {
 		return []any{write(a.Median/unit) + " -> none", ""}
 	}
 	percent := fmt.Sprintf("%+.1f %%", 100*(b.Median/a.Median-1))

@@ -14,7 +14,7 @@ import (
 // unmeasured is printed in place of a figure that was not measured.
 const unmeasured = "-"
 
-// Micros writes a latency with the unit that fits it.
+// Micros formats a latency, given in microseconds, as us, ms or s, depending on its size.
 func Micros(us int64) string {
 	switch d := time.Duration(us) * time.Microsecond; {
 	case d == 0:
@@ -34,7 +34,8 @@ func Figure(x float64) string { return figure(x) }
 // Count formats a whole number with thousands separators.
 func Count(x float64) string { return count(x) }
 
-// Ratio formats the median of repeated measurements, followed by their range if they differ.
+// Ratio formats a ratio that was measured several times, as in "1.20 (1.10 to 1.35)". The first number is the median.
+// The range is left out if all measurements agree.
 func Ratio(s result.Spread) string {
 	if s.Min == s.Max {
 		return figure(s.Median)
@@ -42,8 +43,8 @@ func Ratio(s result.Spread) string {
 	return fmt.Sprintf("%s (%s to %s)", figure(s.Median), figure(s.Min), figure(s.Max))
 }
 
-// figure formats a measurement with three significant digits, because more would be noise. The value 0 is shown as a
-// dash for "not measured", because no measured cost, time or ratio is exactly 0.
+// The function "figure" formats a measured number with three significant digits; further digits would be noise. No
+// real cost, time or ratio is exactly 0. So 0 means "not measured", and is shown as a dash.
 func figure(x float64) string {
 	if x == 0 || math.IsNaN(x) || math.IsInf(x, 0) {
 		return unmeasured
@@ -69,8 +70,8 @@ func Bytes(n int64) string {
 	return humanize.IBytes(uint64(n))
 }
 
-// memory formats the resident size of processes. The size 0 means that no process was sampled, and is shown as a
-// dash.
+// The function "memory" formats an amount of resident memory, given in bytes. Zero means "not measured", and is shown
+// as a dash.
 func memory(n int64) string {
 	if n == 0 {
 		return unmeasured
@@ -78,7 +79,7 @@ func memory(n int64) string {
 	return Bytes(n)
 }
 
-// keys formats a number of keys with thousands separators.
+// The function "keys" returns a text such as "1 key" or "100,000 keys".
 func keys(n uint64) string {
 	if n == 1 {
 		return "1 key"

@@ -117,8 +117,8 @@ func runCharts(r *result.Run) []chart {
 	}
 }
 
-// benchCharts draws two charts for each load, and each chart shows all systems. Among a system's repeated
-// measurements, the measurement with the median throughput is drawn.
+// benchCharts returns two charts per workload: latency by percentile, and p99 over time. Each system is one line in a
+// chart. A system is measured several times, and its line shows the measurement with the median throughput.
 func benchCharts(b *result.Bench) []chart {
 	type load struct {
 		work    string

@@ -39,8 +39,8 @@ var method = []string{
 		"a failover may still lose it. Gets go to the master without a leadership check. Each caller has its own connection.",
 }
 
-// markup converts bold, italic and code spans from Markdown to HTML. The paragraphs in the variable method use no
-// other Markdown.
+// markup converts Markdown to HTML. It supports only bold, italic and code spans, which is all that the report's
+// texts use.
 func markup(text string) template.HTML {
 	text = template.HTMLEscapeString(text)
 	for mark, tag := range map[string]string{`\*\*(.+?)\*\*`: "b", "`(.+?)`": "code"} {

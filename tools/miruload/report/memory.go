@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// memoryByServer returns the table with the memory of each system's servers. A system's figures come from the load
-// after which its servers used the most memory.
+// memoryByServer returns the table with the memory of each system's servers. Memory is sampled after every
+// measurement, and the table shows each system's largest sample.
 func memoryByServer(b *result.Bench) section {
 	s := section{
 		title:  "Memory per server",

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Study prints the tables of a study.
+// Study prints the title and the result tables of a benchmark as plain text.
 func Study(out io.Writer, s *result.Study) {
 	fmt.Fprintf(out, "%s\n", s.Title)
 	for _, t := range s.Tables {
@@ -35,7 +35,7 @@ func StudyMarkdown(out io.Writer, s *result.Study) error {
 	return err
 }
 
-// StudyHTML writes a study as one HTML file.
+// StudyHTML writes a benchmark's report, with its tables and charts, as one HTML file.
 func StudyHTML(out io.Writer, s *result.Study) error {
 	p := page{Title: s.Title, Preamble: append([]string{studyHead(s)}, s.Intro...)}
 	for _, t := range s.Tables {
@@ -79,7 +79,7 @@ func chartOf(c result.Chart) chart {
 		drawn := line{name: l.Name}
 		for _, p := range l.Points {
 			if c.LogX && p.X <= 0 || c.LogY && p.Y <= 0 {
-				continue // a logarithmic axis cannot show this point
+				continue // Skip the point, because a logarithmic axis can show only positive values.
 			}
 			drawn.points = append(drawn.points, plotter.XY(p))
 		}

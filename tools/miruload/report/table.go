@@ -40,10 +40,12 @@ func headline(r *result.Run) string {
 func latencies(r *result.Run) section {
 	s := section{header: table.Row{"", "ops/s", "p50", "p90", "p99", "p99.9", "max"}, firstNumber: 2}
 	kinds := slices.Sorted(maps.Keys(r.Latency))
-	all := max(r.Latency[result.All].Count, 1) // this count includes operations that were due but never sent
+	// Get the total number of operations, to compute each kind's share of the throughput. The total includes
+	// operations that were scheduled but never sent, because all sending goroutines were busy.
+	all := max(r.Latency[result.All].Count, 1)
 	for _, kind := range kinds {
 		if len(kinds) == 2 && kind != result.All {
-			continue // with only one kind of operation, that kind's row would repeat the total
+			continue // If there is only one kind of operation, skip its row, which would equal the row "all".
 		}
 		at := r.Latency[kind]
 		s.rows = append(s.rows, table.Row{
@@ -98,8 +100,9 @@ func remarks(r *result.Run) []string {
 	return all
 }
 
-// NoisyPercent is the CPU use of unrelated processes, in percent of one core, at which a run becomes unreliable. It
-// applies only if the servers' pids are known.
+// NoisyPercent is the threshold for warning that other programs have disturbed a measurement. It applies to their
+// total CPU use, in percent of one core. There is no warning if the servers' pids are unknown. miruload then cannot
+// tell the servers from other programs.
 const NoisyPercent = 20
 
 // grid returns a table without borders. The argument is the first column that holds numbers, counted from 1. That

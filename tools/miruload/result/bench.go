@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Bench holds the results of the same loads on several systems. Each load is measured repeatedly, once per round.
+// Bench holds the results of running the same workloads on several systems, each several times.
 type Bench struct {
 	Format  int       `json:"format"`
 	Version string    `json:"version"`
@@ -20,24 +20,28 @@ type Bench struct {
 
 // Verdict says whether Miruvor has met one performance target, judged by the median of the repeated measurements.
 type Verdict struct {
-	Target  string  `json:"target"`
-	Factor  float64 `json:"factor"` // the target, as a multiple of the other system's figure
+	Target string `json:"target"`
+	// Factor is the target for Miruvor's result divided by the other system's result. For example, 0.5 means "at most
+	// half". If AtLeast is set, it means "at least half".
+	Factor  float64 `json:"factor"`
 	AtLeast bool    `json:"at_least,omitempty"`
 	Ratio   Spread  `json:"ratio"`
-	// Kindest is the same ratio for etcd's most favourable setup, in which the clients connect only to the leader.
+	// Kindest is the ratio of Miruvor's result to etcd's result in etcd's best case. In that case, all clients
+	// connect directly to etcd's leader.
 	Kindest Spread `json:"kindest"`
 	Met     bool   `json:"met"`
 }
 
-// Cell holds the repeated measurements (rounds) of one load on one system.
+// Cell holds the repeated measurements of one workload on one system, with one number of concurrent callers.
 type Cell struct {
-	System  string `json:"system"` // such as "Miruvor, Go client"
-	Work    string `json:"work"`   // such as "put"
+	System  string `json:"system"` // the measured system, such as "Miruvor, Go client"
+	Work    string `json:"work"`   // the workload, such as "put"
 	Callers int    `json:"callers"`
 	Rounds  []*Run `json:"rounds"`
 }
 
-// Cell returns the results of a load on a system. It reports false if that load was never measured.
+// Cell returns the measurements for a system, a workload and a number of concurrent callers. It returns false if
+// there are none.
 func (b *Bench) Cell(system, work string, callers int) (*Cell, bool) {
 	i := slices.IndexFunc(b.Cells, func(c *Cell) bool {
 		return c.System == system && c.Work == work && c.Callers == callers && len(c.Rounds) > 0
@@ -48,7 +52,7 @@ func (b *Bench) Cell(system, work string, callers int) (*Cell, bool) {
 	return b.Cells[i], true
 }
 
-// Failures counts the operations that failed, in all rounds.
+// Failures returns the number of failed operations, summed over all repetitions of the measurement.
 func (c *Cell) Failures() (n int64) {
 	for _, r := range c.Rounds {
 		for _, count := range r.Errors {
@@ -58,7 +62,7 @@ func (c *Cell) Failures() (n int64) {
 	return n
 }
 
-// Missing counts the reads of all rounds that found no key.
+// Missing returns how many reads did not find their key, summed over all repetitions of the measurement.
 func (c *Cell) Missing() (n int64) {
 	for _, r := range c.Rounds {
 		n += r.Missing
@@ -66,15 +70,16 @@ func (c *Cell) Missing() (n int64) {
 	return n
 }
 
-// AddCost adds a measurement that consists only of the CPU time per operation, in microseconds.
+// AddCost appends a measurement to c.Rounds. The measurement consists of a single figure: the CPU time per operation,
+// in microseconds.
 func (c *Cell) AddCost(micros float64) {
 	c.Rounds = append(c.Rounds, &Run{CPUPerOp: map[string]float64{Total: micros}})
 }
 
-// Metric picks a figure out of a run.
+// Metric extracts one number, such as the throughput, from the results of a measurement.
 type Metric func(*Run) float64
 
-// The metrics.
+// These are the metrics that reports show. Times are in microseconds, and memory is in bytes.
 var (
 	OpsPerSecond Metric = func(r *Run) float64 { return r.OpsPerSecond }
 	CPUPerOp     Metric = func(r *Run) float64 { return r.CPUPerOp[Total] }
@@ -92,7 +97,8 @@ type Spread struct {
 	Max    float64 `json:"max"`
 }
 
-// Of returns the median, the minimum and the maximum of a metric over the cell's repeated measurements.
+// Of summarizes one metric, such as the p99 latency, over the repeated measurements in c.Rounds. It returns the
+// median, the minimum and the maximum.
 func (c *Cell) Of(m Metric) Spread {
 	var values []float64
 	for _, r := range c.Rounds {
@@ -101,8 +107,9 @@ func (c *Cell) Of(m Metric) Spread {
 	return SpreadOf(values)
 }
 
-// Ratio divides a metric of this cell by a metric of another cell. It divides the nth measurement of this cell by the
-// nth measurement of the other cell, because those two were taken close together in time.
+// Ratio compares two series of repeated measurements, and returns the median and the range of their ratios. The nth
+// ratio is m(c.Rounds[n]) / by(other.Rounds[n]). Measurements with the same index are paired because they were taken
+// close together in time.
 func (c *Cell) Ratio(m Metric, other *Cell, by Metric) Spread {
 	var values []float64
 	for i := range min(len(c.Rounds), len(other.Rounds)) {

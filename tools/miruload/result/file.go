@@ -6,7 +6,7 @@ import (
 	"os"
 )
 
-// Format is the version of the files written here.
+// Format is the format version of the result files that this package writes.
 const Format = 1
 
 // WriteFile saves a Run or a Bench as JSON.
@@ -18,7 +18,8 @@ func WriteFile(path string, figures any) error {
 	return os.WriteFile(path, append(text, '\n'), 0o644)
 }
 
-// ReadFile reads a file with a Bench or a Run. A Run is returned as a Bench with that single measurement.
+// ReadFile reads a JSON file with the results of a whole benchmark (Bench) or of a single measurement (Run). It wraps
+// a single measurement in a Bench.
 func ReadFile(path string) (*Bench, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -50,7 +51,7 @@ func ReadFile(path string) (*Bench, error) {
 	return r.alone(), nil
 }
 
-// alone returns a Bench whose only measurement is this run.
+// alone wraps a single run in a Bench, so that code for whole benchmarks can handle it.
 func (r *Run) alone() *Bench {
 	return &Bench{
 		Format: r.Format, Version: r.Version, Started: r.Started, Seconds: r.Seconds, Machine: r.Machine,

@@ -39,8 +39,8 @@ func ThisMachine() Machine {
 	return m
 }
 
-// field returns the value from the first line of a file that has the form "name <separator> value", or "" if there is
-// no such line.
+// field looks up a name in a file whose lines have the form "name <separator> value". It returns the first matching
+// value, or "".
 func field(file, name, separator string) string {
 	f, err := os.Open(file)
 	if err != nil {

@@ -16,13 +16,13 @@ type Run struct {
 	Machine Machine   `json:"machine"`
 	Load    Load      `json:"load"`
 
-	Seconds      float64 `json:"seconds"` // the length of the measured window
+	Seconds      float64 `json:"seconds"` // the length of the measurement, without the warm-up
 	Operations   int64   `json:"operations"`
 	OpsPerSecond float64 `json:"ops_per_second"`
 	// Missing counts reads of keys that were not there.
 	Missing int64 `json:"missing"`
-	// Unsent counts the operations of a fixed-rate load that were due within the measured window, but that no caller
-	// was free to send.
+	// Unsent counts the operations that were due but never sent, because all sending goroutines were busy until the
+	// measurement ended. This happens only in a load with a fixed rate.
 	Unsent int64            `json:"unsent,omitempty"`
 	Errors map[string]int64 `json:"errors,omitempty"` // Errors counts the failed operations, by kind of error and reason.
 
@@ -32,14 +32,14 @@ type Run struct {
 	Timeline    []Interval         `json:"timeline"`
 
 	Servers []Server `json:"servers,omitempty"`
-	// LogBytes is the size of Miruvor's Raft logs after the load. It is set only for a run that is part of a Bench.
+	// LogBytes is the size of Miruvor's Raft logs at the end of the run. Only package bench sets it.
 	LogBytes int64 `json:"log_bytes,omitempty"`
 	// CPUPerOp is the CPU time per operation in microseconds, for each kind of server. The entry "total" is the sum
 	// over all servers. The map is nil if the servers' pids are unknown.
 	CPUPerOp       map[string]float64 `json:"cpu_us_per_op,omitempty"`
 	ClientCPUPerOp float64            `json:"client_cpu_us_per_op"`
-	// OtherCPUPercent is the CPU use of unrelated processes, in percent of one core. The measured throughput is
-	// reliable only if this value is small.
+	// OtherCPUPercent is the CPU use of all processes except the servers and miruload, in percent of one core. A high
+	// value means that the machine was busy, so the measured throughput is unreliable.
 	OtherCPUPercent float64 `json:"other_cpu_percent"`
 
 	Verify *Verify `json:"verify,omitempty"`
@@ -47,8 +47,8 @@ type Run struct {
 	Notes []string `json:"notes,omitempty"`
 }
 
-// These are special map keys. Total is the key of the sum in Run.CPUPerOp. The constant All is the key for all
-// operations in Run.Latency.
+// Total is the key in Run.CPUPerOp for the sum over all servers. All is the key in Run.Latency for all kinds of
+// operations together.
 const (
 	Total = "total"
 	All   = "all"
@@ -56,17 +56,18 @@ const (
 
 // Load holds the parameters of a run.
 type Load struct {
-	Target       string  `json:"target"`
-	Mix          string  `json:"mix"`
-	Distribution string  `json:"distribution"`
-	Callers      int     `json:"callers"`
-	Connections  int     `json:"connections"`
-	Rate         float64 `json:"rate,omitempty"` // operations per second; 0 is a closed loop
-	Keys         uint64  `json:"keys"`
-	KeyBytes     int     `json:"key_bytes"`
-	ValueBytes   int     `json:"value_bytes"`
-	WarmupSecs   float64 `json:"warmup_seconds"`
-	Seed         uint64  `json:"seed"`
+	Target       string `json:"target"`
+	Mix          string `json:"mix"`
+	Distribution string `json:"distribution"`
+	Callers      int    `json:"callers"`
+	Connections  int    `json:"connections"`
+	// Rate is the fixed number of operations per second. Zero means as fast as the system answers.
+	Rate       float64 `json:"rate,omitempty"`
+	Keys       uint64  `json:"keys"`
+	KeyBytes   int     `json:"key_bytes"`
+	ValueBytes int     `json:"value_bytes"`
+	WarmupSecs float64 `json:"warmup_seconds"`
+	Seed       uint64  `json:"seed"`
 }
 
 // Latency summarizes a histogram of latencies, in microseconds.
@@ -80,7 +81,7 @@ type Latency struct {
 	Max   int64   `json:"max_us"`
 }
 
-// LatencyOf sums up a histogram of microseconds.
+// LatencyOf returns the count, mean, main percentiles and maximum of a histogram of latencies in microseconds.
 func LatencyOf(h *hdr.Histogram) Latency {
 	return Latency{
 		Count: h.TotalCount(),
@@ -99,7 +100,8 @@ type Percentile struct {
 	Micros  int64   `json:"us"`
 }
 
-// PercentilesOf returns points of a histogram's distribution. The points lie closer together towards the tail.
+// PercentilesOf returns the latency at many percentiles of a histogram, for plotting. The steps get smaller towards
+// 100 %.
 func PercentilesOf(h *hdr.Histogram) []Percentile {
 	var points []Percentile
 	if h.TotalCount() == 0 {
@@ -112,9 +114,10 @@ func PercentilesOf(h *hdr.Histogram) []Percentile {
 	return points
 }
 
-// Interval holds the results of one time slice of the measured window.
+// Interval holds the throughput, latencies and errors of one short period within a measurement.
 type Interval struct {
-	Seconds      float64 `json:"at_seconds"` // the end of the interval, counted from the start of the window
+	// Seconds is the time from the start of the measurement to the end of this interval.
+	Seconds      float64 `json:"at_seconds"`
 	OpsPerSecond float64 `json:"ops_per_second"`
 	P50          int64   `json:"p50_us"`
 	P99          int64   `json:"p99_us"`
@@ -132,7 +135,7 @@ type Server struct {
 	CPUPercent float64 `json:"cpu_percent"` // the CPU use, in percent of one core
 }
 
-// Charge records the resource usage of the server processes, and computes their CPU time per operation.
+// Charge adds the servers' CPU time and memory use to the run's results. It also computes the CPU time per operation.
 func (r *Run) Charge(spent []usage.Spent) {
 	if len(spent) == 0 || r.Operations == 0 {
 		return
@@ -159,9 +162,11 @@ func (r *Run) RSSBytes() (sum int64) {
 
 // Verify is the result of checking every read against the acknowledged writes.
 type Verify struct {
-	Reads      int64    `json:"reads"` // the number of checked reads
-	Wrong      int64    `json:"wrong"`
-	Examples   []string `json:"examples,omitempty"` // descriptions of a few wrong reads
-	Unknown    int64    `json:"unknown_writes"`     // the number of writes with an unknown outcome
-	Unverified int64    `json:"unverified"`         // the number of reads that returned a value of an earlier run
+	Reads    int64    `json:"reads"` // the number of checked reads
+	Wrong    int64    `json:"wrong"`
+	Examples []string `json:"examples,omitempty"` // descriptions of a few wrong reads
+	Unknown  int64    `json:"unknown_writes"`     // the number of writes with an unknown outcome
+	// Unverified counts the reads that could not be checked, because the key still held a value from before this
+	// workload began.
+	Unverified int64 `json:"unverified"`
 }

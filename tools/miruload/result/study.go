@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/internal/version"
 )
 
-// Study is the report of an experiment that takes more than one load. It consists of tables and charts. The charts
-// contain every measured point.
+// Study is the report of a benchmark that consists of several measurements, such as `miruload failover`. It has
+// tables and charts. The charts contain every measured point.
 type Study struct {
 	Format  int       `json:"format"`
 	Version string    `json:"version"` // the version of miruload
@@ -37,7 +37,7 @@ type Table struct {
 	Intro  string     `json:"intro,omitempty"`
 	Header []string   `json:"header"`
 	Rows   [][]string `json:"rows"`
-	// Numbers is the column, counted from 0, where numbers begin.
+	// Numbers is the index of the first numeric column. The columns before it hold labels.
 	Numbers int `json:"numbers"`
 }
 

@@ -41,7 +41,8 @@ func (r *Runner) ConnectRedis(options *redis.Options) *redis.Client {
 	return pool
 }
 
-// RedisOptions describe a pool that never retries and sends no commands of its own.
+// RedisOptions returns the options for a benchmark's Redis client. The client never retries a command, and skips
+// optional setup commands such as CLIENT SETINFO.
 func RedisOptions(addr string, connections int) *redis.Options {
 	return &redis.Options{
 		Addr: addr, PoolSize: connections, MaxRetries: -1, ReadTimeout: time.Minute, DisableIdentity: true,

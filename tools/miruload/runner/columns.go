@@ -7,14 +7,14 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Cell is the text of a row in one column. It carries the column's title, so that a table's header
-// always matches its rows.
+// Cell is one cell of a table. It carries its column's title, from which AddRow builds the header, so the header
+// always matches the rows.
 type Cell struct{ Column, Text string }
 
-// Text returns a cell that shows no measurement, such as the name of a row.
+// Text returns a table cell with a fixed text, such as the name of a row.
 func Text(column, text string) Cell { return Cell{column, text} }
 
-// AddRow appends a row to a table, and takes the header from its cells.
+// AddRow appends a row to a table, and sets the table's header to the column titles of the given cells.
 func AddRow(t *result.Table, cells ...Cell) {
 	t.Header = nil
 	var row []string
@@ -25,7 +25,8 @@ func AddRow(t *result.Table, cells ...Cell) {
 	t.Rows = append(t.Rows, row)
 }
 
-// Column describes a table column that shows one figure of repeated measurements. The type T holds one measurement.
+// Column describes a table column that shows one metric, such as the p99 latency. T is the result of one measurement,
+// and the function "Of" extracts the metric from it.
 type Column[T any] struct {
 	Title  string
 	Of     func(T) float64
@@ -40,10 +41,10 @@ var (
 	CPU  = Column[Sample]{"CPU", Sample.CPUMicros, FormatCPU}
 )
 
-// FormatLatency writes microseconds in the unit that fits them.
+// FormatLatency formats a latency, given in microseconds, as us, ms or s, depending on its size.
 func FormatLatency(micros float64) string { return report.Micros(int64(micros)) }
 
-// FormatCPU writes microseconds with three digits.
+// FormatCPU formats a CPU time in microseconds, with three significant digits.
 func FormatCPU(micros float64) string { return report.Figure(micros) + " us" }
 
 // As returns the column with another title.
@@ -52,7 +53,7 @@ func (c Column[T]) As(title string) Column[T] {
 	return c
 }
 
-// Median returns the median of the column's figure over the given measurements.
+// Median computes this column's metric for each of the measurements, and returns the median.
 func (c Column[T]) Median(rounds []T) float64 {
 	var values []float64
 	for _, round := range rounds {
@@ -61,15 +62,15 @@ func (c Column[T]) Median(rounds []T) float64 {
 	return result.SpreadOf(values).Median
 }
 
-// Cell returns a table cell with the median of the column's figure over the given measurements.
+// Cell returns a table cell that shows the median of this column's metric over the measurements.
 func (c Column[T]) Cell(rounds []T) Cell { return Cell{c.Title, c.Format(c.Median(rounds))} }
 
-// Cell returns a table cell with the median of a column's figure over the load's samples.
+// Cell returns a table cell that shows the median of the metric c over this workload's repeated measurements.
 func (l *Load) Cell(c Column[Sample]) Cell { return c.Cell(l.Samples) }
 
-// Ratio divides a figure of this load by the same figure of a base load. Each sample is divided by the base's sample
-// from the same repetition, so that changes in the machine's speed affect both alike. The cell shows the median and
-// the range of the ratios, or a dash if the base is nil or is this load.
+// Ratio returns a table cell that compares this workload with a baseline workload, for the metric c. Each measurement
+// is divided by the baseline's measurement from the same repetition, so that changes in the machine's speed cancel
+// out. The cell shows the median and the range of these ratios. It shows a dash if base == nil or base == l.
 func (l *Load) Ratio(title string, c Column[Sample], base *Load) Cell {
 	if base == nil || base == l {
 		return Cell{title, "-"}

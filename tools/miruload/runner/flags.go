@@ -9,11 +9,13 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Flags is the flag set of a study. It also collects the checks of the flags' values.
+// Flags holds the command-line flags of a study (a benchmark). It also holds the functions that validate the flags
+// after parsing.
 type Flags struct {
 	*pflag.FlagSet
-	// ZeroMeansDefault makes the value 0 select the default, for each flag declared with the function Number. The
-	// released studies "big", "failover", "scan" and "sweep" set this field. New studies should not set it.
+	// ZeroMeansDefault, if true, lets the user pass 0 for a numeric flag to get the flag's default. It affects the
+	// flags declared with the function Number. The commands "big", "failover", "scan" and "sweep" set it to stay
+	// compatible with their released versions. New commands should not set it.
 	ZeroMeansDefault bool
 
 	runner *Runner
@@ -55,7 +57,8 @@ func Numbers(f *Flags, p *[]int, name string, byDefault []int, usage string) *Li
 	return limits
 }
 
-// Only declares the flag --only, which selects some of the given names. The flag's value is stored in Runner.Only.
+// Only adds the flag --only, with which the user can run just some parts of a benchmark. The argument "names" lists
+// the valid parts. The user's choice is stored in Runner.Only.
 func (f *Flags) Only(usage string, names []string) {
 	choices := strings.Join(names, ", ")
 	f.StringSliceVar((*[]string)(&f.runner.Only), "only", nil, usage+": "+choices)
@@ -84,13 +87,13 @@ type Limits[T number] struct {
 	most  T // 0 means that there is no upper limit.
 }
 
-// AtLeast sets the lowest value.
+// AtLeast sets the lowest value that the flag accepts.
 func (l *Limits[T]) AtLeast(least T) *Limits[T] {
 	l.least = least
 	return l
 }
 
-// AtMost sets the highest value.
+// AtMost sets the highest value that the flag accepts.
 func (l *Limits[T]) AtMost(most T) { l.most = most }
 
 func (l *Limits[T]) check(flag string, values ...T) error {
@@ -107,8 +110,9 @@ func (l *Limits[T]) check(flag string, values ...T) error {
 	return nil
 }
 
-// Only is the list of names that --only has selected. An empty list selects everything.
+// Only is the value of the flag --only. It names the parts of a benchmark that the user wants to run. An empty list
+// means all parts.
 type Only []string
 
-// Has reports whether a name is selected.
+// Has reports whether the flag --only selects the named part of a benchmark. An empty list selects all parts.
 func (o Only) Has(name string) bool { return len(o) == 0 || slices.Contains(o, name) }

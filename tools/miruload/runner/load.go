@@ -14,22 +14,24 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 )
 
-// ErrTryAgain is a refusal under contention. A Load counts this error and continues. Any other error ends the run.
+// ErrTryAgain is what Load.Call returns if the server has refused a call because of contention. The Load counts this
+// error and continues. Any other error ends the measurement.
 var ErrTryAgain = errors.New("TRYAGAIN")
 
-// Load describes concurrent callers that each repeat a call against one cluster without a pause. It also holds the
-// measurements of those calls.
+// Load is a workload in which several goroutines each repeat a call against one cluster, without pausing. It also
+// holds the results of measuring that workload.
 type Load struct {
 	Name string
 	// Cluster is the cluster whose CPU time is measured.
 	Cluster *cluster.Cluster
 	Callers int
-	// Pipelined is the number of commands that the function in the field Call sends at once. The default is 1. The
-	// measured latency covers all those commands together.
+	// Pipelined is the number of commands that each Load.Call sends at once. The default is 1. The measured latency
+	// covers all those commands together.
 	Pipelined int
 	// Prepare, if set, runs before each measurement.
 	Prepare func(context.Context) error
-	// Call is what each caller repeats.
+	// Call performs the measured operation once. Several goroutines call it in a loop, and each passes its own index
+	// as "caller".
 	Call func(ctx context.Context, caller int) error
 	// Beside, if set, is a second load that runs during each measurement. Its calls are not counted, but the CPU time
 	// that they cost the cluster is included.
@@ -37,13 +39,13 @@ type Load struct {
 	// Check, if set, verifies the data after Runner.Compare has taken all measurements.
 	Check func(context.Context) error
 
-	// Samples has one measurement for each round.
+	// Samples holds the result of each repetition of the measurement.
 	Samples []Sample
 }
 
 func (l *Load) String() string { return l.Name }
 
-// Sample is one measurement of a load.
+// Sample is the result of running a Load once: its number of calls, their latency, and the servers' CPU time.
 type Sample struct {
 	Calls, refused int
 	Took, CPU      time.Duration
@@ -55,10 +57,11 @@ type Sample struct {
 // PerSecond is the rate of the calls.
 func (s Sample) PerSecond() float64 { return float64(s.Calls) / s.Took.Seconds() }
 
-// CPUMicros is the CPU time of all servers for one call.
+// CPUMicros returns the CPU time per call in microseconds, summed over all servers.
 func (s Sample) CPUMicros() float64 { return float64(s.CPU.Microseconds()) / float64(max(1, s.Calls)) }
 
-// Compare measures each load r.Rounds times, alternating between the loads. It then runs each load's Check function.
+// Compare takes r.Rounds measurements of each workload, alternating between the workloads. It appends the results to
+// Load.Samples. At the end it verifies each workload's data with Load.Check, if that is set.
 func (r *Runner) Compare(ctx context.Context, loads ...*Load) error {
 	if err := Rounds(r, loads, func(l *Load) error { return l.Measure(ctx, r.Window) }); err != nil {
 		return err
@@ -74,8 +77,8 @@ func (r *Runner) Compare(ctx context.Context, loads ...*Load) error {
 	return nil
 }
 
-// Measure measures the load for the given duration, and adds the result to l.Samples. A warm-up first opens the
-// connections and wakes quiesced shards.
+// Measure runs the workload for the given duration, and adds the result to l.Samples. An unmeasured warm-up comes
+// first, which opens the connections and wakes idle shards.
 func (l *Load) Measure(ctx context.Context, window time.Duration) error {
 	if l.Prepare != nil {
 		if err := l.Prepare(ctx); err != nil {
@@ -99,8 +102,8 @@ func (l *Load) Measure(ctx context.Context, window time.Duration) error {
 	return group.Wait()
 }
 
-// Record runs the callback, and adds the callback's result to l.Samples. That sample also gets the CPU time that the
-// cluster has spent meanwhile.
+// Record takes one measurement with the given function, and appends it to l.Samples. It fills in the CPU time that
+// the cluster has used during the call.
 func (l *Load) Record(measure func() (Sample, error)) error {
 	var s Sample
 	cost, err := Charge(l.Cluster.Processes, func() (err error) {
@@ -115,8 +118,8 @@ func (l *Load) Record(measure func() (Sample, error)) error {
 	return nil
 }
 
-// Run repeats the calls for the given duration, and then waits for the calls in flight. Each caller makes at least
-// one call.
+// Run repeats l.Call on l.Callers goroutines for the given duration, and then waits for the calls in flight. Each
+// goroutine makes at least one call.
 func (l *Load) Run(ctx context.Context, window time.Duration) (Sample, error) {
 	var refused atomic.Int64
 	began, latencies := time.Now(), make([][]time.Duration, l.Callers)

@@ -1,6 +1,7 @@
-// Package runner runs the studies in miruload/studies. A study declares its flags and tables (study.go, flags.go).
-// The runner starts and stops the study's clusters and clients. It measures the study's loads in rounds, each load
-// once per round (load.go), and turns the samples into medians and ratios (columns.go).
+// Package runner runs the benchmarks in miruload/studies, which are called studies. A study declares its flags and
+// the tables of its report (study.go, flags.go). The runner starts and stops the study's clusters and clients. It
+// measures the workloads in turn, several times each (load.go), and turns the results into medians and ratios
+// (columns.go).
 //
 // One goroutine owns a Runner. The package must not import a study.
 package runner
@@ -19,11 +20,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Runner is one run of a study. It owns the study's clusters and clients, and stops them in the reverse order of
-// their start. Whatever was started for one Table is stopped when that table is measured. The rest is stopped when
-// the study ends.
+// Runner holds the state of a running study (a benchmark). It owns the study's clusters and clients, and stops them
+// in the reverse order of their start. Anything that was started for one table of the report is stopped once that
+// table has been measured. The rest is stopped when the study ends.
 type Runner struct {
-	// BinDir holds miructl and the daemons.
+	// BinDir is the directory with the binaries of miructl and the daemons.
 	BinDir string
 	// Out receives progress messages.
 	Out io.Writer
@@ -32,21 +33,22 @@ type Runner struct {
 	// Began is when the study started.
 	Began time.Time
 
-	// Rounds is how often each load is measured. The field Window is the length of one measurement. A study sets both
-	// fields through its flags.
+	// Rounds is how many times each measurement is repeated, and Window is how long one measurement lasts. Both come
+	// from command-line flags.
 	Rounds int
 	Window time.Duration
-	// Only holds the parts of the study that --only has selected.
+	// Only is the value of the flag --only. It names the parts of the benchmark to run; an empty list means all
+	// parts.
 	Only Only
 
 	cleanups []func()
 }
 
-// Defer schedules a cleanup for the end of the Table that is being measured. Outside a Table, the cleanup runs when
-// the study ends.
+// Defer registers a cleanup function, which normally runs when the benchmark ends. If Defer is called from within
+// Table.Measure, the cleanup runs as soon as that Measure returns.
 func (r *Runner) Defer(cleanup func()) { r.cleanups = append(r.cleanups, cleanup) }
 
-// cleanUp runs r.cleanups[keep:] in reverse order.
+// cleanUp runs and removes the registered cleanup functions, newest first, until only "keep" of them are left.
 func (r *Runner) cleanUp(keep int) {
 	for _, cleanup := range slices.Backward(r.cleanups[keep:]) {
 		cleanup()
@@ -54,13 +56,14 @@ func (r *Runner) cleanUp(keep int) {
 	r.cleanups = r.cleanups[:keep]
 }
 
-// StartMiruvor starts a playground, which the Runner stops during its cleanup. A study may also stop the cluster
-// earlier, as it may any cluster of the Runner.
+// StartMiruvor starts a local cluster with `miructl playground` and the given flags. The Runner stops the cluster
+// during its cleanup, but the caller may stop it earlier.
 func (r *Runner) StartMiruvor(ctx context.Context, flags ...string) (*cluster.Cluster, error) {
 	return r.Own(cluster.Miruvor(ctx, r.BinDir, flags...))
 }
 
-// StartDaemons starts Miruvor in a layout that the playground does not offer.
+// StartDaemons starts a Miruvor cluster in the given layout. Use it for layouts that StartMiruvor cannot provide,
+// such as several separate routers or several machines.
 func (r *Runner) StartDaemons(ctx context.Context, l cluster.Layout) (*cluster.Cluster, error) {
 	return r.Own(cluster.Daemons(ctx, r.BinDir, l, r.Out))
 }
@@ -68,8 +71,8 @@ func (r *Runner) StartDaemons(ctx context.Context, l cluster.Layout) (*cluster.C
 // Shards is the number of shards in a playground, and in a cluster that StartSmall starts.
 const Shards = 16
 
-// StartSmall starts a cluster with three stores and a router. The machine's cores are divided among the daemons as in
-// a playground.
+// StartSmall starts a cluster with three stores, a router and a placement driver. Each of the five gets an equal
+// share of the machine's cores, as with `miructl playground`.
 func (r *Runner) StartSmall(ctx context.Context, l cluster.Layout) (*cluster.Cluster, error) {
 	const stores, daemons = 3, 5
 	l.Stores, l.Routers, l.Shards = stores, 1, Shards
@@ -77,7 +80,8 @@ func (r *Runner) StartSmall(ctx context.Context, l cluster.Layout) (*cluster.Clu
 	return r.StartDaemons(ctx, l)
 }
 
-// StartBesideRedis starts a playground, and a Redis with two replicas and appendfsync everysec.
+// StartBesideRedis starts a local Miruvor cluster, and a Redis to compare it with. The Redis has two replicas and
+// appendfsync everysec.
 func (r *Runner) StartBesideRedis(ctx context.Context, program string) (ours, theirs *cluster.Cluster, err error) {
 	if _, err := exec.LookPath(program); err != nil {
 		return nil, nil, fmt.Errorf("install redis-server or give --redis: %w", err)
@@ -103,8 +107,8 @@ func (r *Runner) StartEtcd(ctx context.Context, program string) (*cluster.Cluste
 	return r.Own(cluster.Etcd(ctx, program))
 }
 
-// Own registers a cluster, so that the Runner stops the cluster during its cleanup. The arguments are the results of
-// a function that starts a cluster, and are returned unchanged.
+// Own hands a newly started cluster to the Runner, which will stop it; Defer says when. Own returns its arguments
+// unchanged, so it can wrap a call, as in r.Own(cluster.Miruvor(ctx, dir)).
 func (r *Runner) Own(c *cluster.Cluster, err error) (*cluster.Cluster, error) {
 	if err == nil {
 		r.Defer(c.Stop)
@@ -115,8 +119,8 @@ func (r *Runner) Own(c *cluster.Cluster, err error) (*cluster.Cluster, error) {
 // Say prints one line of progress.
 func (r *Runner) Say(format string, args ...any) { fmt.Fprintf(r.Out, format+"\n", args...) }
 
-// Rounds measures every item r.Rounds times. The order of the items rotates from one repetition to the next. Progress
-// messages format an item with %v.
+// Rounds makes r.Rounds passes over the items, and calls "measure" for each item in each pass. The order rotates
+// between passes, so that no item is always first. Each item is printed with %v in a progress message.
 func Rounds[T any](r *Runner, items []T, measure func(item T) error) error {
 	for round := range r.Rounds {
 		for i := range items {
@@ -130,16 +134,17 @@ func Rounds[T any](r *Runner, items []T, measure func(item T) error) error {
 	return nil
 }
 
-// Cost is what some servers spent on a piece of work.
+// Cost is the CPU time and the memory that server processes have used for a piece of work.
 type Cost struct {
 	CPU time.Duration
-	// RSSBytes is the servers' resident memory when the work has ended.
+	// RSSBytes is the servers' total resident memory at the end of the measurement.
 	RSSBytes int64
 	// ByProcess has the CPU time and the memory of each process.
 	ByProcess []usage.Spent
 }
 
-// Charge runs the callback, and returns what the servers have spent meanwhile.
+// Charge runs the callback. It returns the CPU time that the servers have used meanwhile, and their memory
+// afterwards.
 func Charge(servers []usage.Process, work func() error) (cost Cost, _ error) {
 	before, err := usage.Take(servers)
 	if err != nil {

@@ -9,36 +9,40 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Study declares a command of miruload. The command's steps follow the order of the fields: the flags are parsed and
-// checked, Run is called, and each selected table is measured. The command then prints the report, and writes it as
-// JSON, Markdown and HTML.
+// Study defines one benchmark, which becomes a subcommand of miruload. The command parses and checks its flags, calls
+// Run, and measures each selected entry of Tables. It then prints the report, and writes it as JSON, Markdown and
+// HTML.
 //
-// A Study is built before its flags are parsed, so its functions must read the flags' values through a pointer
-// instead of capturing a copy.
+// A Study is constructed before its flags are parsed. So read the flags' values in callbacks such as Run, not in the
+// constructor.
 type Study struct {
 	// Name is the name of the command and of its report files. The fields Short, Long and Example are the command's
 	// help texts.
 	Name, Short, Long, Example string
-	// Flags declares each flag with its default and its limits.
+	// Flags declares the benchmark's command-line flags, with their defaults and limits.
 	Flags func(*Flags)
-	// Validate, if set, refuses combinations of flags.
+	// Validate, if set, returns an error if the parsed flags do not fit together.
 	Validate func() error
-	// Run starts the clusters that the tables share, and returns the report with its title and introduction. If all
-	// tables of a study show the same measurements, Run also takes those measurements and builds the tables, and the
-	// field Tables stays empty. A report that is returned together with an error is still written.
+	// Run is the benchmark's first step. It starts any clusters that the entries of Tables share. It returns a report
+	// with the title and the introduction.
+	//
+	// A benchmark that cannot be split into independent parts does all its work in Run, and leaves Tables empty. If
+	// Run returns both a report and an error, the report is still written.
 	Run func(context.Context) (*result.Study, error)
-	// Tables are measured in order, and added to the report. If there are several, --only selects among them.
+	// Tables lists the parts of the benchmark, which run in this order. Each part produces one table of the report.
+	// If there are several parts, the user can choose among them with --only.
 	Tables []Table
 }
 
-// Table is a part of a study that can be measured alone. The clusters and clients that its function Measure starts
-// are stopped when that function returns.
+// Table is an independent part of a benchmark, and produces one table of the report. Its function Measure may start
+// clusters and clients through the Runner. The Runner stops them when Measure returns.
 type Table struct {
 	Name    string
 	Measure func(context.Context) (result.Table, error)
 }
 
-// CheckError says that a study has run and found a wrong result. It selects exit code 6.
+// CheckError means that a benchmark has run, but has found a fault in the system under test, such as a missed watch
+// event. miruload then exits with code 6.
 type CheckError struct{ Err error }
 
 func (e CheckError) Error() string { return e.Err.Error() }

@@ -13,7 +13,7 @@ import (
 // etcd is a KV that uses etcd's own Go client. Reads are linearizable, which is the default of both etcd and Miruvor.
 type etcd struct{ client *clientv3.Client }
 
-// etcdBatch is how many operations a transaction may have.
+// etcdBatch is the most operations that etcd allows in one transaction by default.
 const etcdBatch = 128
 
 func openEtcd(ctx context.Context, o Options) (KV, error) {

@@ -36,7 +36,7 @@ func openHTTP(ctx context.Context, o Options) (KV, error) {
 	}
 	h := httpKV{
 		client: &http.Client{Transport: &http.Transport{
-			// Keep a connection for each caller, because a connection carries only one request at a time.
+			// Keep a connection for each concurrent request, because a connection carries only one request at a time.
 			MaxIdleConns: o.Callers, MaxIdleConnsPerHost: max(o.Callers, 1), IdleConnTimeout: time.Minute,
 			DisableCompression: true, TLSClientConfig: o.TLS,
 		}},
@@ -73,7 +73,7 @@ func (h httpKV) Put(ctx context.Context, key, value []byte) error {
 	if answer.StatusCode != http.StatusOK {
 		return failed(answer)
 	}
-	_, err = io.Copy(io.Discard, answer.Body) // the connection is reused only if the body is read
+	_, err = io.Copy(io.Discard, answer.Body) // Read the body to its end, so that the connection can be reused.
 	return err
 }
 
@@ -81,7 +81,7 @@ func (h httpKV) Scan(ctx context.Context, start []byte, limit int) (int, error) 
 	return h.scans.run(h, func(withTypes bool) (int, error) { return h.scan(ctx, start, limit, withTypes) })
 }
 
-// scan requests NDJSON, in which each record is one line, and a last line marks the end.
+// scan runs one scan over HTTP, and counts the records. It asks for NDJSON, which has one line per record.
 func (h httpKV) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
 	ask := url.Values{"start": {string(start)}, "limit": {strconv.Itoa(limit)}}
 	if withTypes {

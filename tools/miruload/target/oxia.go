@@ -19,7 +19,7 @@ import (
 // Like Oxia's Go client, it has one connection per server. For each shard, at most one batch of puts and one batch of
 // gets are in flight.
 type oxia struct {
-	seed   string // the server that is asked for the leaders
+	seed   string // seed is the address of the server from which the client learns the leader of each shard.
 	shards []oxiaShard
 	cancel context.CancelFunc
 	lanes  sync.WaitGroup
@@ -33,7 +33,8 @@ type oxiaShard struct {
 	puts, gets chan *oxiaCall
 }
 
-// oxiaCall is one put or get. The oxiaLane that sends the call owns this struct until the channel done is closed.
+// oxiaCall is one put or get that is queued for a shard. The goroutine that sends the shard's batches owns the fields
+// until it closes the channel "done".
 type oxiaCall struct {
 	request, response message
 	err               error

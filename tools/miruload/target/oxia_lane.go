@@ -16,7 +16,8 @@ import (
 type oxiaLane struct {
 	client *oxia
 	shard  oxiaAssignment
-	writes grpc.ClientStream // nil until the first put, and after an error
+	// writes is the gRPC stream that carries the puts. It is nil before the first put, and after an error.
+	writes grpc.ClientStream
 }
 
 func (l *oxiaLane) run(ctx context.Context, queue <-chan *oxiaCall, linger time.Duration, send func(context.Context, message) ([]message, error)) {
@@ -45,8 +46,8 @@ func (l *oxiaLane) run(ctx context.Context, queue <-chan *oxiaCall, linger time.
 	}
 }
 
-// collect returns a batch. It waits for one call from the queue, and then adds the calls that arrive within the given
-// duration. It returns nil once ctx ends.
+// collect gathers queued calls to Oxia into one batch. It waits for a first call, and then adds more until "linger"
+// has passed or the batch is full. It returns nil if ctx ends.
 func collect(ctx context.Context, queue <-chan *oxiaCall, linger time.Duration) (calls []*oxiaCall) {
 	var due <-chan time.Time
 	for size := 0; size < oxiaBatchBytes && len(calls) < oxiaBatchCalls; {
@@ -98,7 +99,7 @@ func (l *oxiaLane) read(ctx context.Context, batch message) (responses []message
 }
 
 func (l *oxiaLane) findLeader(ctx context.Context) {
-	// An error is ignored. The next batch then fails too, and causes another lookup of the leaders.
+	// If the lookup fails, keep the old leader. The next batch will then fail, and cause another lookup.
 	all, _ := l.client.assignments(ctx)
 	for _, a := range all {
 		if a.id == l.shard.id {

@@ -15,15 +15,17 @@ import (
 
 const oxiaNamespace = "default"
 
-// Field numbers of io.oxia.proto.v1.
+// These are protobuf field numbers in Oxia's protocol, io.oxia.proto.v1.
 const (
-	oxiaShardID      = 1 // a field of a batch, and also of a shard assignment
-	oxiaRequests     = 2 // a field of a batch
+	// oxiaShardID is the number of the protobuf field that holds a shard's ID. Two messages use this field number: a
+	// batch of requests, and the announcement of a shard's leader.
+	oxiaShardID      = 1
+	oxiaRequests     = 2 // the field number of the list of puts or gets in a batch
 	oxiaResponses    = 1
-	oxiaKey          = 1 // a field of a request
+	oxiaKey          = 1 // the field number of the key in a put or get request
 	oxiaValue        = 2
 	oxiaIncludeValue = 2
-	oxiaStatus       = 1 // a field of a response; the status 0 means success
+	oxiaStatus       = 1 // the field number of a put's or get's status code; status 0 is success
 	oxiaFoundValue   = 3
 )
 
@@ -35,7 +37,8 @@ type oxiaAssignment struct {
 
 // assignments returns Oxia's shards in the order of their hash ranges. It fails unless all shards have leaders.
 func (o *oxia) assignments(ctx context.Context) (all []oxiaAssignment, err error) {
-	const namespace, mapValue, shards, leader, hashes, lastHash = 1, 2, 1, 2, 3, 2 // field numbers
+	// These are the protobuf field numbers in the request and the response of GetShardAssignments.
+	const namespace, mapValue, shards, leader, hashes, lastHash = 1, 2, 1, 2, 3, 2
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := o.stream(ctx, o.seed, "GetShardAssignments", false)
@@ -71,7 +74,8 @@ func (o *oxia) stream(ctx context.Context, addr, method string, manyRequests boo
 func exchange(stream grpc.ClientStream, request message) (message, error) {
 	var m emptypb.Empty
 	m.ProtoReflect().SetUnknown([]byte(request))
-	// If the send fails with EOF, the next receive returns the real cause.
+	// Ignore io.EOF from SendMsg. It only says that the stream has ended, and the receive below returns the real
+	// error.
 	if err := stream.SendMsg(&m); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
@@ -84,7 +88,8 @@ func receive(stream grpc.ClientStream) (message, error) {
 	return message(m.ProtoReflect().GetUnknown()), err
 }
 
-// message is an encoded protocol buffer. It passes through gRPC as the unknown fields of an empty proto message.
+// message is an encoded protocol buffer. To send or receive it without Oxia's generated types, the client stores the
+// bytes as the unknown fields of an emptypb.Empty, which protobuf passes on unchanged.
 type message []byte
 
 func (m message) withBytes(field protowire.Number, b []byte) message {

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// redisKV is a client of any Redis-compatible server. Each caller has its own connection, because WAIT blocks all
-// later commands on the same connection.
+// redisKV is a client of any Redis-compatible server. Each concurrent call uses its own connection, because WAIT
+// blocks all later commands on the same connection.
 type redisKV struct {
 	client *redis.Client
 	wait   int
@@ -28,10 +28,12 @@ const (
 
 func openRedis(ctx context.Context, o Options) (KV, error) {
 	c := redis.NewClient(&redis.Options{
-		Addr:     o.Endpoints[0], // Use only the master, which takes the writes and never serves stale reads.
+		// The first endpoint is the Redis master. Use no other, because replicas refuse writes and may serve stale
+		// reads.
+		Addr:     o.Endpoints[0],
 		PoolSize: max(o.Callers, 1),
 		Username: o.Login.User, Password: o.Login.Secret, TLSConfig: o.TLS,
-		// No retries: the load counts and handles every error.
+		// Turn retries off, so that the load generator sees and counts every error.
 		MaxRetries:               -1,
 		ReadTimeout:              2 * redisWait,
 		WriteTimeout:             redisWait,
@@ -87,7 +89,7 @@ func (r redisKV) Scan(context.Context, []byte, int) (records int, err error) {
 	return 0, errors.New("the Redis protocol has no scan in key order")
 }
 
-// unacknowledged is the error for a write that too few replicas have confirmed in the reply to WAIT.
+// The error "unacknowledged" means that a write reached too few Redis replicas, according to the command WAIT.
 type unacknowledged struct{ got, want int }
 
 func (u unacknowledged) Error() string {

@@ -2,13 +2,13 @@ package target
 
 import "sync/atomic"
 
-// scanMode decides whether the scans of one connection set the option with_types. Routers of release 0.2 refuse that
-// option. Routers of later releases require the option if the scanned range has a collection. So scans start without
-// the option, and set it once a scan has been refused because of a collection.
+// scanMode decides whether the scans of one connection set the option with_types, which lets a scan list collections
+// such as Redis hashes. Without the option, a scan fails at the first collection. But routers of release 0.2 refuse
+// the option. So a connection sets it only once a scan has failed at a collection.
 type scanMode struct{ withTypes atomic.Bool }
 
-// run performs a scan. If the router refuses the scan because the option with_types is needed, the scan is repeated
-// with that option.
+// run performs a scan. If the scan fails because its range holds a collection, run repeats it with the option
+// with_types, which allows collections. Later scans then set that option from the start.
 func (m *scanMode) run(kv KV, scan func(withTypes bool) (records int, err error)) (records int, err error) {
 	withTypes := m.withTypes.Load()
 	records, err = scan(withTypes)

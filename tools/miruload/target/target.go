@@ -25,9 +25,9 @@ type KV interface {
 	Close() error
 }
 
-// Failure is the classification of an error, by which reports count the errors.
+// Failure describes the kind of an error. Reports group errors by their kind.
 type Failure struct {
-	// Refused means that the operation had no effect. Otherwise the outcome is unknown.
+	// Refused is true if the operation certainly had no effect, and false if its outcome is unknown.
 	Refused bool
 	Reason  string // the error's kind and reason, such as "refused NOT_LEADER"
 	// WrongType means that the operation has failed because a key holds a collection.
@@ -80,10 +80,10 @@ func AddressForm(name string) address.Form {
 		case name == "miruvor":
 			return address.Router(addr)
 		case name == "miruvor-http" && !strings.Contains(addr, "://"):
-			host, _, _ := strings.Cut(addr, "/") // the port is optional, and a path may follow
+			host, _, _ := strings.Cut(addr, "/") // Cut off any URL path, and check only the host and the optional port.
 			return address.Router(host)
 		case strings.HasSuffix(name, "redis") && strings.HasPrefix(addr, "/"):
-			return nil // a Unix socket
+			return nil // Accept the address, which is the path of a Unix socket.
 		}
 		return address.GRPC(addr)
 	}

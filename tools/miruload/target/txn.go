@@ -14,7 +14,8 @@ type Change struct{ Key, Old, New []byte }
 // Transactor is a [KV] with transactions.
 type Transactor interface {
 	KV
-	// Swap makes all changes or none. It sends one transaction, with a comparison and a put for each change.
+	// Swap is a compare-and-swap on several keys, sent as one transaction. It writes the new values only if every key
+	// still has its old value, and reports whether it has done so.
 	Swap(ctx context.Context, changes ...Change) (swapped bool, err error)
 }
 

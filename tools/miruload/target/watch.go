@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Watcher is a KV that has watches.
+// Watcher is a KV client that can also watch keys for changes.
 type Watcher interface {
 	KV
 	// Watch follows a key or a prefix from now on, until ctx ends or the watch fails. It calls ready() once when the

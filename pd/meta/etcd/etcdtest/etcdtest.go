@@ -39,8 +39,8 @@ func Main(tests *testing.M, m **Member) {
 	os.Exit(code)
 }
 
-// Endpoint starts a private member and returns its address. It is for code that dials etcd
-// itself and so cannot use a key prefix.
+// Endpoint starts an etcd for this test alone, and returns its address. Use it if the code under test creates its own
+// etcd client. Such code cannot be confined to a key prefix in the etcd that other tests share.
 func Endpoint(t testing.TB) string {
 	t.Helper()
 	m, err := start()

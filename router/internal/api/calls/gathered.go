@@ -9,11 +9,12 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 )
 
-// GatherLimiter bounds the memory of values that a call holds while it waits for other shards. These are the values
-// of a BatchGet, and the records that do not fit a scan's buffer.
+// GatherLimiter bounds the memory that calls use while they collect results from several shards. Such a call holds
+// the values from the faster shards until the others answer. The limiter counts the values of a BatchGet, and the
+// records that do not fit a scan's buffer.
 //
-// A scan must hold one record of every shard, even if those records exceed the limit. One call at a time is therefore
-// exempt from the limit, so that every call can succeed when it runs alone.
+// One call at a time may exceed the limit, so that every call can succeed when it runs alone. For example, a scan
+// must hold one record from every shard to merge them in key order, however large the records are.
 type GatherLimiter struct {
 	budget     budget.Budget
 	exempting  atomic.Bool
@@ -25,16 +26,19 @@ func NewGatherLimiter(maxBytes int64, d *dispatch.Dispatcher) *GatherLimiter {
 	return &GatherLimiter{budget: budget.Budget{Max: maxBytes}, dispatcher: d}
 }
 
-// Join makes the limiter's bytes count toward the router's overall memory limit, through the given account.
+// Join puts the limiter under the router's overall memory limit. From then on, the limiter charges its bytes to the
+// given account too.
 func (l *GatherLimiter) Join(a *budget.Account) { l.budget.Join(a) }
 
-// Used returns the bytes that all calls hold.
+// Used returns how many bytes of values are currently counted against the limit, over all calls.
 func (l *GatherLimiter) Used() int64 { return l.budget.Used() }
 
-// Begin starts to count the bytes of one call. The caller must call End on the result.
+// Begin starts to count the memory of the values that one call collects from shards. The caller must call End on the
+// result.
 func (l *GatherLimiter) Begin() *Gathering { return &Gathering{limiter: l} }
 
-// Gathering counts the bytes that one call has charged to a GatherLimiter. It is safe for concurrent use.
+// Gathering counts the memory of the values that one call holds while it waits for more shards to answer. A
+// GatherLimiter bounds the total of all calls. A Gathering is safe for concurrent use.
 type Gathering struct {
 	limiter *GatherLimiter
 
@@ -43,8 +47,9 @@ type Gathering struct {
 	exempt, ended bool
 }
 
-// Admit charges n bytes for a response, and returns that response. If the bytes do not fit, it returns a refusal
-// instead.
+// Admit counts n bytes of a response against the GatherLimiter's memory limit, and returns that response. One call at
+// a time may exceed the limit. If the bytes do not fit and another call is already exceeding the limit, Admit returns
+// an error response instead.
 func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
 	if n == 0 {
 		return r
@@ -64,7 +69,7 @@ func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
 	return r
 }
 
-// Release gives back n bytes that Admit has charged.
+// Release stops counting n bytes against the memory limit. It undoes an earlier call of Admit.
 func (g *Gathering) Release(n int) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -73,7 +78,8 @@ func (g *Gathering) Release(n int) {
 	g.limiter.budget.Release(n)
 }
 
-// End gives back all bytes that the call has charged. Responses that arrive later are admitted without a charge.
+// End releases all bytes that g has counted against the memory limit. Call it when the client's request is finished.
+// If a shard's response arrives later, Admit accepts the response without counting it.
 func (g *Gathering) End() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -2,9 +2,11 @@ package calls
 
 import "time"
 
-// maxDeadlineMargin bounds how much earlier a request's deadline is than its client's deadline.
+// The router gives up on a request slightly before the client's deadline, so that the client still receives the
+// error. maxDeadlineMargin is the upper limit for that margin.
 const maxDeadlineMargin = 50 * time.Millisecond
 
-// freeValueBytes is the size up to which a value is not charged to a memory budget. It is far below budget.FreeBytes,
-// because thousands of uncharged responses can wait on one stream.
+// freeValueBytes exempts small values in responses from the memory budgets. The budgets' usual threshold,
+// budget.FreeBytes, is too high for responses. Thousands of them can wait on one stream, so too much memory would go
+// uncounted.
 const freeValueBytes = 2 << 10

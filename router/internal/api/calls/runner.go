@@ -21,7 +21,7 @@ type Runner struct {
 	Routes     *routes.Cache
 	// DefaultTimeout bounds a request whose client set no deadline.
 	DefaultTimeout time.Duration
-	// Stopping is closed when the router refuses new requests.
+	// Stopping is closed during the router's shutdown. From then on, new requests are refused.
 	Stopping <-chan struct{}
 }
 
@@ -61,13 +61,13 @@ func Unwrap(response *kvpb.Response) (*kvpb.Response, error) {
 	return response, nil
 }
 
-// ClientGone reports whether a finished context was canceled. If the context timed out instead, the caller should
-// still wait for the dispatcher's response. The request's own deadline is earlier than the context's, and the
-// response says whether the request may have taken effect.
+// ClientGone reports whether a context that has ended was canceled by the client. It returns false if the context
+// timed out. In that case the caller should still wait for the dispatcher's response, to learn whether the request
+// may have taken effect. The response comes soon, because the request has timed out too.
 func ClientGone(ctx context.Context) bool { return !errors.Is(ctx.Err(), context.DeadlineExceeded) }
 
-// Deadline returns the deadline of a request. It is slightly before the client's own, so that the error reaches
-// the client in time.
+// Deadline returns the deadline of a request. It is slightly before the client's own deadline, so that the router's
+// timeout error arrives while the client is still waiting.
 func (c *Runner) Deadline(ctx context.Context) time.Time {
 	at, ok := ctx.Deadline()
 	if !ok {
@@ -76,7 +76,8 @@ func (c *Runner) Deadline(ctx context.Context) time.Time {
 	return at.Add(-min(time.Until(at)/10, maxDeadlineMargin))
 }
 
-// StepDeadline bounds one step of a call that has no overall time limit.
+// StepDeadline returns the deadline for one step of a long-running call. For example, a scan may have no overall time
+// limit, but each request for a page has one.
 func (c *Runner) StepDeadline(ctx context.Context) time.Time {
 	deadline := time.Now().Add(c.DefaultTimeout)
 	if at := c.Deadline(ctx); at.Before(deadline) {
@@ -104,7 +105,8 @@ func Charge(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
 	})
 }
 
-// ChargeMany counts a call that consists of many requests against the caller's rate quotas.
+// ChargeMany counts a multi-key call, such as a batch or a scan, against the user's rate quotas. It returns an error
+// if a quota is used up.
 func ChargeMany(ctx context.Context, name string, keys, bytes int) *kvpb.ErrorDetail {
 	return guard.From(ctx).Charge(func() (string, int, int) { return name, keys, bytes })
 }

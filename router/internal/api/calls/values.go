@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// ValueCost returns the bytes to charge to a memory budget for a value of the given size. Small values are free.
+// ValueCost returns the bytes to charge to a memory budget for a value of the given size. It returns 0 for a small
+// value.
 func ValueCost(size int) int {
 	if size <= freeValueBytes {
 		return 0
@@ -17,8 +18,8 @@ func ValueCost(size int) int {
 	return size
 }
 
-// AcquireValues charges the given bytes to a memory budget, and reports whether they fit. Large values may not use
-// the last part of that budget, which stays available for smaller values.
+// AcquireValues charges the given number of bytes to a memory budget, and reports whether they fit. The last part of
+// the budget is reserved for small values. A charge of more than budget.FreeBytes cannot use that part.
 func AcquireValues(b *budget.Budget, cost int) bool {
 	if cost > budget.FreeBytes {
 		return b.TryAcquireSparing(cost)
@@ -29,9 +30,12 @@ func AcquireValues(b *budget.Budget, cost int) bool {
 // ResponseCost returns the bytes to charge to a memory budget for the values in a response.
 func ResponseCost(r *kvpb.Response) int { return ValueCost(request.ValueBytes(r)) }
 
-// PieceInHead takes the head (top-level record) of a collection. If the collection is so small that the head holds
-// all elements, it returns them as an encoded kvpb.Piece, and otherwise nil. The piece stays encoded because decoding
-// adds over a hundred bytes per element, which the memory budgets would not count.
+// PieceInHead returns all elements of a small collection as an encoded kvpb.Piece. A small collection keeps its
+// elements in its head, the record stored under the collection's key. If the head does not hold all elements, the
+// result is nil.
+//
+// The encoding saves memory. A decoded Piece has over 100 bytes of overhead per element, which no memory budget would
+// count.
 func PieceInHead(t kvpb.ValueType, head []byte) []byte {
 	if len(head) == 0 {
 		return nil

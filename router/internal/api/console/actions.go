@@ -28,15 +28,16 @@ type actionRequest struct {
 
 // plan describes the change of the cluster that a request would make, or has started.
 type plan struct {
-	// Request is the original request with the placement driver's choices filled in. Sending it back with Confirm set
-	// does exactly what the user was shown.
+	// Request is the original request, completed with what the placement driver has chosen, such as the target store.
+	// If the browser sends it back with Confirm set, the cluster does exactly what the user was shown.
 	Request   actionRequest `json:"request"`
 	Statement []string      `json:"statement"`
 	Steps     []string      `json:"steps"`
 	Warning   string        `json:"warning,omitempty"`
 }
 
-// act returns the handler of a request that changes the cluster. The placement driver validates the request.
+// act wraps a function that changes the cluster, and returns an HTTP handler for it. The handler leaves it to the
+// placement driver to check that the change is valid.
 func (c *Console) act(run func(context.Context, actionRequest) (plan, error)) func(*call) *kvpb.ErrorDetail {
 	return func(call *call) *kvpb.ErrorDetail {
 		var req actionRequest
@@ -48,8 +49,8 @@ func (c *Console) act(run func(context.Context, actionRequest) (plan, error)) fu
 		}
 		p, err := run(call.onBehalf(), req)
 		if req.Confirm {
-			// Audit the action here too. Without authentication the placement driver may not trust the router,
-			// and then logs the router's address instead of the client's.
+			// The placement driver audits this action, but with authentication off it may log only the router's
+			// address. Write the action to the router's audit log too, to record the client's address.
 			target, _ := json.Marshal(req) // cannot fail for these field types
 			call.caller.AuditAction(call.action, string(target), err)
 		}
@@ -135,9 +136,11 @@ func (c *Console) limit(calls *rate.Limiter) *kvpb.ErrorDetail {
 	return d
 }
 
-// onBehalf returns a context in which the placement driver sees the caller instead of the router. Without
-// authentication the caller's name is empty. If authentication has been enabled at the driver meanwhile, the empty
-// name has no permissions.
+// onBehalf returns a context for calling the placement driver with the rights of the console's user, instead of the
+// router's.
+//
+// If the router believes that authentication is off, it sends an empty user name. This is safe even if authentication
+// has just been turned on, because the driver then gives that name no rights.
 func (c *call) onBehalf() context.Context {
 	return pd.OnBehalfOf(c.r.Context(), c.standing.User, c.r.RemoteAddr)
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// pageHeader must be in every call of the console's API. A browser lets another site's page set this header only
-// after a CORS preflight, which the router never grants.
+// pageHeader is required in every call of the console's API, to prevent cross-site request forgery. A browser lets
+// another site's page set this header only after a CORS preflight, which the router never grants.
 const pageHeader = "X-Miruvor-Console"
 
-// sessionScheme marks a session's token in the Authorization header.
+// sessionScheme is the prefix of an Authorization header that holds the token of a console login.
 const sessionScheme = "Session "
 
 const actionsOff = "this router's console changes nothing in the cluster: use miructl, or start the router with --admin-actions"
 
-// admit checks a call's origin, identifies and authenticates the caller, and checks the caller's role. The comment of
-// Console gives the reasons.
+// admit decides whether a call to the web console's API may proceed. It checks that the call comes from the console's
+// own page, authenticates the caller, and checks that the caller has the role that the route needs.
 func (c *Console) admit(call *call, needs audience) *kvpb.ErrorDetail {
 	if d := checkOrigin(call.r); d != nil {
 		return d
@@ -45,12 +45,13 @@ func (c *Console) admit(call *call, needs audience) *kvpb.ErrorDetail {
 	}
 }
 
-// checkOrigin refuses reads as well as writes that another site's page has caused.
+// checkOrigin refuses every request that does not come from the console's own web page, even a request that only
+// reads.
 func checkOrigin(r *http.Request) *kvpb.ErrorDetail {
 	sameOrigin := true
 	if site := r.Header.Get("Sec-Fetch-Site"); site != "" {
 		sameOrigin = site == "same-origin"
-	} else if origin := r.Header.Get("Origin"); origin != "" { // over plain HTTP, browsers send only this header
+	} else if origin := r.Header.Get("Origin"); origin != "" { // browsers omit Sec-Fetch-Site over plain HTTP
 		from, err := url.Parse(origin)
 		sameOrigin = err == nil && from.Host == r.Host
 	}
@@ -60,8 +61,8 @@ func checkOrigin(r *http.Request) *kvpb.ErrorDetail {
 	return nil
 }
 
-// identify sets the call's caller. The credentials come from the console session that the Authorization header names,
-// or else from that header itself.
+// identify sets call.caller from the Authorization header. If that header holds the token of a login session, the
+// credentials stored in the session are used.
 func (c *Console) identify(call *call) *kvpb.ErrorDetail {
 	call.authorization = call.r.Header.Get("Authorization")
 	if token, ok := strings.CutPrefix(call.authorization, sessionScheme); ok {
@@ -96,8 +97,9 @@ func (c *Console) authenticate(call *call) *kvpb.ErrorDetail {
 // if it is allowed.
 func (c *Console) checkUnidentified(r *http.Request) string {
 	if r.TLS != nil && !tlsconfig.PeerOf(r.TLS).Verified {
-		// The placement driver may require a client certificate. A caller that has none must not reach the driver by
-		// means of the router's certificate.
+		// Refuse a TLS client that has no verified certificate, because the placement driver may require one. The
+		// console calls the driver with the router's certificate, so this client could otherwise bypass that
+		// requirement.
 		return "in a cluster with TLS the console needs a user or a client certificate: add users (miructl auth enable), or give the browser a certificate"
 	}
 	host := (&url.URL{Host: r.Host}).Hostname()
@@ -108,10 +110,12 @@ func (c *Console) checkUnidentified(r *http.Request) string {
 		"add users (miructl auth enable), use an SSH tunnel, or list this host name in the router's --console-hosts"
 }
 
-// proxyHeaders show that the peer relays the request of a client that may be anywhere.
+// proxyHeaders are the headers that HTTP proxies add. A request with one of them may come from another machine, even
+// if its connection is local.
 var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"}
 
-// isLocal reports whether a request comes from this machine, under a name that no other site can own.
+// isLocal reports whether a request comes from this machine, and is addressed to localhost or a loopback address. Any
+// other host name could belong to an attacker's site (DNS rebinding).
 func isLocal(r *http.Request, host string) bool {
 	peer, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil || !peer.Addr().IsLoopback() {
@@ -124,7 +128,7 @@ func isLocal(r *http.Request, host string) bool {
 	return addr.IsLoopback() || strings.EqualFold(host, "localhost")
 }
 
-// deny writes a refusal by the console to the audit log, and returns the error for the caller.
+// deny records in the audit log that the console has refused the call, and returns a PERMISSION_DENIED error.
 func (c *call) deny(cause string) *kvpb.ErrorDetail {
 	c.caller.AuditRefusal(c.action, cause)
 	return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%s", cause)

@@ -18,14 +18,17 @@ import (
 //go:embed static
 var static embed.FS
 
-// contentPolicy lets the page load only its own files, and forbids turning text into markup or code. form-action
-// forbids submitting forms, which could put a password into a URL if the page's script failed. Stored values are
-// served from the same origin and so match 'self', but browsers refuse to run them because of their media type and
-// nosniff.
+// contentPolicy is the console's Content-Security-Policy. It lets the page load only files from this router, and
+// forbids turning text into markup or code. It also forbids submitting forms. Without that rule, a failure of the
+// page's script could send the login form with the password in the URL.
+//
+// Users' stored values come from this router too, so the policy would allow them as scripts. The HTTP API closes that
+// gap with its Content-Type and nosniff headers.
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// isolate sets the headers that keep other sites from embedding or scripting a response.
+// isolate sets the security headers that stop other web sites from embedding the response, or accessing it from their
+// scripts.
 func isolate(h http.Header) {
 	h.Set("Content-Security-Policy", contentPolicy)
 	h.Set("X-Frame-Options", "DENY")
@@ -34,8 +37,8 @@ func isolate(h http.Header) {
 	h.Set("Referrer-Policy", "same-origin")
 }
 
-// mediaTypes lists the media types of the page's files. Package mime is not used, because its results depend on
-// the machine.
+// mediaTypes lists the media types of the web console's files. The standard package mime is not used, because its
+// results depend on the machine.
 var mediaTypes = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".js":   "text/javascript; charset=utf-8",
@@ -44,7 +47,7 @@ var mediaTypes = map[string]string{
 	".svg":  "image/svg+xml",
 }
 
-// assets maps the names of the page's files to their content, which is compressed on first use.
+// assets holds the web console's static files, by name. Each file is compressed when it is first requested.
 type assets map[string]func() asset
 
 type asset struct {
@@ -64,8 +67,8 @@ func newAssets() assets {
 	return all
 }
 
-// ServeHTTP serves the page's files. It makes browsers revalidate each file, so that the page matches the router
-// after an upgrade.
+// ServeHTTP serves the web console's static files. Browsers must check with the router before they use a cached file.
+// So they get the new files as soon as the router is upgraded.
 func (a assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name := cmp.Or(strings.TrimPrefix(r.URL.Path, rest.ConsolePath), "index.html")
 	if a[name] == nil {
@@ -88,7 +91,8 @@ func (a assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(body) // an error only means that the client has gone
 }
 
-// compressible holds a response body both plain and compressed, because the body is sent many times.
+// compressible holds a response body both plain and gzipped, so that a body that is sent many times is compressed
+// only once.
 type compressible struct{ plain, gzipped []byte }
 
 func compress(plain []byte) compressible {

@@ -41,9 +41,10 @@ type Config struct {
 
 // Options holds the console's settings. The zero value allows no changes to the cluster.
 type Options struct {
-	// Actions lets administrators change the cluster.
+	// Actions lets administrators change the cluster through the web console.
 	Actions bool
-	// Hosts are the names and IP addresses under which browsers on other machines may use the
-	// console without logging in, if the cluster admits such clients.
+	// Hosts lists host names and IP addresses of this router. A browser on another machine may use the console
+	// without a login only if two conditions hold. The host in its URL must be in this list, and the cluster must
+	// admit clients without credentials.
 	Hosts rest.Hosts
 }

@@ -13,36 +13,38 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// Console serves the page and its API.
+// Console serves the web console: its page, and the API that the page calls.
 //
-// The router can do more than its clients: it reaches the placement driver through firewalls, and
-// has a node certificate. A browser also sends requests for any page that it shows. So a call of
-// the API passes these checks, in this order:
+// The API must guard against two risks. A client could borrow the router's privileges, because the router has a node
+// certificate and firewalls let it reach the placement driver. And any web site could make a user's browser send
+// requests here. So each call passes these checks, in this order:
 //
-//  1. It comes from the console's own page (checkOrigin).
-//  2. The guard authenticates it, by a session, an Authorization header or a client certificate.
-//  3. A caller that proved no identity is on this machine, or uses a name that the operator
-//     listed (checkUnidentified). This stops DNS rebinding, and keeps an open cluster's topology
-//     from clients that reach only routers.
-//  4. The caller has the role that the route needs. Actions also need Options.Actions, because
-//     even an administrator may have been kept from the placement driver on purpose.
-//  5. A call to the placement driver names the caller, so the driver checks and audits it too.
-//     Only the snapshot, which all callers share, is fetched as the router.
+//  1. The call must come from the console's own page (checkOrigin).
+//  2. The caller is authenticated by a login session, an Authorization header or a client certificate.
+//  3. An anonymous caller must be on this machine, or use a host name from Options.Hosts (checkUnidentified). This
+//     stops DNS rebinding. With authentication off, it also hides the cluster's topology from clients that can reach
+//     only routers.
+//  4. The caller must have the role that the route needs. Changes to the cluster also need Options.Actions, because
+//     even an administrator may have been cut off from the placement driver on purpose.
+//  5. The console calls the placement driver in the caller's name, so the driver checks and audits the call too. Only
+//     the cached cluster state and list of namespaces, which all callers share, are fetched in the router's name.
 //
-// The files of the page hold nothing about the cluster, and need no check.
+// The page's static files hold nothing about the cluster, and need no check.
 type Console struct {
 	config        Config
 	sessions      *sessions
 	snapshots     *snapshots
 	namespaceList namespaceList
 	traffic       *traffic
-	// These limit the rate of two kinds of call that load the placement driver's coordinator. Each kind has its own
-	// limit, so that viewers who ask for explanations cannot keep an administrator from acting.
+	// These limit the rate of the console's calls to the placement driver. "explanations" covers requests to explain
+	// scheduling decisions, and "actions" covers changes to the cluster. With one shared limit, many requests for
+	// explanations could block an administrator's change.
 	explanations, actions *rate.Limiter
 }
 
-// The console's calls to the placement driver are limited to this rate per second and this burst. The calls that
-// fetch the cluster snapshot do not count.
+// These constants limit the console's calls to the placement driver, to a rate per second and a burst size. Two kinds
+// of call each get their own limit: changing the cluster, and asking why a scheduler decided as it did. Refreshing
+// the console's caches does not count.
 const (
 	driverCallRate  = 5
 	driverCallBurst = 20
@@ -86,7 +88,7 @@ func (c *Console) Handler(host rest.Host) http.Handler {
 	})
 }
 
-// call is one request to the API. Console.admit sets all fields after the field named action.
+// call is one request to the web console's API. Console.admit fills in the fields that describe the caller.
 type call struct {
 	w      http.ResponseWriter
 	r      *http.Request
@@ -112,7 +114,7 @@ func (c *call) decode(into any) *kvpb.ErrorDetail {
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if !json.Valid(body) {
-		// Do not return the parser's error, which would quote a part of the body.
+		// Do not return the parser's error. It would quote from the body, which may hold a password.
 		return invalid("the body is not one JSON value")
 	}
 	if err := decoder.Decode(into); err != nil {
@@ -129,8 +131,8 @@ func (c *call) reply(body any) *kvpb.ErrorDetail {
 	return c.send(encoded, "")
 }
 
-// send writes a JSON body that is already in the given content encoding, if any. The body counts against the HTTP
-// listener's memory budget until it is written.
+// send writes a JSON response. If the body is compressed, the second argument names the encoding, such as "gzip". The
+// body counts against the HTTP listener's memory budget until it is written.
 func (c *call) send(body []byte, encoding string) *kvpb.ErrorDetail {
 	release, d := c.host.Reserve(len(body))
 	if d != nil {

@@ -11,10 +11,10 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// The handlers in this file call the load service. That service checks the caller's rights, omits what the caller may
-// not see, and writes the audit log.
+// The handlers in this file show traffic statistics and manage client connections, by calling Config.Load. That
+// service checks the caller's rights, omits what the caller may not see, and writes the audit log.
 
-// These bound the rows in the page's lists of load and of client connections.
+// These are the most rows that the console shows in its traffic statistics and in its list of client connections.
 const (
 	loadRows   = 10
 	clientRows = 50
@@ -50,8 +50,8 @@ func (c *Console) killClient(call *call) *kvpb.ErrorDetail {
 
 func (c *call) asCaller() context.Context { return guard.With(c.r.Context(), c.caller) }
 
-// replyMessage sends a protobuf message as JSON, or returns the given error. In the JSON, 64-bit numbers become
-// strings, and bytes become base64.
+// replyMessage sends a protobuf message to the browser as JSON. If err is not nil, it sends nothing, and returns that
+// error instead. In the JSON, 64-bit numbers become strings, and bytes become base64.
 func (c *call) replyMessage(m proto.Message, err error) *kvpb.ErrorDetail {
 	if d := kvpb.DetailOf(err); d != nil {
 		return d

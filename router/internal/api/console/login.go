@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// sessionView tells the page which features to offer to the user. It grants nothing: the router still checks the
-// permissions for each call.
+// sessionView tells the console's web page which features to offer to the user. It grants nothing: the router still
+// checks the permissions for each call.
 type sessionView struct {
 	// HasUsers is true if the cluster requires authentication.
 	HasUsers   bool   `json:"has_users"`
@@ -32,14 +32,16 @@ type readable struct {
 	Exact  bool   `json:"exact"`
 }
 
-// maxReadable bounds the length of sessionView.Readable.
+// maxReadable limits the length of sessionView.Readable, the list of keys and prefixes that the console's user may
+// read.
 const maxReadable = 100
 
 func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 	view := sessionView{HasUsers: c.config.Guard.Enabled()}
 	view.NeedsLogin = view.HasUsers && c.lacksLogin(call)
 	if view.NeedsLogin {
-		return call.reply(view) // Opening the page before logging in is not a refusal, and is not written to the audit log.
+		// Return before authenticating, so that merely opening the login page puts no refusal into the audit log.
+		return call.reply(view)
 	}
 	if d := c.authenticate(call); d != nil {
 		return d
@@ -66,7 +68,8 @@ func readableOf(caller *guard.Caller) (some []readable, all bool) {
 	return some[:min(len(some), maxReadable)], all
 }
 
-// lacksLogin reports whether a caller has no credentials, and is not admitted without them.
+// lacksLogin reports whether the caller must log in first: it has sent no credentials, and may not use the console
+// anonymously.
 func (c *Console) lacksLogin(call *call) bool {
 	if err := call.caller.Err(); err != nil {
 		return errors.Is(err, access.ErrNoCredentials)

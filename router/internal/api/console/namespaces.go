@@ -12,8 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// namespaceList fetches the list of namespaces. All open console pages share one fetch, as they do for the cluster
-// snapshot.
+// namespaceList fetches and caches the list of namespaces. All browsers that have the console open share one fetch.
 type namespaceList struct {
 	fetching singleflight.Group
 	latest   atomic.Pointer[listedNamespaces]
@@ -26,8 +25,8 @@ type listedNamespaces struct {
 	err error
 }
 
-// namespaces lists the namespaces that the caller may see. A caller that may view the cluster sees all of them. Any
-// other caller sees those that it may read.
+// namespaces lists the namespaces that the caller may see. A caller with permission to view the cluster's state sees
+// all of them. Any other caller sees only the namespaces whose keys it may read.
 func (c *Console) namespaces(call *call) *kvpb.ErrorDetail {
 	viewer, d := call.caller.View(call.action)
 	if d != nil {

@@ -15,13 +15,13 @@ const apiPath = rest.ConsolePath + "api/"
 type audience int
 
 const (
-	forAdministrators audience = iota // these routes also need Options.Actions
+	forAdministrators audience = iota // for administrators, and only if Options.Actions allows changes
 	forMonitors
 	forUsers // any authenticated caller; the handler itself checks the permissions on keys and connections
 	forAll
 )
 
-// route is one endpoint. If the function in the field serve returns an error, it must not have written a response.
+// route is one endpoint of the console's API. Its handler either writes a response or returns an error, never both.
 type route struct {
 	method, path string
 	needs        audience
@@ -56,8 +56,9 @@ func (c *Console) routes() []route {
 	}
 }
 
-// maxForwardTime bounds a call that is forwarded to the HTTP API, so that a watch cannot outlive its login session
-// for long. The page resumes a watch that ends in this way.
+// maxForwardTime limits the duration of each call that the console forwards to the HTTP API. Without the limit, a
+// watch could continue long after its user had logged out. If a watch reaches the limit, the browser resumes it with
+// a new call.
 const maxForwardTime = 5 * time.Minute
 
 // forward passes a call to the router's HTTP API, with the caller's own credentials. The same permissions, quotas and

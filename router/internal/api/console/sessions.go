@@ -16,12 +16,12 @@ const (
 	sessionLife     = 12 * time.Hour
 )
 
-// sessions lets a browser keep a random token instead of a password. Like a Redis connection, a session holds the
-// credentials, and the guard checks them on each call. Changing the password or disabling the user therefore ends the
-// session at once.
+// sessions holds the console's login sessions, which let a browser keep a random token instead of a password. The
+// router stores each session's credentials, and checks them again on each call. Changing the password or disabling
+// the user therefore ends the session at once.
 //
-// The token travels in a header. A cookie would also go to every other port of the host, and with requests that other
-// pages cause.
+// The token is sent in a header, not in a cookie. A browser would send a cookie to every other port of the host too,
+// and would attach it to requests made by other pages.
 type sessions struct {
 	now func() time.Time
 
@@ -42,7 +42,8 @@ func newSessions(now func() time.Time) *sessions {
 	return &sessions{now: now, open: map[sessionKey]*session{}}
 }
 
-// begin returns the token of a new session. If there are too many sessions, it ends the least recently used session.
+// begin starts a login session, and returns its token. If there are too many sessions, it ends the least recently
+// used one.
 func (s *sessions) begin(user, authorization string) string {
 	token := rand.Text()
 	now := s.now()
@@ -73,7 +74,8 @@ func (s *sessions) makeRoom(limit int, matches func(*session) bool) {
 	}
 }
 
-// use returns the Authorization header of a session, and restarts its idle time.
+// use looks up a login session by its token, and restarts the session's idle timeout. It returns the credentials that
+// the user logged in with, in the form of an Authorization header.
 func (s *sessions) use(token string) (authorization string, ok bool) {
 	now := s.now()
 	s.mu.Lock()
@@ -92,7 +94,7 @@ func (s *sessions) end(token string) {
 	delete(s.open, keyOf(token))
 }
 
-// dropExpired releases the credentials of sessions that can no longer be used.
+// dropExpired removes the expired login sessions, so that their credentials do not stay in memory.
 func (s *sessions) dropExpired() {
 	now := s.now()
 	s.mu.Lock()

@@ -19,23 +19,23 @@ import (
 )
 
 const (
-	// snapshotLife is how long the cluster's state is cached, counted from the end of a fetch. A console page polls
-	// one second after its last response, so it never gets the same state twice.
+	// snapshotLife is how long the cluster's state is cached after it was fetched. A browser polls once a second.
+	// This value is slightly shorter, so that each poll gets a newer state.
 	snapshotLife = 900 * time.Millisecond
-	// fetchTimeout bounds one fetch from the placement driver. It leaves time for an attempt at a driver that hangs,
-	// and for a second attempt at another driver.
+	// fetchTimeout bounds one fetch from the placement driver. If the first driver does not respond, this timeout
+	// still leaves time to ask a second driver.
 	fetchTimeout = 3 * time.Second
 	// rateWindow is the period over which the request rates of shards are averaged. It spans several seconds, because
 	// stores report only once a second, and not all at the same moment.
 	rateWindow    = 6 * time.Second
 	minRateWindow = 2 * time.Second
-	// pastOperations is how many finished operations the page lists.
+	// pastOperations is how many finished operations, such as replica moves, the console lists.
 	pastOperations = 20
 )
 
-// snapshots fetches the state of the cluster when a console page asks for it and the cached state is too old. All
-// pages share one fetch and its encoded bytes, so the placement driver's load does not depend on their number. While
-// no page is open, nothing is fetched.
+// snapshots caches the state of the cluster for the web console. It fetches the state only when a browser asks for it
+// and the cached state is too old. All browsers share one fetch and its encoded result, so more browsers add no load
+// on the placement driver.
 type snapshots struct {
 	driver  Driver
 	traffic *traffic
@@ -43,7 +43,9 @@ type snapshots struct {
 
 	fetching singleflight.Group
 	latest   atomic.Pointer[snapshot]
-	counters []countersAt // the samples within rateWindow, oldest first; owned by the running fetch
+	// counters holds samples of the shards' request counts over the last rateWindow, oldest first. Each fetch of the
+	// cluster's state adds one sample. Only the goroutine that is fetching may use this field.
+	counters []countersAt
 }
 
 // snapshot is the result of one fetch of the cluster's state. It is immutable.
@@ -58,7 +60,7 @@ type countersAt struct {
 	served adminview.Served
 }
 
-// document is the response to GET cluster.
+// document is the JSON response to GET /console/api/cluster: the cluster's state, and this router's recent traffic.
 type document struct {
 	NowMs int64 `json:"now_ms"`
 	// NoDriver is set if the fetch from the placement driver failed. The field State then has the last known state,
@@ -112,7 +114,8 @@ func (s *snapshots) refresh() (*snapshot, error) {
 	return next, nil
 }
 
-// answers are the placement driver's responses to one fetch.
+// answers bundles four responses of the placement driver. The web console builds its overview of the cluster from
+// them.
 type answers struct {
 	status     *pdpb.ClusterStatusResponse
 	stores     *pdpb.ListStoresResponse
@@ -120,15 +123,16 @@ type answers struct {
 	operations *pdpb.ListOperatorsResponse
 }
 
-// fetch asks the placement driver for the state of the cluster. It does not use the context of any one request,
-// because several requests may wait for the result.
+// fetch asks the placement driver for the state of the cluster. Several HTTP requests may share the result. So fetch
+// uses its own context, and one canceled request cannot make the others fail.
 func (s *snapshots) fetch() (answers, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
 	var a answers
 	err := s.driver.Trouble()
 	if err != nil {
-		// The driver is known to be unreachable. Calls would only wait for their timeout, and log the outage again.
+		// Fail at once, because the driver is already known to be unreachable. The calls below would only time out,
+		// and log the outage again.
 		return a, err
 	}
 	if a.status, err = s.driver.ClusterStatus(ctx); err != nil {
@@ -145,7 +149,8 @@ func (s *snapshots) fetch() (answers, error) {
 	})
 	calls.Go(func() (err error) {
 		a.operations, err = s.driver.ListOperators(ctx, pastOperations)
-		if status.Code(err) == codes.Unimplemented { // an old driver, during an upgrade
+		// During an upgrade, an old placement driver may not know this call. Show no operations then.
+		if status.Code(err) == codes.Unimplemented {
 			a.operations, err = &pdpb.ListOperatorsResponse{}, nil
 		}
 		return err
@@ -154,8 +159,8 @@ func (s *snapshots) fetch() (answers, error) {
 	return a, err
 }
 
-// rates returns the request rates since the oldest fetch within rateWindow. It returns nil if that fetch is less than
-// minRateWindow ago.
+// rates returns the shards' request rates. It saves the current request counts as a sample, and compares them with
+// the oldest sample within rateWindow. It returns nil if the two samples are less than minRateWindow apart.
 func (s *snapshots) rates(shards []*pdpb.ShardStatus, now time.Time) *adminview.Hot {
 	s.counters = slices.DeleteFunc(s.counters, func(c countersAt) bool { return now.Sub(c.at) > rateWindow })
 	served := adminview.ServedOf(shards)

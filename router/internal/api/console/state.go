@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// state is what the page knows of the cluster. web/src/types.ts has the same fields.
+// state is the description of the cluster that the console sends to the browser. web/src/types.ts has the same
+// fields.
 type state struct {
 	SeenMs   int64                   `json:"seen_ms"`
 	Cluster  adminview.Cluster       `json:"cluster"`
@@ -20,7 +21,8 @@ type state struct {
 	Issues   []adminview.Explanation `json:"issues"`
 	Warnings []adminview.Issue       `json:"warnings,omitempty"`
 	Notices  []adminview.Issue       `json:"notices,omitempty"`
-	// HasRates is false in the first seconds after the console is opened, because a rate needs two samples.
+	// HasRates says whether the request rates of stores and shards are known. It is false in the first seconds after
+	// the console is opened, because a rate needs two samples.
 	HasRates bool              `json:"has_rates"`
 	Stores   []store           `json:"stores"`
 	Shards   []shard           `json:"shards"`
@@ -50,8 +52,8 @@ type store struct {
 	Bytes   uint64 `json:"bytes"`
 }
 
-// shard has only those fields of adminview.Shard that the page's shard map needs. It is kept small because a cluster
-// can have thousands of shards.
+// shard has only those fields of adminview.Shard that the browser needs to draw the overview of all shards. It is
+// kept small because a cluster can have thousands of shards.
 type shard struct {
 	ID        uint64              `json:"id"`
 	First     uint32              `json:"first"`
@@ -71,8 +73,8 @@ type operation struct {
 	TookMs int64            `json:"took_ms"`
 }
 
-// stateOf converts the placement driver's responses to the state that the page shows. The argument hot has the
-// request rates, or is nil if they are not known.
+// stateOf builds the cluster state that the console shows, from the placement driver's responses and the request
+// rates. The rates may be nil if they are not known.
 func stateOf(a answers, hot *adminview.Hot, now time.Time) *state {
 	health := adminview.HealthOf(a.status)
 	impact := adminview.ImpactOf(a.status, a.shards.Shards)
@@ -146,7 +148,8 @@ func operationsOf(views []adminview.Operation) []operation {
 	return all
 }
 
-// shard responds with one shard and its replicas, from the cached state of the cluster.
+// shard handles the browser's request for the details of one shard and its replicas. It answers from the cached state
+// of the cluster.
 func (c *Console) shard(call *call) *kvpb.ErrorDetail {
 	id, d := call.pathID()
 	if d != nil {

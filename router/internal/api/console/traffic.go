@@ -18,8 +18,8 @@ const (
 	maxSamples     = 300
 )
 
-// traffic keeps this router's request rates and latencies of the last minutes, so that a page opens with filled
-// charts. It samples the metrics that the router has anyway, so it adds no work to requests.
+// traffic keeps this router's request rates and latencies of the last few minutes, so that the web console's charts
+// are already filled when it is opened. It samples the router's existing metrics, and adds no work to requests.
 type traffic struct {
 	source prometheus.Gatherer
 	last   totals // the counts at the previous sample; only Console.Run uses them
@@ -28,24 +28,25 @@ type traffic struct {
 	samples []sample // oldest first
 }
 
-// sample describes one interval. Rates are per second.
+// sample is one point in the console's traffic charts: the router's requests per second and latencies since the
+// previous sample.
 type sample struct {
 	AtMs int64 `json:"at_ms"`
 	rates
 	// Failures has the failed requests per second, by error reason.
 	Failures map[string]float64 `json:"failures,omitempty"`
-	// The percentiles are in seconds, and zero without requests.
+	// P50 and P99 are percentiles of the request latency, in seconds. They are zero if there were no requests.
 	P50 float64 `json:"p50"`
 	P99 float64 `json:"p99"`
 }
 
-// totals are counts since the start of the router.
+// totals is a sample of the router's request counters, which count from the start of the router.
 type totals struct {
 	at            time.Time
 	reads, writes float64 // successful requests only
 	failures      map[string]float64
 	bounds        []float64 // the upper bounds of the latency buckets
-	within        []float64 // for each bound, the number of requests that took at most that long
+	within        []float64 // within[i] counts the requests with a latency of at most bounds[i]
 	requests      float64
 }
 
@@ -96,7 +97,9 @@ func totalsOf(families []*dto.MetricFamily, now time.Time) totals {
 			switch family.GetName() {
 			case "miruvor_router_requests_total":
 				t.addRequests(label(m, "call"), label(m, "outcome"), m.GetCounter().GetValue())
-			case "miruvor_router_read_only_txns_total": // the previous case has counted all transactions as writes
+			// Move the read-only transactions from the writes to the reads. The metric requests_total does not tell
+			// them apart, so addRequests counts every transaction as a write.
+			case "miruvor_router_read_only_txns_total":
 				t.reads += m.GetCounter().GetValue()
 				t.writes -= m.GetCounter().GetValue()
 			case "miruvor_router_request_seconds":
@@ -145,7 +148,8 @@ func (t *totals) addLatencies(call string, h *dto.Histogram) {
 
 func (t *totals) since(before totals) sample {
 	seconds := t.at.Sub(before.at).Seconds()
-	// The counters are not read atomically, so the difference of the writes can be slightly negative.
+	// Clamp the write rate at zero, because t.writes can fall slightly between samples. It is the count of writes and
+	// transactions minus the count of read-only transactions. Those two counters are not read at the same instant.
 	s := sample{
 		AtMs:     t.at.UnixMilli(),
 		rates:    rates{tenths((t.reads - before.reads) / seconds), tenths(max(0, t.writes-before.writes) / seconds)},
@@ -161,8 +165,9 @@ func (t *totals) since(before totals) sample {
 	return s
 }
 
-// percentile returns a percentile of the latency since the given earlier totals, in seconds, rounded to microseconds.
-// It interpolates within a bucket, as Prometheus does.
+// percentile returns a latency percentile of the requests served between two samples, "before" and t. A fraction of
+// 0.99 gives the 99th percentile. The result is in seconds, rounded to microseconds. It interpolates within a
+// histogram bucket, as Prometheus does.
 func (t *totals) percentile(before totals, fraction float64) float64 {
 	rank := fraction * (t.requests - before.requests)
 	if rank == 0 {

@@ -9,14 +9,16 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// authenticated adds the caller to the context of a route's requests. It refuses an unknown
-// caller before the body is read. The two routes that describe the API need no credentials.
+// authenticated wraps a route so that it first authenticates the caller, and adds the caller to the request's
+// context. An unknown caller is refused before the body is read. The two public routes, which only describe the API,
+// are returned unchanged.
 func (h *handler) authenticated(route route) route {
 	if isPublic(route) {
 		return route
 	}
 	serve := route.serve
-	// Name the action after the route's pattern, because the path may hold a value that must not be logged.
+	// The audit log gets the route's pattern, such as "/v1/kv/{key}", instead of the real URL path. The real path
+	// could leak a user's data into the log.
 	action := route.method + " " + route.pattern
 	route.serve = func(w http.ResponseWriter, r *http.Request) {
 		caller := h.newCaller("http", r, r.Header.Get("Authorization"))
@@ -34,7 +36,8 @@ func (h *handler) authenticated(route route) route {
 	return route
 }
 
-// claimConnection counts a connection against the connection limit of the namespace that its first request uses.
+// claimConnection counts the request's connection against the connection limit of the caller's namespace. Each
+// connection is counted only once, so its first request decides the namespace.
 func claimConnection(r *http.Request, caller *guard.Caller) *kvpb.ErrorDetail {
 	slot := listen.SlotOf(remoteOf(r))
 	if slot == nil || slot.Claimed() {
@@ -56,8 +59,8 @@ type remoteAddr struct{ request *http.Request }
 
 func (a remoteAddr) String() string { return a.request.RemoteAddr }
 
-// challenge sets the headers that list the authentication schemes. Many clients send a password only after they have
-// received these headers.
+// challenge tells the client that it may use Basic or Bearer authentication. Many clients send a password only after
+// they have received these WWW-Authenticate headers.
 func challenge(w http.ResponseWriter) {
 	w.Header().Add("WWW-Authenticate", `Basic realm="miruvor", charset="UTF-8"`)
 	w.Header().Add("WWW-Authenticate", `Bearer realm="miruvor"`)

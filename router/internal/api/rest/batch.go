@@ -20,7 +20,7 @@ type batchResponse struct {
 	bytes int // the size of the values that were read or replaced
 }
 
-// found is the answer to a get of a batch.
+// found is the JSON result of one get within a batch.
 type found struct {
 	Found       bool      `json:"found"`
 	Type        string    `json:"type,omitempty"`
@@ -45,7 +45,9 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 		return
 	}
 	if !b.hasWithTypes {
-		b.withTypes = keys != nil // without a selected database, a get of a collection stays an error
+		// The option "with_types" makes a get of a collection return the collection's type instead of failing. The
+		// request has omitted the option. Turn it on if the caller has selected a namespace or database.
+		b.withTypes = keys != nil
 	}
 	response, err := b.execute(ctx, h.config.KV)
 	if err != nil {
@@ -77,7 +79,7 @@ type batch struct {
 	reads     [][]byte
 	readsAt   []int
 
-	hasWithTypes bool // the body has the field with_types
+	hasWithTypes bool // set if the request's body has the JSON field "with_types"
 }
 
 // parseBatch parses the body of a batch request. It refuses the whole body if any part is invalid.
@@ -154,7 +156,8 @@ func (b *batch) authorizeReads(caller *guard.Caller, keys *plainkeys.Keyspace) *
 	return caller.AuthorizeReads("batch_get", reads)
 }
 
-// execute runs the writes, then the reads. It returns an error only if nothing was written.
+// execute runs the batch's writes, and then its reads. The client must learn the outcomes of the writes even if the
+// reads fail. So in a batch with writes, a read error is not returned. It becomes the answer of each read instead.
 func (b *batch) execute(ctx context.Context, kv KV) (batchResponse, error) {
 	all := batchResponse{Applied: true, Answers: make([]any, b.size)}
 	if len(b.writes) > 0 {
@@ -185,7 +188,8 @@ func (b *batch) execute(ctx context.Context, kv KV) (batchResponse, error) {
 	return all, nil
 }
 
-// withhold removes all values from a response: the results of reads, and the previous values of writes.
+// withhold shrinks a response that does not fit the memory budget. Each read gets the error d instead of its value.
+// Each write keeps its outcome, but loses the key's previous value.
 func (b *batch) withhold(all *batchResponse, d *kvpb.ErrorDetail) {
 	for _, at := range b.writesAt {
 		if w, ok := all.Answers[at].(written); ok && w.Previous != nil {

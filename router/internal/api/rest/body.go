@@ -12,16 +12,17 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// partBytes is how much of a body a client must send within each BodyTimeout.
+// partBytes is the size of the parts in which a request's body is read. Each part must arrive within
+// Config.BodyTimeout, which sets a minimum upload speed. Responses larger than this size are encoded in parts too.
 const partBytes = 64 << 10
 
 // body reads a request's body, up to the given limit. Bytes are charged to the memory budget of HTTP bodies only as
-// they arrive, so a body that is announced but not sent blocks no other request. The caller must call the returned
-// function to undo the charge.
+// they arrive, so a client cannot use up that budget just by declaring a large Content-Length. The caller must call
+// the returned function to undo the charge.
 func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what string) (body []byte, release func(), d *kvpb.ErrorDetail) {
 	if r.Body == http.NoBody {
-		// Set no read deadline: net/http is already reading to detect a disconnect, and would cancel
-		// the request on a timeout.
+		// Set no read deadline if there is no body. net/http is already reading the connection in the background to
+		// detect a disconnect. If that read hit the deadline, net/http would cancel the request.
 		return nil, func() {}, nil
 	}
 	if r.ContentLength > limit {
@@ -34,7 +35,7 @@ func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what
 		handler: h, control: http.NewResponseController(w), from: http.MaxBytesReader(w, r.Body, limit),
 		announced: r.ContentLength, until: time.Now().Add(h.config.ReadTimeout),
 	}
-	// If the announced body cannot fit into the memory budget, reject it before the client sends it.
+	// If Content-Length exceeds what is left of the memory budget, refuse the request without reading its body.
 	if cost := int64(budget.Cost(int(r.ContentLength))); cost > 0 && cost > h.budget.Limit()-h.budget.Used() {
 		return nil, nil, h.full()
 	}
@@ -74,7 +75,7 @@ func (b *bodyReader) readAll(what string, limit int64) *kvpb.ErrorDetail {
 	}
 }
 
-// grow doubles the buffer, up to the announced length.
+// grow doubles the buffer if it is full, but only as far as the request's Content-Length requires.
 func (b *bodyReader) grow() *kvpb.ErrorDetail {
 	if len(b.buf) < cap(b.buf) {
 		return nil
@@ -114,18 +115,20 @@ func (b *bodyReader) part() error {
 
 func (b *bodyReader) release() { b.handler.budget.Release(budget.Cost(cap(b.buf))) }
 
-// maxLingerBytes bounds how much of an unread request body is read and discarded after the response. It is several
-// times the size of the largest valid body.
+// After responding, the server reads and discards the rest of the request's body, so that the client can finish
+// sending. maxLingerBytes is the most that it discards. This is several times the size of the largest valid body.
 const maxLingerBytes = 64 << 20
 
-// linger discards the unread rest of a body after the response (RFC 9112, 9.6).
-// Many clients read only after they have sent everything. If the connection were
-// closed earlier, they would see a broken pipe instead of the response.
+// linger runs after the response is written. It reads and discards the rest of the request's body (RFC 9112, 9.6).
+// Many clients read the response only after they have sent everything. If the server closed the connection first,
+// they would see a broken pipe instead of the response.
 func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor != 1 || r.Body == http.NoBody {
 		return
 	}
-	if r.ContentLength > 0 { // on a chunked body even an empty read can block
+	// Use a zero-length read to test whether any of the body is still unread. Skip that test for a chunked body,
+	// where even such a read can block.
+	if r.ContentLength > 0 {
 		if _, err := r.Body.Read(nil); err != nil {
 			return // the usual case: the body was read to its end
 		}
@@ -139,8 +142,9 @@ func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	case r.Header.Get("Expect") != "":
-		// The client waits for a response before it sends the body, and that response is complete only when the
-		// handler returns.
+		// Do not wait for the request's body, because that would deadlock. With "Expect: 100-continue", the client
+		// holds the body back and waits for the server. But the server's response is not complete until the handler
+		// returns.
 		return
 	}
 	end := time.Now().Add(h.config.ReadTimeout)

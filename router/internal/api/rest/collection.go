@@ -17,7 +17,7 @@ type piece struct {
 	Version  number    `json:"version"`
 	Expires  timestamp `json:"expires,omitempty"`
 	Elements []element `json:"elements"`
-	// NextPageToken is absent from the last piece.
+	// NextPageToken lets the client ask for the next page of elements. It is absent from the last page.
 	NextPageToken string `json:"next_page_token,omitempty"`
 }
 
@@ -36,10 +36,12 @@ type element struct {
 	Fields       []element `json:"fields,omitempty"`
 }
 
-// A page token is the version of the collection and the offset of the next piece.
+// pieceTokenBytes is the size of the page token for reading a collection. The token holds the collection's version
+// and the offset of the next page.
 const pieceTokenBytes = 8 + 8
 
-// wordBytes is roughly the memory overhead of one decoded string of an element, such as a hash field or its value.
+// wordBytes is roughly the memory overhead of one decoded word. A word is one string in a collection's element, such
+// as a hash field or its value.
 const wordBytes = 160
 
 func (h *handler) collection(w http.ResponseWriter, r *http.Request) {
@@ -101,8 +103,8 @@ func pieceOf(got *kvpb.DumpResponse) piece {
 	return p
 }
 
-// elementOf converts the strings of one element to its JSON form. It returns false for the counters and the consumer
-// groups of a stream.
+// elementOf converts one element of a collection, given as a list of strings, to its JSON form. It returns false if
+// the element is a stream's metadata, such as a consumer group, rather than an entry.
 func elementOf(t kvpb.ValueType, words [][]byte) (e element, ok bool) {
 	switch t {
 	case kvpb.ValueType_VALUE_TYPE_HASH:

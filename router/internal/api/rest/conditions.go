@@ -54,7 +54,8 @@ func conditionOf(h http.Header) (*kvpb.Condition, *kvpb.ErrorDetail) {
 	return &kvpb.Condition{Is: &kvpb.Condition_Version{Version: version}}, nil
 }
 
-// noCondition refuses a conditional header on a write that would ignore it.
+// noCondition returns an error if a request has a conditional header, such as If-Match. It is for writes that do not
+// support these headers, and would otherwise silently ignore the condition.
 func noCondition(h http.Header, remedy string) *kvpb.ErrorDetail {
 	for _, name := range []string{"If-Match", "If-None-Match", "If-Unmodified-Since"} {
 		if len(h[name]) > 0 {

@@ -20,32 +20,33 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// KV is this package's interface to the router. Every failure carries a kvpb.ErrorDetail.
+// KV executes the reads and writes that the HTTP handlers have parsed. Every error that it returns carries a
+// kvpb.ErrorDetail.
 type KV interface {
 	// Do runs one get, put, delete, increment or transaction.
 	Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error)
 	BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error)
 	BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*kvpb.BatchWriteResponse, error)
 	Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error)
-	// Records runs a scan, and passes each message of records to the callback. An error from the callback ends the
+	// Records runs a scan, and passes the records to the callback in batches. An error from the callback ends the
 	// scan.
 	Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 }
 
 // Config configures a Server.
 //
-// The daemon derives MaxClients and MaxBodyBytes from --memory (internal/process/memory/router.go), so
-// their defaults here apply only to other callers.
+// A router that is started from the command line computes MaxClients and MaxBodyBytes from --memory (see
+// internal/process/memory/router.go). It does not use the defaults given below for those two fields.
 type Config struct {
 	// KV executes the requests. Required.
 	KV KV
-	// Watch runs one watch, as watch.Hub.Watch does. If it is nil, watches are refused.
+	// Watch runs one watch, and sends the changes of the watched keys to the sink. If it is nil, watches are refused.
 	Watch func(context.Context, *kvpb.WatchRequest, watch.Sink) error
 	// Guard identifies callers. If it is nil, no authentication is required.
 	Guard *guard.Guard
 	// Connections tracks the open connections, so that administrators can list them. It may be nil.
 	Connections *load.Connections
-	// Tracer continues the traces of clients. It may be nil.
+	// Tracer adds the router's spans to the OpenTelemetry traces that clients have started. It may be nil.
 	Tracer *tracing.Tracer
 	// Console returns the handler of the paths under ConsolePath. If it is nil, there is no console.
 	Console func(Host) http.Handler
@@ -53,8 +54,8 @@ type Config struct {
 	Hosts Hosts
 	// TLS secures the connections. If it is nil, they are not encrypted.
 	TLS *tls.Config
-	// DefaultTimeout bounds a request that names no timeout. Default 10 s. A scan may take as long as its client goes
-	// on reading.
+	// DefaultTimeout bounds a request that names no timeout. Default 10 s. It does not bound a whole scan, which may
+	// run for as long as its client keeps reading.
 	DefaultTimeout time.Duration
 	// HeaderTimeout and the other fields on this line bound the phases of a connection:
 	//   - HeaderTimeout bounds reading the headers. Default 5 s.
@@ -66,18 +67,19 @@ type Config struct {
 	BodyTimeout time.Duration
 	// MaxClients bounds the connections. Default 10,000. A further connection is answered BUSY and closed.
 	MaxClients int
-	// MaxHeaderBytes bounds the request line and headers. The default of 128 KiB has room for the largest watch
-	// request: its resume token takes up to 86 KiB, and its start and end keys take 24 KiB if all their bytes are
-	// escaped.
+	// MaxHeaderBytes bounds the request line and headers. The default of 128 KiB is chosen for watches, which have
+	// the longest URLs. A resume token takes up to 86 KiB. The start and end keys take up to 24 KiB when
+	// percent-encoded.
 	MaxHeaderBytes int
 	// MaxValueBytes bounds the body of a put. Default 4 MiB.
 	MaxValueBytes int64
 	// MaxBatchBytes bounds the body of a batch. The default of 12 MiB has room for 8 MiB of values in base64.
 	MaxBatchBytes int64
-	// MaxBodyBytes bounds all request bodies and unsent values together. Default 256 MiB. Beyond this limit, requests
-	// fail with BUSY.
+	// MaxBodyBytes bounds the total memory of all request bodies, and of the values in responses that are not sent
+	// yet. Default 256 MiB. Beyond this limit, requests fail with BUSY.
 	MaxBodyBytes int64
-	// Memory makes the server's memory budgets count towards the router's overall memory limit. It may be zero.
+	// Memory makes the server's memory budgets count towards the router's overall memory limit. The zero value means
+	// that there is no overall limit.
 	Memory memory.Accounts
 	// Metrics receives request and connection metrics. It may be nil.
 	Metrics prometheus.Registerer

@@ -23,20 +23,21 @@ func (h *handler) mountConsole() {
 	}
 }
 
-// Host lets the console use the HTTP server's authentication, routes, limits and error format.
+// Host is the web console's handle on the HTTP server in which it runs. Through it, the console uses the server's
+// authentication, routes, limits and error format.
 type Host struct{ handler *handler }
 
-// NewCaller returns the caller of a request. It takes the credentials from the argument authorization, instead of the
-// request's Authorization header.
+// NewCaller identifies the sender of a request. It uses the given credentials in place of the request's own
+// Authorization header.
 func (h Host) NewCaller(r *http.Request, authorization string) *guard.Caller {
 	return h.handler.newCaller("console", r, authorization)
 }
 
-// ServeAPI serves a request to a route of this package.
+// ServeAPI lets the console pass a request to the router's HTTP API, such as GET /v1/scan.
 func (h Host) ServeAPI(w http.ResponseWriter, r *http.Request) { h.handler.mux.ServeHTTP(w, r) }
 
-// ReadBody reads a small body within the server's timeouts. The body does not stay charged to the memory budget of
-// HTTP bodies. The given limit is therefore capped at budget.FreeBytes, the size that needs no charge.
+// ReadBody reads a small request body within the server's timeouts. The returned bytes are not charged to any memory
+// budget. So the given size limit is capped at budget.FreeBytes, the largest size that needs no charge.
 func (h Host) ReadBody(w http.ResponseWriter, r *http.Request, limit int64) ([]byte, *kvpb.ErrorDetail) {
 	body, release, d := h.handler.body(w, r, min(limit, budget.FreeBytes), "body")
 	if d == nil {
@@ -50,8 +51,8 @@ func (h Host) Reserve(bytes int) (release func(), d *kvpb.ErrorDetail) {
 	return h.handler.reserve(int64(bytes))
 }
 
-// Refuse sends an error in the JSON format of the HTTP API. A 401 response does not offer Basic authentication, which
-// would make a browser open its own password dialog.
+// Refuse sends an error in the JSON format of the HTTP API. Its 401 response offers only Bearer authentication,
+// because offering Basic would make a browser open its own password dialog.
 func (h Host) Refuse(w http.ResponseWriter, d *kvpb.ErrorDetail) {
 	if d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 		refuse(w, d)

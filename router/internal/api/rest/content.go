@@ -17,15 +17,16 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// content reads the body of a request. It verifies checksum headers, and refuses an encoded or partial body. If the
-// last result is false, an error response has already been sent.
+// content reads the body of a request, and verifies it against any checksum headers. It refuses a compressed or
+// multipart body, and a partial upload. If the last result is false, an error response has already been sent.
 func (h *handler) content(w http.ResponseWriter, r *http.Request, limit int64, what string) (body []byte, release func(), ok bool) {
 	if d := checkEncoding(w, r.Header); d != nil {
 		refuseAs(w, http.StatusUnsupportedMediaType, d)
 		return nil, nil, false
 	}
 	if parts := r.Header["Content-Range"]; len(parts) > 0 {
-		// The client is resuming an upload. Storing this part would replace the whole value.
+		// Refuse a partial upload, such as a resumed one. The part would otherwise be stored as if it were the whole
+		// value.
 		refuse(w, invalid("a %s is written as a whole, and Content-Range says that this is a part of it: %q", what, parts[0]))
 		return nil, nil, false
 	}
@@ -44,8 +45,8 @@ func (h *handler) content(w http.ResponseWriter, r *http.Request, limit int64, w
 	return body, release, true
 }
 
-// checkEncoding refuses a body that wraps the data, for example by compression. The headers that describe the
-// wrapping are not stored with a value, so a later reader could not undo it.
+// checkEncoding refuses a body that is compressed, multipart or otherwise encoded. Headers are not stored with a
+// value, so a later reader would not know how to decode it.
 func checkEncoding(w http.ResponseWriter, h http.Header) *kvpb.ErrorDetail {
 	for _, coding := range listItems(h["Content-Encoding"]) {
 		if !oneOf(coding, "identity") {
@@ -79,15 +80,16 @@ func checkCharset(h http.Header, body []byte) *kvpb.ErrorDetail {
 
 var digestAlgorithms = map[string]func() hash.Hash{"md5": md5.New, "sha": sha1.New, "sha-256": sha256.New, "sha-512": sha512.New}
 
-// checkDigests verifies the checksums of RFC 1864, RFC 3230 and RFC 9530. Each
-// header must name at least one known algorithm.
+// checkDigests verifies a body against the checksums in its headers, such as Content-Digest (RFC 1864, RFC 3230 and
+// RFC 9530). Unknown algorithms are skipped, but each checksum header must use at least one known algorithm.
 func checkDigests(h http.Header, body []byte) *kvpb.ErrorDetail {
 	for _, name := range []string{"Content-Md5", "Digest", "Content-Digest", "Repr-Digest"} {
 		items := listItems(h[name])
 		if len(items) == 0 {
 			continue
 		}
-		sums := map[string]string{} // caches each digest, so that a header cannot make the router compute it twice
+		// Cache the body's digest by algorithm, so that a header that repeats an algorithm causes no extra hashing.
+		sums := map[string]string{}
 		for _, item := range items {
 			if name == "Content-Md5" {
 				item = "md5=" + item
@@ -114,7 +116,7 @@ func checkDigests(h http.Header, body []byte) *kvpb.ErrorDetail {
 	return nil
 }
 
-// listItems splits the lines of a header that is a comma-separated list.
+// listItems splits each value of an HTTP header at its commas, and returns all non-empty items.
 func listItems(values []string) (items []string) {
 	for _, value := range values {
 		for item := range strings.SplitSeq(value, ",") {

@@ -14,18 +14,18 @@ import (
 	"unicode/utf8"
 )
 
-// jsonValue is a value from a document that has passed json.Valid, without the
-// white space around it.
+// jsonValue is the text of one value from a JSON document, without the white space around it. The document has passed
+// json.Valid.
 //
-// Requests are not decoded into structs, because encoding/json treats null as
-// absent and lets the last of two equal names win. Both can drop the condition
-// of a write.
+// Requests are parsed with this type because decoding them into structs is too lenient. encoding/json treats null as
+// absent, and keeps only the last of two fields with the same name. Either could silently drop a write's condition.
 type jsonValue []byte
 
 var errUnknownField = errors.New("is not a known field: see /v1/openapi.json")
 
-// fields calls the callback for each field of a JSON object, with the name in lower case. The callback's error is
-// printed after the field's name, so its text must read as the rest of that sentence.
+// fields calls "set" for each field of a JSON object, with the field's name in lower case. If "set" fails, the
+// returned error is the field's name followed by the error's text. That text should therefore begin with a verb, as
+// in "is too long".
 func (v jsonValue) fields(set func(name string, value jsonValue) error) error {
 	if v[0] != '{' {
 		return fmt.Errorf("%s is not a JSON object", v)
@@ -80,8 +80,7 @@ func (v jsonValue) children() iter.Seq2[jsonValue, jsonValue] {
 	}
 }
 
-// text returns the bytes of a JSON string, which are not nil even if it is empty. The result may share memory with
-// the receiver.
+// text decodes a JSON string. An empty string gives an empty slice, never nil. The result may share memory with v.
 func (v jsonValue) text() ([]byte, error) {
 	if v[0] != '"' {
 		return nil, v.want("a string")
@@ -93,7 +92,8 @@ func (v jsonValue) text() ([]byte, error) {
 	if err := json.Unmarshal(v, &s); err != nil {
 		return nil, v.want("a string")
 	}
-	// encoding/json silently replaces half a surrogate pair with U+FFFD.
+	// Refuse a string with half a UTF-16 surrogate pair. encoding/json silently turns such a half into U+FFFD. To
+	// detect that, check whether the decoded string has more U+FFFD characters than the input.
 	const replacement = string(utf8.RuneError)
 	if n := strings.Count(s, replacement); n > 0 {
 		source := strings.ToLower(strings.ReplaceAll(string(v), `\\`, ""))
@@ -104,7 +104,8 @@ func (v jsonValue) text() ([]byte, error) {
 	return []byte(s), nil
 }
 
-// base64 returns the bytes that a string encodes, never nil.
+// base64 decodes v, which must be a JSON string in base64. An empty string gives an empty slice instead of nil,
+// because callers use nil for a missing field.
 func (v jsonValue) base64() ([]byte, error) {
 	b, err := v.text()
 	if err == nil {
@@ -153,7 +154,7 @@ func (v jsonValue) unquoted() string {
 	if v[0] != '"' {
 		return string(v)
 	}
-	text, _ := v.text() // after an error the text is empty, which is not a valid number either
+	text, _ := v.text() // a malformed string gives "", which the callers reject
 	return string(text)
 }
 

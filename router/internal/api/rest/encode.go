@@ -11,17 +11,18 @@ import (
 	"unicode/utf8"
 )
 
-// textPartBytes is how many bytes of a string are escaped at a time.
+// A long string is encoded as JSON in parts, to save memory. textPartBytes is the size of each part before encoding.
 const textPartBytes = 4 << 10
 
-// partEncoder writes the same JSON as the function encoder, but in parts, to save memory. encoding/json builds the
-// whole document first, and each control character takes six bytes there.
+// partEncoder writes a large JSON response a part at a time, to save memory. encoding/json would build the whole
+// document in memory first, and escaping can make a value six times as large. The output is the same as that of the
+// package's usual JSON encoder.
 //
-// partEncoder handles only this package's response types, in which every exported field has a name in its tag.
+// partEncoder handles only this package's response types, in which every exported field has a name in its JSON tag.
 type partEncoder struct {
 	out     *bufio.Writer // remembers its first write error
 	part    bytes.Buffer
-	encoder *json.Encoder // writes into the field part
+	encoder *json.Encoder // writes into the buffer above
 }
 
 func encodeInParts(w io.Writer, body any) error {

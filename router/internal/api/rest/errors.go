@@ -58,7 +58,8 @@ func refuseAs(w http.ResponseWriter, status int, d *kvpb.ErrorDetail) {
 	var body bytes.Buffer
 	_ = encoder(&body).Encode(failed{failureOf(d)}) // cannot fail for these field types
 	w.Header().Set("Content-Type", "application/json")
-	// With a known length, handler.linger can send the complete response before it discards the rest of the request.
+	// Set Content-Length, so that the client can tell where the response ends before the handler returns. The handler
+	// may first spend time discarding the unread request body (see handler.linger).
 	w.Header().Set("Content-Length", strconv.Itoa(body.Len()))
 	w.WriteHeader(status)
 	_, _ = body.WriteTo(w) // an error only means that the client has gone
@@ -71,8 +72,8 @@ func reply(w http.ResponseWriter, status int, body any) {
 	_ = encoder(w).Encode(body)
 }
 
-// replyValues writes a JSON response that contains keys and values. The argument size is their total length. A large
-// response is encoded in parts, to save memory.
+// replyValues writes a JSON response that contains keys and values of the given total size. A large response is
+// encoded in parts, to save memory.
 func replyValues(w http.ResponseWriter, status int, body any, size int) {
 	if size <= partBytes {
 		reply(w, status, body)

@@ -18,7 +18,8 @@ type Hosts []string
 
 var hostName = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?$`)
 
-// Check returns an error that names the flag if an entry is no host name or IP address.
+// Check verifies that every entry is a host name or an IP address. Its error message names the given command-line
+// flag.
 func (h Hosts) Check(flag string) error {
 	for _, host := range h {
 		if _, err := netip.ParseAddr(host); err != nil && !hostName.MatchString(host) {
@@ -28,14 +29,16 @@ func (h Hosts) Check(flag string) error {
 	return nil
 }
 
-// Has reports whether a name is listed.
+// Has reports whether h contains the host name, ignoring case.
 func (h Hosts) Has(name string) bool {
 	return slices.ContainsFunc(h, func(listed string) bool { return strings.EqualFold(listed, name) })
 }
 
-// allow reports whether a request with this Host header is served. An empty list allows all.
+// allow reports whether a request with the given Host header may be served. IP addresses, localhost and the names in
+// h are allowed. If h is empty, every host is allowed.
 func (h Hosts) allow(header string) bool {
-	// A request without a Host header does not come from a browser, and so cannot be DNS rebinding.
+	// Allow a request without a Host header, because it cannot come from a browser. This check exists only to stop
+	// DNS rebinding, and that attack needs a browser.
 	if len(h) == 0 || header == "" {
 		return true
 	}

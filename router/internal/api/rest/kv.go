@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// absent is the body for a key that is not there.
+// absent is the body of the HTTP response for a key that does not exist.
 type absent struct {
 	Found bool `json:"found"` // always false
 }
@@ -70,7 +70,7 @@ func (h *handler) get(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Miruvor-Expires", timestamp(got.ExpiryMs).String())
 		w.Header().Set("X-Miruvor-TTL", (time.Duration(got.TtlMs) * time.Millisecond).String())
 	}
-	// Values are untrusted: a browser must not execute them.
+	// Send the value as binary data, so that a browser does not run an untrusted value as HTML or a script.
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Cache-Control", "no-cache") // cacheable, but always revalidated
 	// ServeContent handles conditional and range requests.
@@ -162,8 +162,9 @@ func (h *handler) do(w http.ResponseWriter, r *http.Request, q *query, request *
 	replyValues(w, status, body, response.SizeVT())
 }
 
-// reservePrevious charges the previous value in a write's response to the memory budget of HTTP bodies. If the value
-// does not fit, it is omitted. The request must not fail here, because the write has already been applied.
+// reservePrevious reserves memory for returning a key's previous value in the response to a write. If the memory
+// budget of HTTP bodies has no room, the value is omitted. The request must not fail here, because the write has
+// already been applied.
 func (h *handler) reservePrevious(r writeResponse) (release func()) {
 	previous := r.GetPut().GetPrevious()
 	if del := r.GetDelete(); del != nil {
@@ -209,7 +210,8 @@ type writeResponse interface {
 	GetIncrement() *kvpb.IncrementResponse
 }
 
-// present returns the version that a key has after a write, whether or not the write was applied.
+// present returns a key's current version after a write. That is the new version if the write was applied, and
+// otherwise the previous record's version.
 func present(applied bool, written uint64, previous *kvpb.Record) uint64 {
 	if applied {
 		return written

@@ -30,7 +30,8 @@ func newMeter(r prometheus.Registerer) *meter {
 	return m
 }
 
-// watch registers the metric of the connections that the listener has rejected.
+// watch exports a counter of the listener's rejected connections. The listener rejects a connection when too many are
+// open.
 func (m *meter) watch(r prometheus.Registerer, c *listen.Limited) {
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "miruvor_router_http_connections_turned_away_total", Help: "HTTP connections rejected at --http-max-clients.",
@@ -42,8 +43,8 @@ func (m *meter) count(r route, timeout time.Duration) http.Handler {
 	name := r.method + " " + r.pattern
 	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		a := &responseWriter{ResponseWriter: w, timeout: timeout}
-		// Clear the write deadline until the response begins. Otherwise HTTP/2 would abort a long request before
-		// there is anything to send.
+		// Clear the write deadline until the response begins. HTTP/2 enforces the deadline even while nothing is
+		// being written, and would abort a request that takes long to execute.
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
 		r.serve(a, request)
 		m.requests.WithLabelValues(name, strconv.Itoa(max(a.status, http.StatusOK))).Inc()

@@ -10,9 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// maxKeyBytes is the router's limit on the size of a key. This package checks the keys of a batch before running any
-// of it. The router's own check would refuse a read only after the writes have run, and could not say which operation
-// is at fault.
+// maxKeyBytes is the maximum size of a key. All keys of a batch are checked while the batch is parsed. So an
+// oversized key is refused before any write has run, and the error can name the faulty operation.
 const maxKeyBytes = command.MaxKey
 
 // operation is one get, put, delete or increment in a batch or transaction. A field that was not given has its zero
@@ -41,7 +40,7 @@ func (o *operation) parse(v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
 	return o.checkSizes(maxValueBytes)
 }
 
-// set decodes one field.
+// set decodes one field of an operation's JSON object into o.
 func (o *operation) set(name string, v jsonValue) (err error) {
 	switch name {
 	case "op":
@@ -149,7 +148,7 @@ func (o *operation) checkSizes(maxValueBytes int64) *kvpb.ErrorDetail {
 	return nil
 }
 
-// write converts a valid operation that is not a get.
+// write converts a validated put, delete or increment to its protobuf form.
 func (o *operation) write() *kvpb.Write {
 	switch o.op {
 	case "put":

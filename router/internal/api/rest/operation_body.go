@@ -9,13 +9,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// maxOperations bounds a batch or transaction.
+// maxOperations is the maximum number of operations in a batch or transaction.
 const maxOperations = 1024
 
-// serveOperations serves a request whose body is a list of operations. The argument named what is the request's name
-// in error messages. If headers, body and parameters are all valid, it calls the callback execute, which writes the
-// response. The body stays charged to the memory budget until that callback returns, because the parsed operations
-// refer to the body's bytes.
+// serveOperations serves a batch or a transaction. If the headers, body and URL parameters are valid, it calls
+// "execute", which writes the response. The body stays charged to the memory budget until "execute" returns, because
+// the parsed operations point into the body. The parameter "what" names the kind of request in error messages.
 func serveOperations[T any](
 	h *handler, w http.ResponseWriter, r *http.Request, what string,
 	parse func(body []byte, maxValueBytes int64) (T, *kvpb.ErrorDetail),

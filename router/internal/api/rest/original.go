@@ -7,9 +7,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// originalRoutes returns the routes of the original Miruvor, which take keys and values in the path and answer in
-// plain text. They exist for programs that were written against that API. openapi.json does not list them.
-
+// originalRoutes returns the routes of Miruvor's legacy HTTP API, which take keys and values in the path and answer
+// in plain text. They exist for programs that were written against that API. openapi.json does not list them.
 func (h *handler) originalRoutes() []route {
 	return []route{
 		{"GET", "/{$}", h.originalIndex},
@@ -35,7 +34,7 @@ func (h *handler) originalWrite(w http.ResponseWriter, r *http.Request) {
 	h.originalPut(w, r, nil)
 }
 
-// originalUpdate writes a key only if it already exists.
+// originalUpdate serves PUT /update of the legacy HTTP API. It writes a key only if the key already exists.
 func (h *handler) originalUpdate(w http.ResponseWriter, r *http.Request) {
 	h.originalPut(w, r, &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}})
 }
@@ -54,7 +53,7 @@ func (h *handler) originalDelete(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// original executes a request, and responds in plain text.
+// original executes a request of the legacy HTTP API, and responds in plain text.
 func (h *handler) original(w http.ResponseWriter, r *http.Request, request *kvpb.Request, read func(*kvpb.Response) (found bool, body string)) {
 	if d := noCondition(r.Header, "use /v1/kv/{key}"); d != nil && request.GetGet() == nil {
 		refuse(w, d)

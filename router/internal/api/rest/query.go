@@ -16,7 +16,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// query parses URL parameters. It keeps the first error, which its method done returns.
+// query parses URL parameters. It remembers the first error, so a handler can parse all parameters and then check
+// once, with query.done.
 type query struct {
 	values url.Values
 	known  []string
@@ -33,7 +34,8 @@ func queryOf(r *http.Request) *query {
 	return q
 }
 
-// selectKeyspace records the URL parameters "namespace" and "database" in the guard.Caller. Every route accepts them.
+// selectKeyspace selects the caller's namespace and database from the URL parameters "namespace" and "database".
+// Every route accepts these parameters.
 func (q *query) selectKeyspace(caller *guard.Caller) {
 	if namespace, database := q.values["namespace"], q.values["database"]; len(namespace)+len(database) > 0 {
 		caller.Select(namespace, database, nil)
@@ -46,7 +48,7 @@ func (q *query) fail(d *kvpb.ErrorDetail) {
 	}
 }
 
-// read returns a parameter as it was written.
+// read returns the text of a URL parameter without parsing it, and marks the name as one that the route accepts.
 func (q *query) read(name string) (value string, given bool) {
 	q.known = append(q.known, name)
 	all, given := q.values[name]
@@ -137,7 +139,7 @@ func parseDuration(s string) (time.Duration, bool) {
 	return d, err == nil && d > 0
 }
 
-// expiry parses the parameters that set an expiry. It returns nil if the record must not expire.
+// expiry parses the URL parameters "ttl" and "keep_ttl". If neither is set, it returns nil, which means no expiry.
 func (q *query) expiry() *kvpb.Expiry {
 	ttl, keep := q.duration("ttl"), q.flag("keep_ttl")
 	switch {
@@ -168,8 +170,8 @@ func (q *query) stale() *kvpb.Stale {
 
 const maxDuration = time.Duration(1<<63 - 1)
 
-// done returns the first error. Unknown parameters are errors, so that a typo is not silently
-// ignored.
+// done returns the first error from parsing the URL parameters. A parameter that the route has not asked for is an
+// error too, so that a typo is not silently ignored.
 func (q *query) done() *kvpb.ErrorDetail {
 	for name := range q.values {
 		if !slices.Contains(q.known, name) && name != "namespace" && name != "database" {
@@ -182,7 +184,8 @@ func (q *query) done() *kvpb.ErrorDetail {
 // maxTimeout is the longest timeout that a client may request.
 const maxTimeout = 10 * time.Minute
 
-// withTimeout applies the timeout parameter, or the given default.
+// withTimeout returns the request's context with a timeout. The duration comes from the URL parameter "timeout", and
+// defaults to the given duration.
 func (q *query) withTimeout(r *http.Request, otherwise time.Duration) (context.Context, context.CancelFunc) {
 	d := cmp.Or(q.duration("timeout"), otherwise)
 	if d > maxTimeout {

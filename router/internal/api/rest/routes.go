@@ -10,31 +10,34 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// handler serves HTTP requests. The requests share only the memory budget of bodies and the limit on HTTP/2 requests.
+// handler serves HTTP requests. It adds two limits across all connections, which net/http lacks: a memory budget for
+// bodies, and a limit on HTTP/2 requests. Requests share nothing else.
 //
-// net/http bounds neither of these over all connections, and it answers in plain text. A request therefore passes
-// these steps, and any of them may refuse it with a JSON error:
+// A request passes these steps. Refusals are sent as JSON, instead of net/http's plain text.
 //
 //  1. ServeHTTP checks the limits on connections and requests, the host, the origin and the path.
-//  2. The method authenticated identifies the caller. That happens before the body is read, so an unknown caller uses
+//  2. handler.authenticated identifies the caller. That happens before the body is read, so an unknown caller uses
 //     none of the memory budget.
-//  3. The route reads the body, charging it as it arrives, and parses the parameters.
-//  4. The timeout starts, and KV executes the request.
-//  5. The route charges the values of the response to the memory budget, and sends the response.
-//  6. The method linger discards what is left of the body, so that the client can read a refusal.
+//  3. The route reads the body, charges it to the budget as it arrives, and parses the parameters.
+//  4. The timeout starts, and Config.KV executes the request.
+//  5. The route charges the values of the response to the budget, and sends the response.
+//  6. handler.linger discards any unread body, because many clients read a refusal only after sending everything.
 //
-// Steps 1 to 3 write nothing to the store. After a write, step 5 must not fail, because the client would take the
-// refusal to mean "no effect". If the values do not fit the budget, the response omits them instead.
+// Steps 1 to 3 change no data. After a write, step 5 must not fail, because the client would take the refusal to mean
+// "no effect". If the values do not fit the budget, the response omits them instead.
 type handler struct {
-	config      Config
-	budget      *budget.Budget
-	multiplexed *budget.Budget // counts HTTP/2 requests, of which a connection can have hundreds
+	config Config
+	budget *budget.Budget
+	// multiplexed bounds the HTTP/2 requests in flight. The limit on connections is not enough, because one
+	// connection can carry hundreds of requests.
+	multiplexed *budget.Budget
 	meter       *meter
 	mux         *http.ServeMux
 	origin      *http.CrossOriginProtection
 }
 
-// requestBytes is roughly the memory that a small request uses, including its goroutine.
+// requestBytes is roughly the memory that a small request uses, including its goroutine. The limit on concurrent
+// HTTP/2 requests is Config.MaxBodyBytes divided by this value.
 const requestBytes = 16 << 10
 
 // route is one endpoint. Tests compare the routes with openapi.json.
@@ -113,7 +116,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if escaped := r.URL.EscapedPath(); escaped != clean(escaped) {
-		// net/http would redirect to the clean path, which is another key.
+		// Refuse the path, because net/http would redirect to its normalized form, which names a different key.
 		refuse(w, invalid("the path %s has empty segments, or . or .. as segments: if they belong to the key, write / as %%2F and . as %%2E", escaped))
 		return
 	}
@@ -124,11 +127,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.mux.ServeHTTP(w, r)
 }
 
-// forbidCaching tells caches not to store a response, which is the default for all responses. Without this header a
-// cache may keep a 404 or a scan for as long as it sees fit (RFC 9111, 4.2.2).
+// forbidCaching tells HTTP caches not to store a response. Without this header, a cache may keep a 404 or a scan's
+// result for as long as it likes (RFC 9111, 4.2.2). Every response gets the header unless its handler overrides it.
 func forbidCaching(w http.ResponseWriter) { w.Header().Set("Cache-Control", "no-store") }
 
-// clean returns the canonical form of a path, to which net/http would redirect.
+// clean normalizes a URL path in the same way as http.ServeMux. For example, "/a//b/../c" becomes "/a/c".
 func clean(escaped string) string {
 	cleaned := path.Clean("/" + escaped)
 	if strings.HasSuffix(escaped, "/") && cleaned != "/" {
@@ -149,7 +152,7 @@ func (h *handler) noRoute(w http.ResponseWriter, r *http.Request, found http.Han
 	refuseAs(w, status.status, d)
 }
 
-// statusOnly takes the status and headers of an answer and drops its body.
+// statusOnly is an http.ResponseWriter that records the status and headers, and discards the body.
 type statusOnly struct {
 	header http.Header
 	status int

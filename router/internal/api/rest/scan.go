@@ -54,21 +54,21 @@ func (h *handler) reserveScanned(ctx context.Context, records []*kvpb.Record) (r
 	return h.reserve(int64(size))
 }
 
-// scanOutput streams records. It buffers at most one message, so a slow client slows down its
-// scan.
+// scanOutput streams a scan's records to an HTTP client. It buffers at most one kvpb.ScanResponse, so a slow client
+// slows down its scan.
 //
 //	{"records":[
 //	{"key":"a","value":"1","version":"281474976710657"},
 //	{"key":"b","value":"2","version":"281474976710659"}
 //	],"next_page_token":"AQ..."}
 //
-// The token resumes after the last record and is absent at the end of the range. A scan that
-// fails midway adds "error", because the status is already sent. In line mode each record is
-// one line and these fields are the last line.
+// The token resumes after the last record, and is absent at the end of the range. A scan that fails midway adds a
+// field "error", because the HTTP status is already sent. With NDJSON output (asLines), each record is one line, and
+// a last line holds the token and the error.
 type scanOutput struct {
 	w        http.ResponseWriter
 	control  *http.ResponseController
-	timeout  time.Duration // how long the client may take to read each part
+	timeout  time.Duration // how long the client may take to read each chunk of the response
 	keysOnly bool
 	asLines  bool
 
@@ -79,7 +79,7 @@ type scanOutput struct {
 	begun   bool
 }
 
-// scanEnd holds the fields that follow the records.
+// scanEnd holds the JSON fields that end a scan's response, after the scanned records.
 type scanEnd struct {
 	NextPageToken string   `json:"next_page_token,omitempty"` // encoded in URL-safe base64
 	Error         *failure `json:"error,omitempty"`
@@ -108,7 +108,7 @@ func (o *scanOutput) begin() {
 	o.buf.WriteString("{\"records\":[\n")
 }
 
-// send writes a message of records, blocking on a slow client.
+// send writes one batch of a scan's records to the HTTP response. It blocks if the client reads slowly.
 func (o *scanOutput) send(message *kvpb.ScanResponse) error {
 	o.begin()
 	for _, r := range message.Records {
@@ -125,7 +125,8 @@ func (o *scanOutput) send(message *kvpb.ScanResponse) error {
 	return o.flush()
 }
 
-// record buffers a small record, and sends a large one at once.
+// record adds one scanned record to the response. A small record goes into the buffer, and a large one is sent at
+// once.
 func (o *scanOutput) record(r *kvpb.Record) error {
 	if len(r.Value) <= partBytes {
 		return o.encode.Encode(recordOf(r, o.keysOnly))
@@ -140,8 +141,8 @@ func (o *scanOutput) record(r *kvpb.Record) error {
 	return encodeInParts(o.w, recordOf(r, o.keysOnly))
 }
 
-// flush sends the buffer. Unless the output is NDJSON, it holds back the final newline, because a comma must precede
-// that newline if another record follows.
+// flush sends the buffered output to the client. If the output is a JSON array, the last newline stays in the buffer.
+// If another record follows, a comma can then still be put at the end of the line.
 func (o *scanOutput) flush() error {
 	if err := o.control.SetWriteDeadline(time.Now().Add(o.timeout)); err != nil {
 		return err
@@ -156,7 +157,8 @@ func (o *scanOutput) flush() error {
 	return o.control.Flush()
 }
 
-// end closes the document, with the error if there was one.
+// end completes the response to a scan. It appends a page token if the scan can be continued, and the error if the
+// scan has failed. If the scan failed before any output, the client gets an ordinary error response instead.
 func (o *scanOutput) end(err error) {
 	if err != nil && !o.begun {
 		refuse(o.w, detailOf(err))

@@ -40,14 +40,14 @@ func Listen(addr string, c Config) (*Server, error) {
 			TLSConfig:         c.TLS,
 			ReadHeaderTimeout: c.HeaderTimeout,
 			ReadTimeout:       c.ReadTimeout,
-			// Handlers set their own write deadlines. This timeout covers the responses that net/http sends by
-			// itself.
+			// This timeout matters only if net/http responds without calling a handler, for example to an unsupported
+			// Expect header. Handlers set their own write deadlines.
 			WriteTimeout:   c.ReadTimeout + c.WriteTimeout,
 			IdleTimeout:    c.IdleTimeout,
 			MaxHeaderBytes: c.MaxHeaderBytes,
 			ConnContext:    withSlot,
 			ConnState:      h.meter.connection,
-			// These errors are mostly caused by clients, so they are logged only at the debug level.
+			// The errors that net/http logs are mostly caused by clients, so they get only the debug level.
 			ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
 		},
 	}, nil
@@ -79,8 +79,8 @@ func (s *Server) Drain(ctx context.Context) {
 // Close releases the port if Serve was never called.
 func (s *Server) Close() { _ = s.listener.Close() }
 
-// remoteKey is the context key for the remote address of a request's connection. Through that address, package listen
-// finds how the connection counts against the connection limits.
+// remoteKey is the context key for the remote address of a request's connection. Handlers pass that address to
+// functions such as listen.Surplus, which says whether the connection is over the connection limit.
 type remoteKey struct{}
 
 func withSlot(ctx context.Context, c net.Conn) context.Context {
@@ -92,5 +92,5 @@ func remoteOf(r *http.Request) net.Addr {
 	return remote
 }
 
-// isExcess reports whether the connection is beyond MaxClients.
+// isExcess reports whether the request's connection exceeds the limit Config.MaxClients.
 func isExcess(r *http.Request) bool { return listen.Surplus(remoteOf(r)) }

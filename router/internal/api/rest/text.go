@@ -10,10 +10,13 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// JSON has no byte strings. Keys and values that are text appear as they are ("key"), others
-// in base64 ("key_base64"). 64-bit numbers are strings, because many parsers round them.
+// JSON has no byte strings, so keys and values have two forms. Valid UTF-8 is written as text, in a field such as
+// "key". All other data is written in base64, in a field such as "key_base64".
+//
+// 64-bit numbers are written as strings, because many parsers would round them.
 
-// record is a record in JSON. It has either Key or KeyBase64, and at most one value field.
+// record is the JSON form of a key with its value, version and expiry. Exactly one of Key and KeyBase64 is set, and
+// at most one of Value and ValueBase64.
 type record struct {
 	Key         *string `json:"key,omitempty"`
 	KeyBase64   []byte  `json:"key_base64,omitempty"`
@@ -23,8 +26,8 @@ type record struct {
 	ValueOmitted bool      `json:"value_omitted,omitempty"`
 	Version      number    `json:"version"`
 	Expires      timestamp `json:"expires,omitempty"`
-	// Type is set for a collection, which has no value. In a watch, the field Event names the change of the
-	// collection.
+	// Type and Event are set only if the key holds a collection, and the value fields are then absent. Type is the
+	// collection's type, such as "hash". Event appears only in a watch, and names the change, such as "hset".
 	Type  string `json:"type,omitempty"`
 	Event string `json:"event,omitempty"`
 }
@@ -49,7 +52,8 @@ func recordOf(r *kvpb.Record, keysOnly bool) *record {
 	return out
 }
 
-// split returns the bytes as a string if they are valid UTF-8, and otherwise unchanged. The other result is nil.
+// split chooses between a text field and a base64 field in JSON. It returns (text, nil) if the bytes are valid UTF-8,
+// and (nil, b) otherwise.
 func split(b []byte) (*string, []byte) {
 	if !utf8.Valid(b) {
 		return nil, b
@@ -58,7 +62,7 @@ func split(b []byte) (*string, []byte) {
 	return &t, nil
 }
 
-// number is a 64-bit number, written as text.
+// number is a 64-bit number that appears in JSON as a string.
 type number uint64
 
 // MarshalJSON writes the number in quotes.

@@ -7,9 +7,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
 )
 
-// traced wraps a route so that it continues the trace of a request with a sampled traceparent. The span is named
-// after the route, because the path may hold a key. Watches are not traced, because they never end, and neither
-// are the routes that need no credentials.
+// traced adds a tracing span to a route, for requests whose traceparent header is marked as sampled. The span is
+// named after the route's pattern, because the real path may hold a key. Watches get no span, because they never end.
+// Routes that need no credentials get no span either.
 func (h *handler) traced(route route) route {
 	if h.config.Tracer == nil || route.pattern == watchPath || isPublic(route) {
 		return route

@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// txnResponse has one answer per operation of the branch that ran.
+// txnResponse is the JSON response to a transaction. It has one answer for each operation of the branch that ran,
+// "then" or "else".
 type txnResponse struct {
 	Succeeded bool    `json:"succeeded"`
 	Applied   bool    `json:"applied"`
@@ -97,8 +98,8 @@ func (p *txnParser) addAll(list string, array jsonValue) *kvpb.ErrorDetail {
 	return nil
 }
 
-// addCompare parses one comparison of a transaction. A comparison has the same JSON fields for its key and condition
-// as an operation.
+// addCompare parses one comparison and adds it to the transaction. It reuses the parser for operations such as put,
+// because the JSON fields for the key and the condition are the same.
 func (p *txnParser) addCompare(v jsonValue) *kvpb.ErrorDetail {
 	var o operation
 	err := v.fields(func(name string, v jsonValue) error {

@@ -18,7 +18,7 @@ const (
 	eventStream = "text/event-stream"
 )
 
-// errHeadSent ends the watch of a HEAD request.
+// errHeadSent stops a watch that was requested with the HTTP method HEAD, once the response headers are written.
 var errHeadSent = errors.New("the headers are sent")
 
 func (h *handler) watch(w http.ResponseWriter, r *http.Request) {
@@ -31,7 +31,8 @@ func (h *handler) watch(w http.ResponseWriter, r *http.Request) {
 		q.fail(invalid("the parameter key is empty: leave it out to watch all keys"))
 	}
 	token, _ := q.read("resume_token")
-	// The header takes precedence, because the URL of a reconnecting browser still has its original resume token.
+	// Last-Event-ID overrides the URL parameter. A reconnecting browser sends its newest resume token in that header,
+	// while the URL still has the token that it started with.
 	if last := r.Header.Get("Last-Event-ID"); last != "" {
 		token = last
 	}
@@ -47,7 +48,8 @@ func (h *handler) watch(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *kvpb.WatchRequest) {
-	// Watches have a limit of their own. They never end, so they must not count against the limit on HTTP/2 requests.
+	// Do not count a watch against the limit on HTTP/2 requests, where it would hold its place indefinitely. Watches
+	// have a limit of their own.
 	if r.ProtoMajor > 1 {
 		h.multiplexed.Release(1)
 		defer h.multiplexed.ForceAcquire(1)
@@ -64,8 +66,8 @@ func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *k
 	}}
 	d := kvpb.DetailOf(h.config.Watch(r.Context(), request, sink))
 	if !out.begun && startsOver(request, d) {
-		// Restart the watch here, without the resume token. A browser would reconnect with the same URL, and so with
-		// the same unusable token, forever.
+		// The resume token is too old, so restart the watch without it. If this handler returned the error instead, a
+		// browser would reconnect forever with the same token in its URL.
 		request.ResumeToken = nil
 		d = kvpb.DetailOf(h.config.Watch(r.Context(), request, sink))
 	}
@@ -78,15 +80,16 @@ func (h *handler) streamWatch(w http.ResponseWriter, r *http.Request, request *k
 	}
 }
 
-// startsOver reports whether a failed watch can start again without its resume token. That applies if the change
-// history is gone, and the watch has asked for the current records, which replace the missed changes.
+// startsOver reports whether a failed watch should restart without its resume token. HISTORY_GONE means that the
+// changes since the token are no longer available. A watch with the option WithState can do without them, because a
+// restart sends all current records again.
 func startsOver(request *kvpb.WatchRequest, d *kvpb.ErrorDetail) bool {
 	return request.WithState && d.GetReason() == kvpb.Reason_REASON_HISTORY_GONE
 }
 
-// refuseRequest refuses a request that may be a browser's watch. A browser's EventSource never reconnects after a
-// status other than 200. An EventSource therefore gets a temporary refusal as an event with status 200, and
-// reconnects.
+// refuseRequest sends an error, with special handling for a watch by a browser's EventSource. An EventSource never
+// reconnects after a status other than 200. To make it retry, a temporary error is sent to it as an event, with
+// status 200.
 func refuseRequest(w http.ResponseWriter, r *http.Request, d *kvpb.ErrorDetail) {
 	if r.URL.Path != watchPath || !isEventSource(r) || kvpb.RowOf(d.Reason).Retry == kvpb.NoRetry {
 		refuse(w, d)
@@ -99,7 +102,8 @@ func isEventSource(r *http.Request) bool {
 	return strings.Contains(r.Header.Get("Accept"), eventStream)
 }
 
-// eventOutput writes a watch as server-sent events:
+// eventOutput sends a watch's output as server-sent events. In this example, the first event reports a write. The
+// second only carries a resume token in its ID:
 //
 //	event: put
 //	data: {"key":"a","value":"1","version":"281474976710657"}
@@ -147,8 +151,9 @@ func (o *eventOutput) send(m *kvpb.WatchResponse) error {
 		return err
 	}
 	if m.StateBegins {
-		// The empty ID clears the client's resume token. Resuming from that token would skip the rest of the initial
-		// records.
+		// The watch is about to send the current value of every watched key. Send an empty event ID first, which
+		// makes the client forget its old resume token. Otherwise, if the connection broke midway, the client would
+		// resume from that token and miss the remaining keys.
 		o.buf.WriteString("id:\nevent: reset\ndata: {}\n\n")
 	}
 	for _, c := range m.Changes {
@@ -162,8 +167,10 @@ func (o *eventOutput) send(m *kvpb.WatchResponse) error {
 	return o.flush()
 }
 
-// token buffers a message's resume token as an event ID. Firefox ignores the ID of an event without data, so an
-// EventSource gets placeholder data. The event has no name, because clients may take an unknown name for an error.
+// token buffers a server-sent event whose ID is the message's resume token. The first such event is named "ready".
+// Later events have only the ID, because clients may mistake an unknown event name for an error.
+//
+// For a browser's EventSource, every event also gets a data line. Without that line, Firefox would ignore the ID.
 func (o *eventOutput) token(m *kvpb.WatchResponse) {
 	o.buf.WriteString("id: " + base64.RawURLEncoding.EncodeToString(watch.PackToken(m.ResumeToken)) + "\n")
 	data := "data: {}\n"
@@ -180,8 +187,8 @@ func (o *eventOutput) token(m *kvpb.WatchResponse) {
 	o.buf.WriteByte('\n')
 }
 
-// change buffers the event of a small change, and sends the event of a large change at once. JSON escapes line
-// breaks, so no key or value can end the event early.
+// change writes one change of a key as a server-sent event. It buffers a small event, and sends a large one at once.
+// Line breaks in a key or value cannot end the event early, because JSON escapes them.
 func (o *eventOutput) change(c *kvpb.Change) error {
 	r := &kvpb.Record{Key: c.Key, Value: c.Value, Version: c.Version, ExpiryMs: c.ExpiryMs, ValueOmitted: c.ValueOmitted, Type: c.Type}
 	data := recordOf(r, o.keysOnly || c.Kind != kvpb.ChangeKind_CHANGE_KIND_PUT)
@@ -199,8 +206,8 @@ func (o *eventOutput) change(c *kvpb.Change) error {
 	return encodeInParts(o.w, data)
 }
 
-// flush sends the buffer. It then clears the write deadline, because HTTP/2 would enforce that deadline on a watch
-// that is merely idle.
+// flush sends the buffered events to the client, and then clears the write deadline. Over HTTP/2, the deadline would
+// otherwise end a watch that merely has nothing to send.
 func (o *eventOutput) flush() error {
 	if _, err := o.buf.WriteTo(o.w); err != nil {
 		return err

@@ -26,20 +26,23 @@ import (
 //
 // A call keeps the credentials of its sender, and never has the router's rights. The driver authenticates and
 // authorizes the call, and writes the audit log (pd.Client.Forward). The router checks the sender too, for two
-// reasons. An unauthenticated caller must not use up the driver's time. And a driver without authentication admits
-// every caller, so only a firewall may be keeping clients away from it.
+// reasons:
+//   - An unauthenticated caller must not use up the driver's time.
+//   - With authentication off, a firewall may be the driver's only protection, and the router must not open a way
+//     around it.
 //
-// The router declines a call with the code Unimplemented, which makes miructl try the drivers' own addresses.
+// If the router will not forward a call, it returns the code Unimplemented. That makes miructl contact the drivers
+// directly.
 type adminProxy struct {
 	driver      *pd.Client
 	kv          *service
-	openChanges bool // the value of Config.AdminActions
+	openChanges bool // lets callers without a login change the cluster (Config.AdminActions)
 
 	administrators, monitors, users *semaphore.Weighted
 	calls                           *prometheus.CounterVec
 }
 
-// registerAdmin registers handlers that forward the placement driver's unary calls. It omits the calls that only
+// registerAdmin registers handlers that forward unary calls to the placement driver. It omits the calls that only
 // stores and routers make.
 func (s *service) registerAdmin(services grpc.ServiceRegistrar) error {
 	if s.config.Driver == nil {
@@ -59,8 +62,9 @@ func (s *service) registerAdmin(services grpc.ServiceRegistrar) error {
 		service := grpc.ServiceDesc{ServiceName: all.ServiceName, HandlerType: (*any)(nil), Metadata: all.Metadata}
 		for _, m := range all.Methods {
 			method := "/" + all.ServiceName + "/" + m.MethodName
-			// The calls that are open to all, such as PD.Discover, are not forwarded. Tools tell a router from a
-			// placement driver by the fact that a router does not serve these calls.
+			// Forward all calls except two kinds. ForProcesses marks the calls that only the cluster's own processes
+			// make. ForAll marks the calls that need no credentials, such as PD.Discover. Tools recognize a placement
+			// driver by those calls, so a router must not answer them.
 			if audience := pd.AudienceOf(method); audience != pd.ForProcesses && audience != pd.ForAll {
 				service.Methods = append(service.Methods, grpc.MethodDesc{MethodName: m.MethodName, Handler: p.handler(method)})
 			}
@@ -107,8 +111,8 @@ func (p *adminProxy) forward(ctx context.Context, method string, receive func(an
 	defer cancel()
 	err = p.driver.Forward(ctx, method, req, resp)
 	if caller := guard.From(ctx); changes && !caller.Standing().Identified && !isNode(ctx) {
-		// Audit the action here too. Without authentication the placement driver may not trust the router, and
-		// then logs the router's address instead of the client's.
+		// The placement driver audits this action, but with authentication off it may log only the router's address.
+		// Write the action to the router's audit log too, to record the client's address.
 		caller.AuditAction(actionOf(path.Base(method)), "the cluster", err)
 	}
 	if status.Code(err) == codes.Unauthenticated && isNode(ctx) && !p.kv.config.TLS.RequireRole {
@@ -131,7 +135,9 @@ func (p *adminProxy) admit(ctx context.Context, method string) error {
 		return status.Error(codes.Unimplemented, "through a router, this call needs a node certificate as --tls-cert and --tls-key")
 	}
 	if isNode(ctx) {
-		return nil // a node certificate is not a user, but has every permission at the placement driver
+		// Skip the role check for a caller with a node certificate. Such a caller is not a user and has no roles, and
+		// the placement driver allows it every call.
+		return nil
 	}
 	return p.authorize(ctx, method)
 }
@@ -157,7 +163,9 @@ func (p *adminProxy) authorize(ctx context.Context, method string) error {
 		return status.Error(codes.Unimplemented, "without a login, this router lets clients view the cluster but not administer it: "+
 			"connect to a placement driver, or start the router with --admin-actions")
 	case standing.Monitors:
-		return nil // Skip the quota, because administrators and monitors must be able to see a cluster that is over its quota.
+		// Charge no quota to the admin and monitor roles, so that they can still inspect the cluster when a quota is
+		// used up.
+		return nil
 	}
 	if d := calls.ChargeMany(ctx, action, 1, 0); d != nil {
 		return kvpb.Error(d)

@@ -79,8 +79,8 @@ type batch struct {
 	enough   func() // cancels the reads that are still running
 	missing  atomic.Int64
 	complete chan struct{} // closed once every key has its answer
-	// omitStrings drops the values of string keys, which the client has not asked for. They were read only because a
-	// get that asks for a collection's top-level record cannot omit values.
+	// omitStrings is set if the client wants the contents of collections, but not the values of string keys. The
+	// router then drops those values itself, because stores have no option to omit only strings.
 	omitStrings bool
 }
 
@@ -92,9 +92,9 @@ func (b *batch) put(i int, r *kvpb.Response) {
 	}
 }
 
-// resultOf converts the response for one key. Once the values exceed the size of a message, it replaces them by
-// errors, so that they do not pile up in memory. It then also cancels the remaining reads, which would only
-// delay other clients.
+// resultOf converts a store's response for one key to its answer in the batch. Once the batch exceeds the maximum
+// response size, each further value is replaced by an error, so that values do not pile up in memory. The remaining
+// reads are then canceled, because they would only delay other clients.
 func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
 	if got := r.GetGet(); b.omitStrings && got != nil && got.Type == kvpb.ValueType_VALUE_TYPE_STRING {
 		got.Value = nil
@@ -111,9 +111,9 @@ func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
 	return &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Value{Value: r.GetGet()}}
 }
 
-// response builds the response. It replaces the head (top-level record) of each small collection by a piece with its
-// elements, if the message has room. This work runs on the goroutine of the call, so that it delays no stream from a
-// store.
+// response builds the BatchGetResponse. It converts each small collection from its stored form to a list of elements,
+// if the response has room. The conversion is left until now, so that it does not delay the goroutines that receive
+// the stores' answers.
 func (b *batch) response() *kvpb.BatchGetResponse {
 	room := dispatch.MaxResponseBytes - int(b.bytes.Load())
 	for _, answer := range b.answers {
@@ -135,7 +135,8 @@ func (b *batch) response() *kvpb.BatchGetResponse {
 	return &kvpb.BatchGetResponse{Answers: b.answers}
 }
 
-// getAtOneMoment serves a valid BatchGet as a transaction of gets (X12).
+// getAtOneMoment reads the keys of a validated BatchGet as one consistent snapshot, by running the gets in a
+// transaction (X12).
 func (s *service) getAtOneMoment(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
 	all := &kvpb.BatchGetResponse{OneMoment: true, Answers: make([]*kvpb.BatchGetAnswer, len(r.Keys))}
 	if len(r.Keys) == 0 {

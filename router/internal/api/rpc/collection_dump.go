@@ -12,14 +12,15 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Clients read and write a collection only in pieces, which are runs of its elements (C22). They never see how ops or
-// stored collections are encoded. Dump and Load are one op each, so they have the rights, quotas and retries of a get
-// or a write.
+// gRPC clients read a collection with Dump and write it with Load, one piece at a time (C22). A piece is a chunk of
+// consecutive elements. Clients never see how ops or stored collections are encoded. Dump and Load each run as one
+// op, so permissions, quotas and retries work as for a get or a write.
 //
-// One call for each small collection would be mostly overhead. So scans and BatchGet can return the pieces of small
-// collections, and BatchLoad writes many pieces (collection_load.go).
+// One call for each small collection would be mostly overhead. So scans and BatchGet can return the elements of small
+// collections too, and BatchLoad writes many pieces at once (collection_load.go).
 
-// Dump returns one piece of a collection, from the current state or from a consistent snapshot (a cut).
+// Dump returns one chunk of a collection's elements. It reads the current data, or a cut (a consistent snapshot) if
+// the request names one.
 func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
 	if len(r.Stretches) > collection.MaxStretches {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes at most %d stretches", collection.MaxStretches)

@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Load stores one piece of a collection. If the request has an expiry, that is set in the same atomic step.
+// Load writes one chunk of a collection's elements, as returned by Dump. If the request has an expiry, that is set in
+// the same atomic step.
 func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResponse, error) {
 	loads, d := s.admitLoads(ctx, r)
 	if d != nil {
@@ -31,8 +32,9 @@ func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResp
 	return loaded, nil
 }
 
-// BatchLoad stores many pieces of collections. It sends most loads as one batch of writes. Each remaining load is a
-// request of its own. These requests start together, so that they still share messages and log entries.
+// BatchLoad runs many Load requests, each of which writes a chunk of a collection's elements. It combines as many
+// requests as it can into one batch of writes. The rest, such as those with an expiry, run as separate requests. They
+// all start at once, so that they can share network messages and Raft log entries.
 func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvpb.BatchLoadResponse, error) {
 	if d := write.Refusal(command.CheckBatch(len(r.Loads), r.SizeVT())); d != nil {
 		return nil, kvpb.Error(d)
@@ -58,11 +60,11 @@ func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvp
 	return &kvpb.BatchLoadResponse{Answers: answers}, nil
 }
 
-// loadTogether sends loads as one batch, and returns their answers. A nil answer means that the caller must send that
-// load by itself. That has two causes:
-//   - The load has an expiry, and so needs a transaction.
-//   - The batch's result was too large for the shard to keep for retries (C12). A result can be large because a
-//     failed condition on a string key returns the string.
+// loadTogether sends the requests of a BatchLoad as one batch of writes, and returns their answers. A nil answer
+// means that the caller must send that request separately, as in these cases:
+//   - The request sets an expiry, and so needs a transaction.
+//   - The shard has answered TOO_LARGE. Shards save the result of each batch for retries, and limit its size (C12).
+//     Failed conditions can exceed that limit, because each adds the key's current string value to the result.
 func (s *service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadline time.Time) []*kvpb.BatchLoadAnswer {
 	answers, writes := make([]*kvpb.BatchLoadAnswer, len(loads)), &kvpb.BatchWriteRequest{}
 	var places []int
@@ -91,8 +93,8 @@ func (s *service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadl
 	return answers
 }
 
-// admitLoads builds and validates a request for each load of a call, and charges the caller's quotas. If any load is
-// refused, the whole call is refused.
+// admitLoads converts each LoadRequest to a request for a shard, validates it, and charges the caller's quotas. If
+// any of them is refused, the whole call is refused.
 func (s *service) admitLoads(ctx context.Context, loads ...*kvpb.LoadRequest) ([]*kvpb.Request, *kvpb.ErrorDetail) {
 	if d := s.calls.CheckServing(); d != nil {
 		return nil, d
@@ -119,8 +121,8 @@ func (s *service) admitLoads(ctx context.Context, loads ...*kvpb.LoadRequest) ([
 	return requests, calls.ChargeMany(ctx, "load", writes, bytes)
 }
 
-// requestOfLoad builds the request for one load. It is a transaction, so that the expiry is set only if the
-// piece is stored.
+// requestOfLoad converts a LoadRequest, which writes elements of a collection, to a request for the shard. The result
+// is a transaction, so that the expiry is set only if the elements are written.
 func requestOfLoad(r *kvpb.LoadRequest) (*kvpb.Request, *kvpb.ErrorDetail) {
 	piece := write.PieceOf(r.GetPiece())
 	if !piece.Type.IsCollection() {
@@ -163,8 +165,8 @@ func loadResponse(r *kvpb.Response) (*kvpb.LoadResponse, *kvpb.ErrorDetail) {
 	return outcomeOfLoad(got.Answers[0].GetWrite())
 }
 
-// outcomeOfLoad converts the answer to the op that stores a piece. The response says "not applied" if the load's
-// condition did not hold.
+// outcomeOfLoad builds a LoadResponse from a shard's answer. LoadResponse.Applied is false if the request's condition
+// did not hold.
 func outcomeOfLoad(got *kvpb.WriteAnswer) (*kvpb.LoadResponse, *kvpb.ErrorDetail) {
 	switch result := got.GetGeneric(); {
 	case got.GetError() != nil:

@@ -20,8 +20,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// Config configures a Server. It has no defaults. The defaults, documentation and validation of these settings are in
-// router.Config.
+// Config configures a Server. This package applies no defaults to it. The settings come from router.Config, which
+// documents and validates them, and supplies their defaults.
 type Config struct {
 	Calls   *calls.Runner
 	Scanner *scan.Scanner
@@ -33,13 +33,15 @@ type Config struct {
 	// Driver is the placement driver to which the calls of miructl are forwarded. If it is nil, these calls are not
 	// served.
 	Driver *pd.Client
-	// UnreadResponses is the budget of the large responses that clients have not read.
+	// UnreadResponses bounds the memory of large responses that clients have not read yet.
 	UnreadResponses *budget.Budget
-	// Gathered bounds the memory of the values that a BatchGet holds while it waits for its remaining values.
+	// Gathered bounds the total memory of the values that calls hold while they wait for slower shards. BatchGet
+	// calls and scans share this limit.
 	Gathered *calls.GatherLimiter
-	// Memory makes the server's memory budgets count towards the router's overall memory limit. It may be zero.
+	// Memory makes the server's memory budgets count towards the router's overall memory limit. The zero value means
+	// that there is no overall limit.
 	Memory memory.Accounts
-	// Tracer continues the traces of clients. It may be nil.
+	// Tracer adds the router's spans to the OpenTelemetry traces that clients have started. It may be nil.
 	Tracer *tracing.Tracer
 
 	MaxClients           int
@@ -54,8 +56,9 @@ type Config struct {
 	Metrics prometheus.Registerer
 }
 
-// callWorkers is the size of gRPC's goroutine pool. The pool saves growing a new goroutine's stack, which is a tenth
-// of the cost of a unary call. Calls beyond the pool get their own goroutines.
+// callWorkers is the size of gRPC's pool of goroutines for serving calls. Without a pool, each call would have to
+// grow the stack of a new goroutine. That growth is a tenth of the cost of a unary call. If all workers are busy,
+// further calls get new goroutines.
 const callWorkers = 256
 
 const (
@@ -65,7 +68,8 @@ const (
 	handshakeTimeout = 10 * time.Second
 )
 
-// The server closes idle connections, and pings to detect dead clients.
+// These are the gRPC server's keepalive settings. The server closes idle connections, and pings clients to detect
+// dead ones.
 const (
 	maxConnectionIdle = 30 * time.Minute
 	pingInterval      = time.Minute
@@ -73,30 +77,35 @@ const (
 )
 
 const (
-	// maxAdminCalls bounds the administrative calls in flight. The limit applies separately to administrators,
-	// monitors and other users, so that no group can lock out a more privileged group.
+	// maxAdminCalls bounds the calls that the router forwards to the placement driver at once. The limit applies
+	// separately to three groups: users with the admin role, users with the monitor role, and all others. Ordinary
+	// users thus cannot use up the capacity that administrators need.
 	maxAdminCalls = 8
-	// These bound the size of a request that is forwarded to the placement driver. An administrator's largest request
-	// holds all users and roles, in up to 1 MiB. Any other user's largest request is a list of shards.
+	// These bound the size of a request that is forwarded to the placement driver:
+	//   - maxChangeBytes applies to calls that need the admin role. The largest such request holds all users and
+	//     roles, in up to 1 MiB.
+	//   - maxViewBytes applies to the other calls. The largest such request holds a list of shards.
 	maxChangeBytes = 2 << 20
 	maxViewBytes   = 64 << 10
 )
 
 const (
-	// maxCutTime bounds how long one CreateCut keeps trying. It outlasts an election, a split, and several of
-	// the periods for which a shard refuses cuts after a failed attempt.
+	// maxCutTime bounds how long CreateCut keeps trying to take a cut, which is a consistent snapshot of all shards.
+	// It is long enough to wait out an election or a split. It also covers several attempts and the mandatory pauses
+	// between them.
 	maxCutTime = 30 * time.Second
-	// renewPinsEvery is how often a cut's pins (its snapshots of the shards) are renewed. It is a quarter of the time
-	// for which stores keep an unused pin (B5).
+	// renewPinsEvery is how often the router tells stores to keep the pins that a backup is reading. A pin is a
+	// snapshot of one shard. A store drops a pin after four such intervals without a read or a renewal (B5).
 	renewPinsEvery = 30 * time.Second
 )
 
-// maxRenewedCuts bounds the cuts (consistent snapshots of all shards) whose last renewal the router remembers. It is
-// far above the number of snapshots that a shard keeps.
+// A cut is a consistent snapshot of all shards. The router renews each cut that is in use, and remembers the time of
+// the renewal. maxRenewedCuts is the most cuts that it tracks in this way. The bound is ample, because shards keep
+// far fewer snapshots at a time.
 const maxRenewedCuts = 64
 
-// maxReceivingBytes returns the memory budget for receiving requests. It always has room to decode the largest
-// message.
+// maxReceivingBytes returns the size of the memory budget for gRPC requests that are being received. The budget is
+// always large enough to decode one message of the maximum size.
 func maxReceivingBytes(maxInflightBytes int64) int64 {
 	return max(maxInflightBytes, 2*callstream.MaxMessageBytes)
 }

@@ -22,21 +22,26 @@ import (
 	"github.com/miruvor/miruvor/router/routing/parts"
 )
 
-// cuts is a router's state for making cuts, which are consistent snapshots of all shards.
+// cuts holds what the router needs to take cluster-wide snapshots and keep them alive. Such a snapshot is called a
+// cut.
 type cuts struct {
-	// making lets only one CreateCut run at a time, because two concurrent calls would make each other fail.
+	// This channel is a lock, which CreateCut holds while it takes a cut (a snapshot of all shards). Without the
+	// lock, two concurrent calls would make each other fail.
 	making            chan struct{}
 	succeeded, failed prometheus.Counter
 	renewals          *renewals
 }
 
-// renewals records, for each cut, when a read last renewed the cut's snapshots on the stores.
+// renewals limits how often this router renews each cut, which is a consistent snapshot of all shards. A read reaches
+// only one shard, and the other shards would eventually drop their parts of the cut. So reads trigger a renewal on
+// all shards, at most once per renewPinsEvery.
 type renewals struct {
 	mu sync.Mutex
 	at map[uint64]time.Time
 }
 
-// begin reports whether a renewal of the cut is due. If so, it records the current time as that of the last renewal.
+// begin reports whether a cut (a consistent snapshot of all shards) is due for renewal. If the result is true, the
+// cut counts as renewed, and the caller must tell the stores to keep it.
 func (r *renewals) begin(cut uint64, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -81,7 +86,9 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *k
 		s.awaitSteps(made.Cut.Releases(time.Now().Add(s.calls.DefaultTimeout)))
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
-	if !r.HoldHistory { // A continuous backup makes cuts often, and they would flood the router's log.
+	// Log the new cut (a snapshot of all shards), unless it is for a continuous backup. Such a backup sets
+	// HoldHistory, and makes so many cuts that they would flood the log.
+	if !r.HoldHistory {
 		s.config.Log.Info("made a cut", "shards", len(made.Cut.Pins), "attempts", made.Attempts, "pause", made.Pause)
 	}
 	return &kvpb.CreateCutResponse{
@@ -99,8 +106,9 @@ func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *k
 	return calls.ChargeMany(ctx, action, 1, bytes)
 }
 
-// makeCut takes a consistent snapshot of all shards, by sending the requests that a cut.Maker asks for. It gives up
-// only between attempts, so that no shard is left with its writes paused.
+// makeCut takes a cut, which is a consistent snapshot of all shards. A cut.Maker decides which requests are needed,
+// and makeCut sends them. Each attempt briefly pauses the shards' writes. makeCut gives up only between attempts, so
+// that no shard is left paused.
 func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
 	deadline := time.Now().Add(maxCutTime)
 	if _, ok := ctx.Deadline(); ok && s.calls.Deadline(ctx).Before(deadline) {
@@ -145,8 +153,11 @@ func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
 	}
 }
 
-// startStep sends one request of a cut to its shard, with the router's own permissions. The callback gets the
-// response, or nil if the shard has been replaced in the routing table.
+// startStep sends one step of a cut, which is a snapshot of all shards. A step is a request for one shard to take,
+// renew or release its part of the cut. It runs with the router's permissions, instead of a user's.
+//
+// The callback gets the response. The response is nil if the shard has left the routing table, for example after a
+// split.
 func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
 	ctx := guard.Trusted(context.Background())
 	if step.Store != 0 {
@@ -158,9 +169,9 @@ func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
 	})
 }
 
-// awaitSteps sends requests that renew or release the snapshots of a cut, and waits for them. It ignores failures. A
-// snapshot that was not released expires by itself. If a snapshot expires because it was not renewed, the next read
-// of it reports that.
+// awaitSteps sends the given steps, and waits for the responses. Each step asks one shard to renew or release its
+// part of a cut (a snapshot of all shards). Failures are ignored. At worst that part expires, and the next read of it
+// reports an error.
 func (s *service) awaitSteps(steps []*cut.Step) {
 	var open sync.WaitGroup
 	open.Add(len(steps))
@@ -170,7 +181,8 @@ func (s *service) awaitSteps(steps []*cut.Step) {
 	open.Wait()
 }
 
-// ReleaseCut releases the snapshots of a cut. It succeeds even if they are gone or their stores are down.
+// ReleaseCut tells the stores to drop a cut (a consistent snapshot of all shards). It succeeds even if the cut is
+// already gone, or some stores are down.
 func (s *service) ReleaseCut(ctx context.Context, r *kvpb.ReleaseCutRequest) (_ *kvpb.ReleaseCutResponse, err error) {
 	if d := s.admitCutCall(ctx, "release_cut", r.SizeVT()); d != nil {
 		return nil, kvpb.Error(d)
@@ -196,8 +208,8 @@ func (s *service) parseCut(token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
 	return c, d
 }
 
-// ScanCut is like Scan, but reads the snapshots of a cut (B4). It checks the same permissions, because a cut's
-// token grants none.
+// ScanCut is like Scan, but reads from a cut, which is a consistent snapshot of all shards (B4). The caller needs the
+// same permissions as for Scan: knowing the token that identifies the cut grants no access.
 func (s *service) ScanCut(call *kvpb.ScanCutRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
 	ctx, r := stream.Context(), cmp.Or(call.Scan, &kvpb.ScanRequest{})
 	if r.Stale != nil {
@@ -227,8 +239,9 @@ func (s *service) scanCut(ctx context.Context, token []byte, r *kvpb.ScanRequest
 	})
 }
 
-// renewPins keeps renewing all shard snapshots of a cut, until the given channel is closed. Otherwise a snapshot
-// could expire while a slow scan is not reading it.
+// renewPins periodically tells the stores to keep a cut, which is a consistent snapshot of all shards. Each shard's
+// part of the cut is called a pin. Without renewals, a pin could expire before a slow scan reads it. renewPins
+// returns when the given channel is closed.
 func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 	due := time.NewTicker(renewPinsEvery)
 	defer due.Stop()
@@ -242,8 +255,9 @@ func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 	}
 }
 
-// renewIfDue renews all shard snapshots of a cut, unless that was done recently. A long dump reads only one shard's
-// snapshot, and the other snapshots would expire meanwhile.
+// renewIfDue extends the lifetime of a cut (a consistent snapshot) on all shards, unless that was done recently. A
+// client may read only one shard for a long time, for example to dump a large collection. The other shards would
+// otherwise drop their parts of the cut as unused.
 func (s *service) renewIfDue(c *cut.Cut) {
 	if now := time.Now(); s.cuts.renewals.begin(c.ID, now) {
 		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {

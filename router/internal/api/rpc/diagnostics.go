@@ -27,9 +27,12 @@ const pageTimeout = 2 * diagpb.MaxProfileSeconds * time.Second
 // PageReader returns a diagnostic page of this router, such as a profile. It checks no permission.
 type PageReader func(context.Context, *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error)
 
-// diagnostics gives administrators the diagnostic pages of every process, for miructl cluster report. A router does
-// this because firewalls let it reach all processes. It also knows the processes and the users while the placement
-// drivers are down. It calls the processes with its own certificate, and never passes a client's credentials on.
+// diagnostics fetches diagnostic pages, such as profiles, from any process of the cluster. Administrators use it
+// through "miructl cluster report". A fetch uses the router's certificate, and never the client's credentials.
+//
+// The service runs on routers for two reasons:
+//   - Firewalls let routers reach all processes.
+//   - It works while the placement drivers are down, because routers cache the lists of processes and users.
 type diagnostics struct {
 	diagpb.UnimplementedDiagnosticsServer
 
@@ -39,7 +42,8 @@ type diagnostics struct {
 	fetches *semaphore.Weighted
 }
 
-// RegisterDiagnostics serves diagpb.Diagnostics. It must be called before Serve.
+// RegisterDiagnostics adds the gRPC service through which administrators fetch profiles and other diagnostic pages.
+// It must be called before Serve.
 func (f *Server) RegisterDiagnostics(own PageReader, creds credentials.TransportCredentials) {
 	diagpb.RegisterDiagnosticsServer(f.services, &diagnostics{config: &f.kv.config, own: own, creds: creds, fetches: semaphore.NewWeighted(maxAdminCalls)})
 }
@@ -85,7 +89,8 @@ func (d *diagnostics) authorize(ctx context.Context, page diagpb.Page) error {
 	if refusal := caller.AuthorizeAdmin("get_page"); refusal != nil {
 		return kvpb.Error(refusal)
 	}
-	// Without authentication every client counts as an administrator, so the role alone is not enough.
+	// With authentication off, every client passes the check above. So admit an anonymous caller only if
+	// Config.AdminActions is set. If that caller asks for a profile, require a verified certificate too.
 	if caller.Standing().Identified || d.config.AdminActions && (!page.IsProfile() || tlsconfig.PeerFrom(ctx).Verified) {
 		return nil
 	}

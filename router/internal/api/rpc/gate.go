@@ -17,23 +17,24 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// kvMethods begins the full names of the methods of the KV service.
+// kvMethods is the prefix of the full gRPC method names of the KV service.
 const kvMethods = "/miruvor.kv.v1.KV/"
 
-// newGate returns the gate, which bounds the resources that gRPC calls use before their requests reach admission
-// control.
+// newGate returns the gate, which limits the number of open gRPC calls and the memory for receiving their messages.
+// The router's other limits cannot do that, because they see a request only after it has been received in full.
 func (s *service) newGate() *untrusted.Gate {
 	return untrusted.NewGate(untrusted.Config{
 		Trust: trustOf, AdmitUnknown: admitUnknown, AdmitUser: claimConnection,
-		// Allow one call per connection in addition, because each Go client keeps one stream open.
+		// The limit on open calls is the sum of the limits on connections, watches and unary calls. Connections count
+		// because each Go client keeps one stream open.
 		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + maxUnaryCalls(s.config.MaxInflightBytes),
 		MaxBytes: maxReceivingBytes(s.config.MaxInflightBytes),
 		OnBusy:   func() { s.calls.Dispatcher.CountRejection(dispatch.CauseReceiving) },
 	})
 }
 
-// trustOf classifies the caller as a node, a user or unknown. It may wait for a password to be hashed. Without
-// authentication every caller counts as a user.
+// trustOf classifies the caller as another process of the cluster, an authenticated user, or unknown. It may block
+// while the caller's password is hashed. With authentication off, every client counts as a user.
 func trustOf(ctx context.Context) untrusted.Trust {
 	switch method, _ := grpc.Method(ctx); {
 	case method == relaypb.Relay_Forward_FullMethodName && tlsconfig.PeerFrom(ctx).Node:
@@ -44,9 +45,11 @@ func trustOf(ctx context.Context) untrusted.Trust {
 	return untrusted.Unknown
 }
 
-// admitUnknown refuses an unauthenticated call of the KV service as soon as its headers arrive. KV.Stream is let
-// through, and refuses each request instead. Go clients take the end of a stream for a lost connection, and would
-// report an unknown outcome rather than the missing credentials.
+// admitUnknown decides whether an unauthenticated call may proceed, as soon as its headers arrive. It refuses all
+// calls of the KV service except KV.Stream, whose requests are refused one by one later.
+//
+// If the stream itself were refused, a Go client would assume a lost connection. It would then report an unknown
+// outcome instead of missing credentials.
 func admitUnknown(ctx context.Context, fullMethod string) error {
 	fullMethod = plainkeys.KVMethod(fullMethod)
 	method, isKV := strings.CutPrefix(fullMethod, kvMethods)
@@ -59,9 +62,12 @@ func admitUnknown(ctx context.Context, fullMethod string) error {
 	return nil
 }
 
-// claimConnection counts a connection against the connection limit of the namespace that its first call uses. Over
-// that limit it refuses only the calls of the KV service, so health checks and miructl still work. KV.Stream is let
-// through and refuses each request instead, for the reason that admitUnknown gives.
+// claimConnection counts a connection against a namespace's connection limit. The connection's first call decides the
+// namespace. If the limit is exceeded:
+//   - Health checks and miructl still work.
+//   - KV.Stream may open, but each request on it is refused. If the stream itself were refused, a Go client would
+//     assume a lost connection.
+//   - All other calls of the KV service are refused.
 func claimConnection(ctx context.Context, fullMethod string) error {
 	if fullMethod == relaypb.Relay_Forward_FullMethodName {
 		return nil
@@ -73,8 +79,8 @@ func claimConnection(ctx context.Context, fullMethod string) error {
 	return nil
 }
 
-// claimSlot counts a call's connection against the limit of the caller's namespace, unless the connection is already
-// counted for a namespace.
+// claimSlot counts a call's connection against the connection limit of the caller's namespace, and returns an error
+// if that limit is exceeded. It does nothing if the connection has already been counted.
 func claimSlot(ctx context.Context) *kvpb.ErrorDetail {
 	slot, _ := ctx.Value(slotKey{}).(*listen.Slot)
 	if slot == nil || slot.Claimed() {
@@ -83,8 +89,9 @@ func claimSlot(ctx context.Context) *kvpb.ErrorDetail {
 	return guard.From(ctx).ClaimConnection(slot)
 }
 
-// slotKey is the context key for the listen.Slot of a call's connection. It is set only if the connection was not yet
-// counted for a namespace when the call began.
+// slotKey is the context key for a connection's listen.Slot, which is its place within the connection limit. The
+// first call on the connection assigns the slot to the caller's namespace. After that, the contexts of new calls have
+// no slot.
 type slotKey struct{}
 
 // actionOf names a method as the audit log does: BatchGet is batch_get.

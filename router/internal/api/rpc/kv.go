@@ -10,16 +10,16 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// service implements the KV service. This file has the calls that consist of a single request.
+// service implements the gRPC service KV. This file has the methods that send a single request.
 //
-// Package calls handles the quotas, the deadline and the dispatching of every call. This type assembles the
-// responses, and bounds the memory that they take until the client has read them.
+// A calls.Runner handles the quotas, the deadline and the dispatching. This type assembles the responses, and bounds
+// the memory that they take until the client has read them.
 type service struct {
 	kvpb.UnimplementedKVServer
 	config    Config
 	calls     *calls.Runner
 	responses *responseLimiter
-	backlog   *budget.Budget // bounds the requests of streams whose responses have not been sent yet
+	backlog   *budget.Budget // bounds the memory of unanswered requests on all client streams
 	cuts      cuts
 	mode      modeObserver
 }

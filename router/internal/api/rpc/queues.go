@@ -10,27 +10,34 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Queues finds the bounded gRPC queue that a request occupies. Each client stream is one queue, and all unary calls
-// share another. The dispatcher uses this to keep requests that wait for an unavailable shard from filling a queue.
+// Queues counts the gRPC requests that are waiting for an unavailable shard, so that they cannot crowd out the
+// requests for other shards.
+//
+// Each client stream has a limit on requests in flight, and all unary calls share another limit. The dispatcher lets
+// waiting requests fill only a fraction of each limit.
 type Queues struct {
-	unary budget.Budget // counts the waiting requests of unary calls
+	unary budget.Budget // counts the unary gRPC calls that are waiting, for example for a retry
 }
 
-// NewQueues returns the queues for a Server. The argument is that server's Config.MaxInflightBytes.
+// NewQueues returns a Queues, which counts the gRPC requests that wait for an unavailable shard. Pass the server's
+// Config.MaxInflightBytes. It determines the limit on unary calls.
 func NewQueues(maxInflightBytes int64) *Queues {
 	return &Queues{unary: budget.Budget{Max: maxUnaryCalls(maxInflightBytes)}}
 }
 
 type queueKey struct{}
 
-// withQueue returns the context for the requests of one client's stream. The given budget counts the stream's
-// requests that are waiting for a retry.
+// withQueue attaches a counter to the context of one client's stream. The dispatcher uses it to limit how many of the
+// stream's requests may be waiting for a retry.
 func withQueue(ctx context.Context, waiting *budget.Budget) context.Context {
 	return context.WithValue(ctx, queueKey{}, waiting)
 }
 
-// Of implements dispatch.Config.QueueOf: it returns the budget that counts the waiting requests in a request's gRPC
-// queue. It returns nil for other protocols, and for the calls that consist of many requests.
+// Of takes a request's context, and returns the counter to charge while that request waits, for example for a retry.
+// The dispatcher uses these counters to limit the number of waiting requests.
+//
+// Each gRPC stream has its own counter, and all unary calls share one. The result is nil for other protocols, and for
+// batches, scans, range deletions and watches.
 func (q *Queues) Of(ctx context.Context) *budget.Budget {
 	if queue, ok := ctx.Value(queueKey{}).(*budget.Budget); ok {
 		return queue

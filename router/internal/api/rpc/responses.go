@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// responseLimiter bounds the large responses that gRPC clients have not read. gRPC itself
-// buffers them without limit.
+// responseLimiter bounds the memory of large responses that gRPC clients have not read yet. gRPC itself buffers them
+// without limit.
 type responseLimiter struct {
 	budget     *budget.Budget
 	dispatcher *dispatch.Dispatcher // used to count the rejected requests
@@ -21,8 +21,9 @@ func (l *responseLimiter) busy() *kvpb.ErrorDetail {
 		l.budget.Limit()>>20, l.budget.Explain())
 }
 
-// admit charges a response to the memory budget of unread responses. If the response does not fit, a get fails with
-// BUSY, and a write's response omits the previous values.
+// admit charges a response to the memory budget for responses that clients have not read yet. If the budget has no
+// room, admit changes the response. A get then fails with BUSY. A write still reports its outcome, but without the
+// keys' previous values.
 func (l *responseLimiter) admit(r *kvpb.Response) *kvpb.Response {
 	if !calls.AcquireValues(l.budget, calls.ResponseCost(r)) {
 		request.OmitValues(r, l.busy)

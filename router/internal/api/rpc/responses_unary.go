@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 )
 
-// intercept charges the responses of unary calls to the memory budget of unread responses.
+// intercept is a gRPC interceptor for unary calls. It charges their responses to the memory budget for responses that
+// clients have not read yet.
 func (l *responseLimiter) intercept(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	response, err := handle(ctx, req)
 	if err != nil {

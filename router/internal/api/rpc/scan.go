@@ -18,8 +18,8 @@ func (s *service) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kv
 	return s.streamScan(stream, func(send func(*kvpb.ScanResponse) error) error { return s.Records(stream.Context(), r, send) })
 }
 
-// streamScan runs a scan, and sends its messages to a gRPC stream. Sending blocks forever if the client stops
-// reading. It therefore happens on another goroutine, so that the scan can time out.
+// streamScan runs a scan, and sends its messages to a gRPC stream. A send blocks forever if the client stops reading.
+// A separate goroutine therefore does the sending, so that streamScan can give up after ScanSendTimeout.
 func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.ScanResponse) error) error) error {
 	messages, taken := make(chan *kvpb.ScanResponse), make(chan error, 1)
 	defer close(messages)
@@ -40,8 +40,8 @@ func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.
 	})
 }
 
-// sendScanned sends one message of a scan. A message with a large record is charged to the memory budget of unread
-// responses, because gRPC may still hold the message after the scan has ended.
+// sendScanned sends one message of a scan. It charges a large record to the memory budget for unread responses. The
+// scan's own memory limit cannot cover that record, because gRPC may still buffer it after the scan has ended.
 func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) error {
 	size := 0
 	if n := len(m.Records); n > 0 {
@@ -60,7 +60,7 @@ func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) er
 	return stream.SendMsg(charged)
 }
 
-// Records charges a scan to the caller's quota, runs the scan, and passes each message of records to the callback.
+// Records runs a scan, and passes the records to the callback in batches. The scan counts against the caller's quota.
 func (s *service) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	keys, d := guard.From(ctx).Keyspace("scan")
 	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, r.SizeVT())); d != nil {
@@ -71,7 +71,7 @@ func (s *service) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*k
 	})
 }
 
-// DeleteRange streams the progress of a range deletion.
+// DeleteRange deletes a range of keys, and streams its progress to the client.
 func (s *service) DeleteRange(r *kvpb.DeleteRangeRequest, stream grpc.ServerStreamingServer[kvpb.DeleteRangeResponse]) error {
 	ctx := stream.Context()
 	keys, d := guard.From(ctx).Keyspace("delete_range")

@@ -13,29 +13,34 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// A call of the KV service may select a namespace and a database. Each method then adds their prefix to the call's
-// keys, with the caller's Keyspace, before it checks the keys. For watches, package watch does that.
+// A call of the KV service may select a namespace and a database, which together determine a key prefix. Each method
+// first adds that prefix to the call's keys, so that all later checks see the full keys. The prefix comes from
+// guard.Caller.Keyspace. Only the methods for watches leave this step to the package "watch".
 
-// registerPlainKV registers the KV service under a second name. Clients that select a namespace or database call the
-// service by that name.
+// registerPlainKV registers the KV service under a second name, plainkeys.Service. Clients use this name if they
+// select a namespace or database.
+//
+// The name protects them from old routers. An old router would ignore the selection, and use the keys of the root
+// namespace. But it does not know the second name, so it refuses the call.
 func registerPlainKV(services grpc.ServiceRegistrar, s *service) {
 	plain := kvpb.KV_ServiceDesc
 	plain.ServiceName = plainkeys.Service
 	services.RegisterService(&plain, s)
 }
 
-// describedServices hides the second name of the KV service from gRPC reflection, which has no descriptor for
-// it.
+// describedServices lists the services for gRPC reflection. It leaves out PlainKV, which is only an alias of the KV
+// service and has no protobuf descriptor.
 type describedServices struct{ *grpc.Server }
 
-// GetServiceInfo implements reflection.ServiceInfoProvider.
+// GetServiceInfo lists the services for gRPC reflection. It omits plainkeys.Service, which is only a second name for
+// the KV service. It implements reflection.ServiceInfoProvider.
 func (s describedServices) GetServiceInfo() map[string]grpc.ServiceInfo {
 	services := s.Server.GetServiceInfo()
 	delete(services, plainkeys.Service)
 	return services
 }
 
-// selectKeyspace records in the guard.Caller which namespace and database the call's headers select.
+// selectKeyspace sets the caller's namespace and database from the call's headers.
 func selectKeyspace(caller *guard.Caller, call *tap.Info) {
 	namespace, database := call.Header[plainkeys.NamespaceHeader], call.Header[plainkeys.DatabaseHeader]
 	isPlainKV := strings.HasPrefix(call.FullMethodName, "/"+plainkeys.Service+"/")
@@ -52,8 +57,8 @@ func confirmSelection(ctx context.Context, keys *plainkeys.Keyspace) {
 	}
 }
 
-// fullKey adds the prefix of the selected namespace and database to a key. It is for calls whose responses
-// contain no key to translate back.
+// fullKey adds the prefix of the selected namespace and database to a key. Use it only for calls whose responses
+// contain no keys, because nothing removes the prefix again.
 func fullKey(ctx context.Context, action string, key []byte) ([]byte, *kvpb.ErrorDetail) {
 	keys, d := guard.From(ctx).Keyspace(action)
 	if d != nil {

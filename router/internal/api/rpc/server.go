@@ -31,7 +31,9 @@ import (
 type Server struct {
 	listener net.Listener
 	server   *grpc.Server
-	services grpc.ServiceRegistrar // registers services so that their calls pass the limits of newGate
+	// services is the registrar for adding gRPC services to the server. It wraps each service to limit the number of
+	// open calls and the memory of their messages (see newGate).
+	services grpc.ServiceRegistrar
 	health   *health.Server
 	kv       *service
 }
@@ -67,7 +69,8 @@ func Listen(addr string, c Config) (*Server, error) {
 	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: c.Calls.Routes})
 	loadpb.RegisterLoadServer(f.services, c.Load)
 	healthpb.RegisterHealthServer(f.services, f.health)
-	// Reflection has only streaming methods, which the stream interceptor limits, so it is registered directly.
+	// The gRPC reflection service bypasses f.services, the wrapper that limits open calls. That is safe: the service
+	// has only streaming methods, and gate.InterceptStream limits all streams.
 	reflection.Register(describedServices{f.server})
 	if err := s.registerAdmin(f.services); err != nil {
 		return nil, err
@@ -89,11 +92,12 @@ func Listen(addr string, c Config) (*Server, error) {
 	return f, nil
 }
 
-// acceptCall identifies the caller, or rejects a call on a connection beyond MaxClients.
+// acceptCall adds the caller to the context of a new gRPC call. It rejects the call if its connection is over the
+// limit Config.MaxClients.
 func (s *service) acceptCall(ctx context.Context, call *tap.Info) (context.Context, error) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
-		return ctx, nil // the context gets no caller, so the call's requests are refused later
+		return ctx, nil // the caller cannot be identified, so later permission checks will refuse the call's requests
 	}
 	if listen.Surplus(p.Addr) {
 		account := s.config.Memory.GRPCConnections
@@ -110,8 +114,8 @@ func (s *service) acceptCall(ctx context.Context, call *tap.Info) (context.Conte
 // KV returns the KV service. The HTTP listener uses it to serve its routes.
 func (f *Server) KV() KV { return f.kv }
 
-// Services returns a registrar for further services, whose calls then pass the limits of newGate. It must be used
-// before Serve.
+// Services returns a registrar for adding gRPC services, which must be added before Serve is called. Their calls
+// count towards the server's limits on open calls and on memory.
 func (f *Server) Services() grpc.ServiceRegistrar { return f.services }
 
 // SetReady makes health checks succeed, unless SetLeaving was called.
@@ -120,7 +124,7 @@ func (f *Server) SetReady() { f.setHealth(healthpb.HealthCheckResponse_SERVING) 
 // SetLeaving makes health checks fail from now on.
 func (f *Server) SetLeaving() { f.health.Shutdown() }
 
-// Addr returns the address as it was bound.
+// Addr returns the address on which the server listens.
 func (f *Server) Addr() string { return f.listener.Addr().String() }
 
 func (f *Server) setHealth(s healthpb.HealthCheckResponse_ServingStatus) {
@@ -142,8 +146,9 @@ func (f *Server) Drain(ctx context.Context) {
 // Close releases the port.
 func (f *Server) Close() { _ = f.listener.Close() }
 
-// identify adds the caller to the context of a gRPC call. It runs on the goroutine that reads the connection, and
-// must not block. The credentials are therefore checked later, in trustOf.
+// identify adds the caller and its unverified credentials to the context of a gRPC call. It runs on the goroutine
+// that reads the connection, so it must not block. It therefore leaves the slow password check to trustOf, which runs
+// later.
 func (s *service) identify(ctx context.Context, p *peer.Peer, call *tap.Info) context.Context {
 	var connection *tls.ConnectionState
 	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {

@@ -22,7 +22,9 @@ func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.
 	if d := cmp.Or(s.calls.CheckServing(), caller.AuthorizeAdmin("set_mode"), write.CheckSetMode(r)); d != nil {
 		return nil, kvpb.Error(d)
 	}
-	if r.Mode != nil && r.Mode.Kind != kvpb.ModeKind_MODE_KIND_STANDBY { // a standby's frequent calls would flood the audit log
+	// Do not audit calls that set the standby mode. The process that feeds a standby cluster repeats them often, and
+	// would flood the audit log.
+	if r.Mode != nil && r.Mode.Kind != kvpb.ModeKind_MODE_KIND_STANDBY {
 		defer func() { caller.Audit("set_mode", r.Mode.Kind.String(), err) }()
 	}
 	for deadline := s.calls.Deadline(ctx); ; {
@@ -33,8 +35,9 @@ func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.
 	}
 }
 
-// askShards sends the request to every shard, and returns their distinct modes. It returns nil and no error if a
-// shard has split, and the caller must then try again.
+// askShards sends a SetModeRequest to every shard. Each shard answers with its resulting mode, such as read-only or
+// standby. askShards returns these modes without duplicates. If a shard splits meanwhile, the result is (nil, nil),
+// and the caller must try again.
 func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadline time.Time) (*kvpb.SetModeResponse, error) {
 	table, d := s.calls.Dispatcher.Routes()
 	if d != nil {
@@ -62,8 +65,9 @@ func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadlin
 	return all, nil
 }
 
-// StandbyWrite writes to a standby cluster. The write carries the epoch of the standby mode, without which the shards
-// refuse it (B13).
+// StandbyWrite writes to a standby cluster, which refuses ordinary writes. Each change of the cluster's mode has a
+// number, called its epoch. r.Epoch must be the epoch of the change that last made the cluster a standby. Shards
+// refuse a write with any other epoch (B13).
 func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest) (*kvpb.StandbyWriteResponse, error) {
 	if d := refuseSelection(ctx, "standby_write"); d != nil {
 		return nil, kvpb.Error(d)
@@ -90,8 +94,8 @@ func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest)
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a standby's write needs an epoch, and a load, an edit or a batch that is not atomic")
 }
 
-// withoutValues removes the previous values from a response. The response is then so small that it need not be
-// charged to the budget for unread responses.
+// withoutValues removes the keys' previous values from the response to a batch of writes. The response is then so
+// small that it need not count against the memory limit on unread responses.
 func withoutValues(r *kvpb.BatchWriteResponse) *kvpb.BatchWriteResponse {
 	for _, answer := range r.GetAnswers() {
 		if previous := write.ResultOf(answer).Previous; previous != nil {

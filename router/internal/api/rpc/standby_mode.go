@@ -7,16 +7,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// modeObserver keeps the newest cluster mode, such as standby, that shards have returned. Every change of mode goes
-// through a router, and routers report the observed mode to the placement driver. So the driver learns of a change
-// even if it was down at the time.
+// modeObserver remembers the cluster's mode, as shards last reported it: read-write, read-only or standby. Every
+// change of the mode goes through a router. That router includes the mode in its later reports to the placement
+// driver, so the driver learns of the change even if it was down at the time.
 type modeObserver struct {
 	mu     sync.Mutex
 	newest *pdpb.ObservedMode
 }
 
-// ObservedMode returns the newest mode that shards have reported to this router. It is nil if the router has
-// seen none, or the cluster's mode was never changed. The caller must not modify the result.
+// ObservedMode returns the newest cluster mode (read-write, read-only or standby) that shards have reported to this
+// router. It is nil if the router has seen none, or if the mode was never changed. The caller must not modify the
+// result.
 func (f *Server) ObservedMode() *pdpb.ObservedMode {
 	o := &f.kv.mode
 	o.mu.Lock()
@@ -24,8 +25,9 @@ func (f *Server) ObservedMode() *pdpb.ObservedMode {
 	return o.newest
 }
 
-// observe records the modes that the shards have returned for one call. The cluster counts as writable only if
-// all shards have said so, so that an interrupted change of mode is not mistaken for a complete one.
+// observe updates the cluster's last known mode from the shards' answers to one SetMode call. For read-only or
+// standby, one shard's answer is enough. For read-write, all shards must agree, so that a half-finished switch does
+// not look complete.
 func (o *modeObserver) observe(modes []*kvpb.Mode, fromAllShards bool) {
 	writable, highest := fromAllShards, uint64(0)
 	for _, m := range modes {

@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// Stream serves a stream whose messages each carry many requests. It answers them in any order, and puts all
-// responses that are ready into one message.
+// Stream serves many requests over one gRPC stream. Each message from the client carries a batch of requests.
+// Responses may come in any order, and those that are ready at the same time share one message.
 func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	waiting := &budget.Budget{Max: int64(s.config.MaxInflightPerStream)}
 	caller := guard.From(stream.Context())

@@ -23,8 +23,11 @@ func (s *service) Watch(r *kvpb.WatchRequest, stream grpc.ServerStreamingServer[
 	}})
 }
 
-// sendState sends a message with a watch's initial records. The send timeout of scans applies, because the watch
-// counts against the limit on concurrent scans while it reads those records.
+// sendState sends a part of a watch's initial state, which is the current records of the watched keys. It gives up
+// after ScanSendTimeout.
+//
+// The records come from a scan, and the router limits the number of running scans. Without the timeout, a client that
+// stops reading would keep its scan running forever.
 func (s *service) sendState(stream grpc.ServerStream, m *kvpb.WatchResponse, charged int) error {
 	own := &kvpb.WatchResponse{Changes: append([]*kvpb.Change(nil), m.Changes...), StateBegins: m.StateBegins}
 	taken := make(chan error, 1)

@@ -9,7 +9,6 @@ import (
 )
 
 // planBitCount plans BITCOUNT. As in Redis 7.2, BITCOUNT and BITPOS check their range only if the key exists.
-
 func planBitCount(p *Planner, args [][]byte) Reply {
 	return p.extract(args[1], func(value []byte, exists bool) collection.Value {
 		if !exists {
@@ -39,7 +38,9 @@ func planBitPos(p *Planner, args [][]byte) Reply {
 	}
 	return p.extract(args[1], func(value []byte, exists bool) collection.Value {
 		if !exists {
-			return intValue(-bit) // a missing key counts as all zeros
+			// A missing key counts as all zeros. A search for 0 thus returns position 0, and a search for 1 returns
+			// -1 (not found).
+			return intValue(-bit)
 		}
 		r, errText := parseBitRange(args[3:])
 		if errText != "" {
@@ -48,7 +49,9 @@ func planBitPos(p *Planner, args [][]byte) Reply {
 		span := r.in(value)
 		position := span.find(bit == 1)
 		if position < 0 && bit == 0 && !r.hasEnd && span.from < span.to {
-			position = span.to // without an end offset, the value counts as padded with zeros
+			// The range has no 0 bit, and the command gave no end offset. The value then counts as padded with zeros,
+			// so return the first position after it.
+			position = span.to
 		}
 		return intValue(position)
 	})
@@ -109,8 +112,8 @@ func (s bitSpan) count() (n int64) {
 	return n
 }
 
-// find returns the offset of the span's first 1 bit if the argument set is true, and otherwise of its first 0 bit. It
-// returns -1 if there is no such bit.
+// find returns the offset of the span's first bit that has the given value, where true means 1. It returns -1 if
+// there is no such bit.
 func (s bitSpan) find(set bool) int64 {
 	for at := s.from; at < s.to; {
 		word, width := s.next(at)
@@ -125,8 +128,8 @@ func (s bitSpan) find(set bool) int64 {
 	return -1
 }
 
-// next returns the bits that begin at an offset, aligned to the high end of a word, and their number. It reads 64
-// bits if the offset is at a byte boundary and that many remain. Otherwise it reads a single bit.
+// next reads bits starting at the given bit offset. It reads 64 bits if the offset is at a byte boundary and enough
+// bits remain, and otherwise one bit. It returns them in the highest bits of "word", and their number as "width".
 func (s bitSpan) next(at int64) (word uint64, width int64) {
 	if at%8 == 0 && s.to-at >= 64 {
 		return binary.BigEndian.Uint64(s.value[at/8:]), 64
@@ -134,7 +137,8 @@ func (s bitSpan) next(at int64) (word uint64, width int64) {
 	return bitAt(s.value, at) << 63, 1
 }
 
-// bitAt returns a bit of a value, in which the highest bit of a byte comes first. Bits beyond the end are clear.
+// bitAt returns the bit at the given offset. Offset 0 is the most significant bit of the first byte. Bits beyond the
+// end are 0.
 func bitAt(value []byte, offset int64) uint64 {
 	if offset/8 >= int64(len(value)) {
 		return 0

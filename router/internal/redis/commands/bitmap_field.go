@@ -13,7 +13,7 @@ import (
 
 const errBitFieldType = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
 
-// bitFieldEditBytes is roughly the memory that the edit of one field takes until it is applied.
+// bitFieldEditBytes is roughly the memory that one pending write of a BITFIELD command takes.
 const bitFieldEditBytes = 256
 
 func planBitField(mayWrite bool) planFunc {
@@ -36,7 +36,8 @@ func planBitField(mayWrite bool) planFunc {
 	}
 }
 
-// writeBitFields writes only the bytes that change, so a job need not copy the string for each command.
+// writeBitFields runs a BITFIELD command that modifies a string. It writes only the changed bytes, so that a job with
+// many such commands need not copy the whole string for each one.
 func writeBitFields(k *composer, key []byte, fields []bitField) (reply collection.Value, err error) {
 	if err := k.hold(len(fields) * bitFieldEditBytes); err != nil {
 		return nullValue, err
@@ -50,7 +51,8 @@ func writeBitFields(k *composer, key []byte, fields []bitField) (reply collectio
 	if err != nil {
 		return nullValue, err
 	}
-	// An invalid key counts as missing without being read, so the function apply has not been called yet.
+	// If the key is invalid, for example too long, the read above has skipped its callback. Run the callback here, as
+	// if the key did not exist.
 	if !response.GetGet().GetIsReply() {
 		apply(nil, false)
 	}
@@ -63,8 +65,8 @@ func writeBitFields(k *composer, key []byte, fields []bitField) (reply collectio
 	return reply, nil
 }
 
-// applyBitFields returns the reply of BITFIELD, and SETRANGE writes that have the command's effect. The caller must
-// set the key of those writes. The given value is not modified.
+// applyBitFields computes the result of a BITFIELD command without modifying the given value. It returns the reply,
+// and the changes as a list of SETRANGE writes. The caller must set the key of those writes.
 func applyBitFields(value []byte, fields []bitField) (reply collection.Value, edits []write.Write) {
 	replies := make([]collection.Value, len(fields))
 	edited := map[int64]byte{}
@@ -83,7 +85,8 @@ func applyBitFields(value []byte, fields []bitField) (reply collection.Value, ed
 		if n, ok := f.apply(part); ok {
 			replies[i] = intValue(n)
 		}
-		// As in Redis, a write extends the string even if the field overflows.
+		// Add an edit only if the subcommand has changed a byte, or extends the string. As in Redis, a write beyond
+		// the end extends the string even if OVERFLOW FAIL has rejected the write.
 		if extends := f.writes() && end > int64(len(value)); !extends && string(part) == before {
 			continue
 		}
@@ -129,7 +132,8 @@ func parseBitFields(args [][]byte) (fields []bitField, errText string) {
 	return fields, ""
 }
 
-// parse reads the type, the offset and the operand.
+// parse reads the arguments of one BITFIELD subcommand: the integer type, such as i8, then the offset and the
+// operand.
 func (f *bitField) parse(args [][]byte) (rest [][]byte, errText string) {
 	digits, signed := bytes.CutPrefix(args[0], []byte("i"))
 	widest := int64(64)
@@ -164,11 +168,11 @@ func (f *bitField) parse(args [][]byte) (rest [][]byte, errText string) {
 
 func (f bitField) writes() bool { return f.verb != "get" }
 
-// endBytes is the length of the shortest value that holds the field.
+// endBytes returns how many bytes a string must have to contain this bit field.
 func (f bitField) endBytes() int64 { return (f.offset + f.width + 7) / 8 }
 
-// apply runs the field's GET, SET or INCRBY on the value, and returns the number for the reply. The result ok is
-// false if the field has overflowed under OVERFLOW FAIL.
+// apply runs one GET, SET or INCRBY subcommand of BITFIELD on the value, and returns the number for the reply. It
+// returns false if the result does not fit the bit field and the option OVERFLOW FAIL is in effect.
 func (f bitField) apply(value []byte) (n int64, ok bool) {
 	old := f.read(value)
 	switch f.verb {
@@ -204,14 +208,15 @@ func (f bitField) add(base int64) (sum int64, ok bool) {
 		return f.truncate(uint64(sum)), true
 	case f.overflow == "fail":
 		return 0, false
-	// Redis treats a negative operand of a SET on an unsigned field as a large positive number.
+	// Saturate at the maximum. This also applies to a SET of a negative number on an unsigned field, because Redis
+	// treats that number as a large positive one.
 	case f.operand > 0, f.verb == "set" && !f.signed:
 		return high, true
 	}
 	return low, true
 }
 
-// truncate cuts a word to the field's width, and extends the sign if the field is signed.
+// truncate keeps the lowest f.width bits of a number, and extends the sign if the field is signed.
 func (f bitField) truncate(word uint64) int64 {
 	unused := 64 - f.width
 	if f.signed {

@@ -17,7 +17,8 @@ func planBitOp(p *Planner, args [][]byte) Reply {
 		var result []byte
 		held := k.job.Held()
 		for i, key := range sources {
-			k.job.ReleaseTo(held) // releases the memory charged for the previous value
+			// Stop counting the previous source key's value towards the job's memory, because it is no longer needed.
+			k.job.ReleaseTo(held)
 			value, _, err := k.get(key)
 			if err != nil {
 				return nullValue, err

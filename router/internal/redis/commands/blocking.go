@@ -15,27 +15,30 @@ const (
 	errTimeoutRange    = "ERR timeout is out of range"
 )
 
-// Blocking says what one call of a blocking command waits for. Row.Blocks returns it, or nil if the call does
-// not block or has invalid arguments. In the latter case the row's plan reports the error.
-//
-// The row's plan is the non-blocking form of the command, and replies with null if it finds nothing. The
-// connection runs that plan again whenever a key has changed. Each such run is called a try.
+// Blocking says what one call of a blocking command, such as BLPOP, waits for. Such a command has two functions in
+// the command table:
+//   - Row.Blocks returns the Blocking. It returns nil if the call does not block, or has invalid arguments.
+//   - Row.Plan is the non-blocking form of the command. It reports invalid arguments, and replies with null if it
+//     finds nothing. The connection runs it again whenever one of the keys has changed. Each such run is called a
+//     try.
 type Blocking struct {
 	Keys    [][]byte
 	Queue   QueueID
 	Timeout time.Duration // zero means no timeout
-	// FirstAlone, if set, is the same command with only its first key. It is cheaper to try, because a command on
+	// FirstAlone, if set, holds the command's arguments with all keys but the first removed. If the first key
+	// probably has an element, the connection tries this shorter command first. It is cheaper, because a command on
 	// one key needs no optimistic transaction.
 	FirstAlone [][]byte
-	// Plan, if set, is used in place of Row.Plan. It may keep state from one try to the next.
+	// Plan, if set, replaces the command's usual Row.Plan function each time that the blocking command is tried. It
+	// lets the command keep state from one try to the next.
 	Plan func(p *Planner, args [][]byte) Reply
-	// NeedsKey makes the command stop waiting if a key changes to another type. By default the command goes on
-	// waiting.
+	// NeedsKey says what happens if a key changes to another type while the command is blocked on it. If it is true,
+	// as for XREADGROUP, the command fails with WRONGTYPE. Otherwise the command keeps waiting.
 	NeedsKey bool
 }
 
-// blockOnKeys returns Row.Blocks for a command of the form CMD key [key ...] timeout. typeName is the type that
-// the command waits for, as TYPE names it.
+// blockOnKeys returns a parser for blocking commands like "BLPOP key [key ...] timeout". The parser extracts the keys
+// and the timeout. typeName is the Redis type that the keys must have, such as "list".
 func blockOnKeys(typeName string) func([][]byte) *Blocking {
 	return func(args [][]byte) *Blocking {
 		last := len(args) - 1
@@ -43,12 +46,14 @@ func blockOnKeys(typeName string) func([][]byte) *Blocking {
 	}
 }
 
-// blockOnSource is like blockOnKeys, for the form CMD source destination ... timeout.
+// blockOnSource returns a function that extracts the source key and the timeout from a blocking command such as
+// BLMOVE. The command has the form "CMD source destination ... timeout", and waits only for the source.
 func blockOnSource(typeName string) func([][]byte) *Blocking {
 	return func(args [][]byte) *Blocking { return blockToPop(typeName, args[1:2], args[len(args)-1], nil) }
 }
 
-// blockOnCounted is like blockOnKeys, for the form CMD timeout numkeys key [key ...] ...
+// blockOnCounted returns a function that extracts the keys and the timeout from a blocking command such as BLMPOP.
+// The command begins with "CMD timeout numkeys key [key ...]".
 func blockOnCounted(typeName string) func([][]byte) *Blocking {
 	return func(args [][]byte) *Blocking {
 		keys, errText := ParseCountedKeys(args)
@@ -72,13 +77,16 @@ func blockToPop(typeName string, keys [][]byte, timeoutArg []byte, firstAlone []
 	return b
 }
 
-// QueueID identifies a queue of clients that wait for the same thing in one key. If the first client of a queue
-// finds nothing, the others need not try.
+// QueueID identifies one of the queues of clients that are blocked on a key. The clients in a queue compete for the
+// same data, such as a list's elements. So if the first client's command finds nothing, the other clients' commands
+// need not be retried.
 type QueueID struct {
 	TypeName string
 	group    string // the consumer group of XREADGROUP
-	Alone    bool   // Alone gives each client a queue of its own. It is set for XREAD, which removes nothing from the stream.
-	Client   int64  // the connection's ID, if Alone is set
+	// Alone gives each blocked client a queue of its own. It is set for XREAD, whose clients do not compete, because
+	// reading removes nothing from the stream.
+	Alone  bool
+	Client int64 // Client is the ID of the blocked client's connection. It is set only if the field Alone is true.
 }
 
 // parseTimeout parses the timeout of a blocking command, in seconds. Zero means no timeout.
@@ -100,7 +108,8 @@ func parseSeconds(arg []byte) (float64, bool) {
 	text := wire.Lower(arg)
 	seconds, err := strconv.ParseFloat(text, 64)
 	if errors.Is(err, strconv.ErrSyntax) {
-		seconds, err = strconv.ParseFloat(text+"p0", 64) // Go wants an exponent after hexadecimal digits
+		// Try the text as a hexadecimal number, which ParseFloat accepts only with an exponent such as "p0".
+		seconds, err = strconv.ParseFloat(text+"p0", 64)
 	}
 	return seconds, err == nil && !math.IsNaN(seconds) && !slices.Contains(arg, '_')
 }

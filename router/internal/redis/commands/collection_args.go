@@ -26,8 +26,8 @@ func parseInts(args ...[]byte) ([]int64, bool) {
 // parseFloat accepts infinities, but neither NaN nor a number that a double cannot hold.
 func parseFloat(arg []byte) (float64, bool) { return collection.ParseScore(arg) }
 
-// parseAtLeast reads an integer with a lower bound. The argument text, unless empty, replaces the default error
-// replies.
+// parseAtLeast parses an integer, and checks it against a lower bound. On failure it returns the given error text, or
+// a default text if that is empty.
 func parseAtLeast(arg []byte, least int64, text string) (n int64, errText string) {
 	n, ok := wire.ParseInt(arg)
 	switch {
@@ -60,7 +60,7 @@ func ArgBytes(args [][]byte) (n int) {
 	return n
 }
 
-// QueuedBytes returns roughly the memory that a command takes while it is kept to run later.
+// QueuedBytes estimates the memory that a queued command takes, for example between MULTI and EXEC.
 func QueuedBytes(args [][]byte) int {
 	return queuedCommandOverhead + ArgBytes(args) + len(args)*wire.ArgOverhead
 }

@@ -12,74 +12,87 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// composer runs a composed command, such as LMOVE or RENAME. Stores know only operations on a single key, so the
-// router implements such a command as a Go function that calls several of them (C16).
+// composer runs a command that the router builds from several single-key operations, such as LMOVE or RENAME. Stores
+// support only single-key operations (C16). Each such command is implemented by a Go function that calls the
+// composer's methods.
 //
-// The function is a step of a job, whether the command came alone, in MULTI or from a script. So it
-// is atomic, may run several times, and must have no effect but through the composer. It may use
-// any key, because each call checks the rights that it needs, and the time that it has taken.
+// The function always runs within a job, whether the command came alone, in MULTI or from a script. The job makes it
+// atomic, but may run it several times, so it must have no side effects outside the composer. It may use keys that
+// are not among the command's arguments, because the methods check the user's permissions for each access. The
+// methods also check the command's time limit.
 //
-// The function returns every error unchanged. A commandError undoes the writes of this command and
-// becomes its reply. Any other error ends the run of the job.
+// The function must return the methods' errors unchanged. A commandError undoes the writes of this command and
+// becomes its reply. Any other error ends the job's current attempt.
 type composer struct {
 	job   Job
-	db    *Database // the database of the keys that the methods take
+	db    *Database // the Redis database in which the composer's methods look up keys
 	name  string    // the command's name
-	began time.Time // when this run began
-	// used holds the keys of this run that count towards quotas, with their database prefix. The value says whether
-	// the key was written.
+	began time.Time // when the current attempt at the command began
+	// used holds the keys that the current attempt at the command has accessed, for charging the user's quotas. The
+	// keys include their database prefix. A key maps to true if it was written.
 	used map[string]bool
-	// move tells the quota checks whether the command only moves data between keys. The method moveTo sets it.
+	// Quotas are more lenient with a command that only moves data between keys, such as LMOVE. This field says
+	// whether the command does that. The method moveTo sets it.
 	move guard.Move
 }
 
-// Job is the current run of the optimistic transaction in which a composed command runs.
+// Job gives a multi-step command, such as LMOVE or RENAME, access to its job's transaction, permissions and limits. A
+// Job value is valid for one attempt at that transaction.
 type Job interface {
-	// Tx is the transaction. Its methods check no rights.
+	// Tx returns the job's optimistic transaction. Using it directly bypasses the user's permission checks.
 	Tx() *optimistic.Tx
 	Caller() *guard.Caller
-	// Permit checks the rights for a request of the named command, and returns the error reply or "".
+	// Permit checks that the user may make a request as part of the named Redis command. It returns the error reply,
+	// or "" if the request is allowed.
 	Permit(name string, req KeyRequest) string
-	// NoteLimit records that a limit has refused the command, so that the job does not commit only a part of its
-	// writes (X31). Permit and Do record their own refusals.
+	// NoteLimit records that the command has exceeded one of Miruvor's limits. The whole job then commits nothing, so
+	// that its other commands do not take effect without this one (X31). There is no need to call NoteLimit after an
+	// error from Job.Permit or Job.Do.
 	NoteLimit(errText string)
-	// Do runs a request whose rights have been checked.
+	// Do runs a request. The caller must already have checked the user's permissions for it.
 	Do(req KeyRequest) (*kvpb.Response, error)
-	// Pace counts a response of the given size towards quotas, and may let other jobs run.
+	// Pace may pause the job to let other jobs run. It also charges the given bytes to the user's quotas. A command
+	// calls it with the size of each response, or with zero during a long computation.
 	Pace(bytes int) error
-	// CheckTime returns an error if the run is canceled, or the named command has taken too long.
+	// CheckTime returns an error if the job is canceled, or if a command has exceeded its time limit. The arguments
+	// are the command's name and start time.
 	CheckTime(name string, began time.Time) error
-	// ChargeRequests counts further requests towards quotas.
+	// ChargeRequests charges n more requests to the user's quotas. Planner.composeOver calls it after a command has
+	// run, for the keys that the command used beyond those in its arguments.
 	ChargeRequests(n int)
-	// Hold charges memory to the job. Held returns the total charged so far. ReleaseTo lowers the total to an earlier
-	// result of Held.
+	// Hold counts the given bytes as memory that the job uses. Held returns the current count. To release memory,
+	// save the result of Held, and later pass it to ReleaseTo.
 	Hold(bytes int) error
 	Held() int
 	ReleaseTo(held int)
 }
 
-// commandError is an error reply.
+// commandError is an error whose text is sent to the Redis client as the command's reply.
 type commandError string
 
 func (e commandError) Error() string { return string(e) }
 
-// compose plans a composed command, which the function f implements. The arguments reads and writes list the keys
-// that the command names, and there must be at least one key. Each key becomes a placeholder request that is never
-// sent. The placeholders serve the permission checks, the ordering of a pipeline, and CLIENT TRACKING.
+// compose plans a command such as RENAME, which f implements with several single-key operations. "reads" and "writes"
+// list the keys in the command's arguments, and must not both be empty.
 //
-// The first response holds the command's reply. One response follows for each key that is listed as read, with the
-// version that the job saw.
+// For each key, compose adds a placeholder request that is never sent. Permission checks, the ordering of pipelined
+// commands and CLIENT TRACKING learn the command's keys from these placeholders.
+//
+// Running the plan produces a list of responses. The first holds the command's reply. One response follows for each
+// key in "reads", with the version of the key that the job saw.
 func (p *Planner) compose(reads, writes [][]byte, f func(*composer) (collection.Value, error)) Reply {
 	return p.composeOver(f, namedKeys{p.Database, reads, writes})
 }
 
-// namedKeys are the keys of one database that a composed command names.
+// namedKeys lists the keys of one database that appear in a command's arguments. It separates the keys that are read
+// from those that are written.
 type namedKeys struct {
 	db            *Database
 	reads, writes [][]byte
 }
 
-// composeOver is like compose, but the command may name keys of several databases.
+// composeOver plans a multi-step command whose keys may be in several databases. The function f implements the
+// command with single-key operations. For keys in one database, use Planner.compose.
 func (p *Planner) composeOver(f func(*composer) (collection.Value, error), named ...namedKeys) Reply {
 	k := &composer{db: p.Database, name: p.Name}
 	first := len(p.Requests)
@@ -121,7 +134,7 @@ func (k *composer) addStandIns(p *Planner, reads, writes [][]byte) {
 	}
 }
 
-// in returns a copy of the composer that works on another database, within the same run of the job.
+// in returns a copy of k that accesses the keys of another database, within the same transaction.
 func (k *composer) in(db *Database) *composer {
 	other := *k
 	other.db = db
@@ -195,7 +208,7 @@ func (k *composer) get(key []byte) (value []byte, exists bool, err error) {
 	return response.GetGet().GetValue(), response.GetGet().GetFound(), err
 }
 
-// put replaces whatever a key holds with a string.
+// put sets a key to a string value, whatever type the key had before.
 func (k *composer) put(key, value []byte, keepTTL bool) error {
 	w := write.Write{Op: shardcmd.Put, Key: key, Value: value}
 	if keepTTL {
@@ -210,8 +223,8 @@ func (k *composer) del(key []byte) error {
 	return err
 }
 
-// prefetch reads several keys in one step. It is for keys that the command has computed, and that are not among its
-// arguments.
+// prefetch reads several keys into the job's transaction at once, so that they need not be fetched one by one. It is
+// for keys that are not among the command's arguments, such as those that SORT derives from its patterns.
 func (k *composer) prefetch(keys [][]byte) error {
 	keys = k.db.Keys(keys)
 	if d := k.job.Caller().AuthorizeReads(k.name, keys); d != nil {
@@ -220,16 +233,18 @@ func (k *composer) prefetch(keys [][]byte) error {
 	return k.job.Tx().Prefetch(keys)
 }
 
-// exceed returns the error of a command that a limit refuses.
+// exceed fails the command for exceeding one of Miruvor's limits, and keeps the whole job from committing. It returns
+// the given text as the command's error reply.
 func (k *composer) exceed(text string) error {
 	k.job.NoteLimit(text)
 	return commandError(text)
 }
 
-// hold charges working memory to the job until the composed command ends.
+// hold counts the given bytes against the job's memory limit until the current command ends.
 func (k *composer) hold(bytes int) error { return k.job.Hold(bytes) }
 
-// plan calls the given function, which must plan exactly one request, and runs that request in the job.
+// plan builds one request, runs it in the job, and returns the response. The callback must add exactly one request to
+// the Planner that it is given.
 func (k *composer) plan(add func(*Planner)) (*kvpb.Response, error) {
 	p := Planner{Name: k.name, Database: k.db}
 	add(&p)

@@ -7,9 +7,9 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// members yields the members of a set or sorted set, or the values of a list, starting at the given rank. It reads
-// them in chunks, so the result may be larger than the reply of one op. The caller must check the key's type, and
-// owns each chunk.
+// members yields the members of a set or sorted set, or the values of a list, starting at the given index. It reads
+// and yields them in chunks, because the whole collection may be too large for one op's reply. The caller must check
+// the key's type, and may keep or modify each chunk.
 func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 	return func(yield func([][]byte, error) bool) {
 		for {
@@ -33,8 +33,9 @@ func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 	}
 }
 
-// replace runs the given op, which must overwrite the key with the op's arguments and reply with their number. If the
-// op has no arguments, replace deletes the key instead.
+// replace overwrites a key with a computed collection, such as the result of SUNIONSTORE. It does so by running the
+// given op. The op must have the new elements as its Args, and must reply with their count. If there are no elements,
+// replace deletes the key instead.
 func (k *composer) replace(key []byte, store collection.Op) (collection.Value, error) {
 	if len(store.Args) == 0 {
 		return intValue(0), k.del(key)
@@ -44,7 +45,8 @@ func (k *composer) replace(key []byte, store collection.Op) (collection.Value, e
 
 var errResultTooLarge = fmt.Sprintf("ERR the command needs more than %d bytes of elements; nothing was written: read them in steps", collection.MaxReply)
 
-// resultList collects the strings that a command computes. Their total size is limited to collection.MaxReply.
+// resultList collects the elements of the result of a command such as SORT or SUNION. Their total size is limited to
+// collection.MaxReply.
 type resultList struct {
 	composer *composer
 	items    [][]byte

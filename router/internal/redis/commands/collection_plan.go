@@ -18,8 +18,8 @@ func planOp(code collection.Code) planFunc {
 	}
 }
 
-// op plans one op on a key, and returns a Reply that writes the op's result unchanged. A command that needs another
-// reply ignores this Reply and builds its own with onOp.
+// op adds a request for one op on a key to the plan. The returned Reply sends the op's result to the client
+// unchanged. To convert the result first, discard that Reply and build another with onOp.
 func (p *Planner) op(key []byte, op collection.Op) Reply {
 	req, err := opRequest(p.Database, key, &op)
 	if err != nil {
@@ -33,8 +33,8 @@ func (p *Planner) op(key []byte, op collection.Op) Reply {
 	return replyOp
 }
 
-// opRequest validates and encodes an op. The shard supplies the op's time, so that one Redis stream never gets
-// timestamps from the clocks of different routers.
+// opRequest validates an op, and encodes it as a request. It leaves the op's time unset, for the shard to fill in. If
+// routers set the time, the entries of one Redis stream would get timestamps from different clocks.
 func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, err error) {
 	if err := op.Validate(); err != nil {
 		return req, err
@@ -60,13 +60,14 @@ func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, err
 	return req, nil
 }
 
-// isLimit reports whether an error of opRequest is due to a limit.
+// isLimit reports whether opRequest has refused an op for exceeding one of Miruvor's limits, such as a size limit.
 func isLimit(err error) bool {
 	refusal, ok := errors.AsType[*collection.Refusal](err)
 	return ok && refusal.Reason.IsLimit()
 }
 
-// replyResponse is the response to an op that has changed nothing.
+// replyResponse builds a kvpb.Response for an op that the router has answered without asking a store. The response
+// looks as if a store had run the op and changed nothing.
 func replyResponse(r collection.Reply) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_Generic{Generic: &kvpb.GenericResult{Op: uint32(shardcmd.Collection), Text: r}}}
 }

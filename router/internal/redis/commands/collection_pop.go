@@ -5,7 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// popReply writes the reply of a command whose pop has returned something.
+// popReply writes a pop command's reply to the client, given the key and the elements popped from it. It is not
+// called if nothing was popped.
 type popReply func(w *wire.Writer, key []byte, popped collection.Reply)
 
 // popFirst plans a pop from the first key that has an element. If there is only one key, the pop is a single op and
@@ -39,7 +40,8 @@ func (p *Planner) popFirst(keys [][]byte, pop collection.Op, found popReply) Rep
 
 func isEmptyPop(v collection.Value) bool { return v.IsNull() || v.Kind.IsAggregate() && v.Len == 0 }
 
-// planBlockingPop plans one non-blocking attempt of a command of the form CMD key [key ...] timeout.
+// planBlockingPop plans one attempt at a command like "BLPOP key [key ...] timeout". The attempt itself never waits.
+// If it finds nothing, the connection waits and tries again.
 func planBlockingPop(code collection.Code) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		last := len(args) - 1
@@ -50,7 +52,8 @@ func planBlockingPop(code collection.Code) planFunc {
 	}
 }
 
-// keyThenElement writes the key and a list's element, or the key, a member and its score.
+// keyThenElement writes the reply of a pop as a flat array: [key, element] for a list, or [key, member, score] for a
+// sorted set.
 func keyThenElement(w *wire.Writer, key []byte, popped collection.Reply) {
 	values := 1
 	if v, items := popped.Next(); v.Kind.IsAggregate() {

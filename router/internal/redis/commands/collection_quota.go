@@ -9,23 +9,26 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// This file lets the consumers of an application's queues keep draining them after a quota on keys or storage has
-// been reached (C24).
+// This file relaxes the quotas on keys and storage for commands that consume work queues, such as LMOVE and
+// XREADGROUP. An application that has reached such a quota can thus still drain its queues (C24).
 
-// checksConsumer reports whether an op delivers stream entries to a user who has reached a quota. Such an op runs in
-// a job, where permitConsumer checks it first.
+// checksConsumer reports whether an op must run in a job, so that permitConsumer can check it. Ops that deliver
+// stream entries, such as XREADGROUP, can create a consumer as a side effect. They need the check only if the user
+// has reached a quota.
 func checksConsumer(caller *guard.Caller, op *collection.Op) bool {
 	return op.Code.Delivers() && caller != nil && caller.AtQuota()
 }
 
-// composeOp plans a single op as a composed command, so that it runs in a job.
+// composeOp plans a single op as a job, instead of sending it straight to its shard. In the job, the quota check
+// permitConsumer can read the key before the op runs.
 func (p *Planner) composeOp(key []byte, op collection.Op) Reply {
 	keys := [][]byte{key}
 	return p.compose(keys, keys, func(k *composer) (collection.Value, error) { return k.run(key, op) })
 }
 
-// permitConsumer checks an op that delivers stream entries while the user has reached a quota. If the op would add a
-// consumer to a group that already has maxConsumersAtQuota consumers, the op is checked like XGROUP CREATECONSUMER.
+// permitConsumer keeps a user who has reached a quota from creating unlimited stream consumers through ops such as
+// XREADGROUP. The op is allowed if its consumer exists, or if the group has fewer than maxConsumersAtQuota consumers.
+// Otherwise it must pass the same quota check as XGROUP CREATECONSUMER.
 func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
 	names := delivery.Args[:2]
 	consumers, err := k.run(key, collection.Op{Code: collection.XInfoConsumers, Args: names[:1]})
@@ -33,7 +36,9 @@ func (k *composer) permitConsumer(key []byte, delivery *collection.Op) error {
 	if err != nil || len(consumers.Items) < maxConsumersAtQuota || slices.ContainsFunc(consumers.Items, isIt) {
 		return err
 	}
-	// opRequest cannot fail here, because it has accepted the same key and names for the delivering op.
+	// The op would create a consumer. Allow that only if the user's quotas would allow an explicit XGROUP
+	// CREATECONSUMER. The request below is built only for this check, and is never sent. Building it cannot fail,
+	// because its key, group and consumer have already been validated.
 	create, _ := opRequest(k.db, key, &collection.Op{Code: collection.XCreateConsumer, Args: names})
 	if errText := k.job.Permit(k.name, create); errText != "" {
 		return commandError(fmt.Sprintf("%s; until then, a group of %d consumers gets no new one", errText, maxConsumersAtQuota))
@@ -48,7 +53,8 @@ func (k *composer) moveTo(destination []byte) error {
 	if k.db.Invalid(destination) || !k.job.Caller().AtQuota() {
 		return nil
 	}
-	// This read bypasses the permission check, because the user needs no right to read the destination.
+	// Check whether the destination exists. Read it directly from the transaction, without a permission check,
+	// because a move must work even if the user may not read the destination.
 	head, err := k.job.Tx().Do(noWrite(k.db.Key(destination)))
 	if head.GetGet().GetFound() {
 		k.move = guard.MoveToExistingKey

@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// replyOp writes the reply of an op or a composed command, without decoding it first.
+// replyOp sends the client the result of an op, or of a command built from several ops. It translates the encoded
+// result straight to the Redis protocol, one value at a time.
 func replyOp(w *wire.Writer, responses []*kvpb.Response) {
 	r, d := write.ReplyOf(responses[0])
 	if d != nil {
@@ -17,8 +18,8 @@ func replyOp(w *wire.Writer, responses []*kvpb.Response) {
 	writeNextValue(w, r)
 }
 
-// onEncoded returns a Reply for an op or a composed command. The Reply writes the error, if there is one, and
-// otherwise passes the encoded result to the callback.
+// onEncoded returns a Reply that passes a result to the callback without decoding it. The result may come from one
+// op, or from a multi-step command such as LMOVE. An error goes straight to the client instead.
 func onEncoded(then func(w *wire.Writer, r collection.Reply)) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		r, d := write.ReplyOf(responses[0])
@@ -34,13 +35,14 @@ func onEncoded(then func(w *wire.Writer, r collection.Reply)) Reply {
 	}
 }
 
-// onOp is like onEncoded, but decodes the reply. Use it only for replies with few values: decoded values take many
-// times their encoded size, and count towards no memory limit.
+// onOp returns a Reply that decodes an op's result and passes it to the callback. Errors go straight to the client.
+// Use it only for results with few values: decoded values take many times their encoded size, and count towards no
+// memory limit.
 func onOp(then func(w *wire.Writer, v collection.Value)) Reply {
 	return onEncoded(func(w *wire.Writer, r collection.Reply) { then(w, r.Decode()) })
 }
 
-// writeValue writes a decoded value.
+// writeValue writes a collection.Value to the client in the Redis protocol.
 func writeValue(w *wire.Writer, v collection.Value) { writeNextValue(w, encodeValue(v)) }
 
 func encodeValue(v collection.Value) collection.Reply {
@@ -49,7 +51,8 @@ func encodeValue(v collection.Value) collection.Reply {
 	return b.Reply()
 }
 
-// writeNextValue writes the first value of r with all its items, and returns the rest.
+// writeNextValue writes the first value in the encoded reply r to the client, including any nested values. It returns
+// the part of r that follows this value.
 func writeNextValue(w *wire.Writer, r collection.Reply) collection.Reply {
 	v, rest := r.Next()
 	switch v.Kind {
@@ -90,7 +93,7 @@ func writeAggregate(w *wire.Writer, v collection.Value, items collection.Reply) 
 	return items
 }
 
-// writePairs writes an array of n arrays with two items each, and returns the rest.
+// writePairs writes the next 2*n items as an array of n pairs. It returns the items that it has not written.
 func writePairs(w *wire.Writer, n int, items collection.Reply) collection.Reply {
 	w.Array(n)
 	for range n {
@@ -105,7 +108,7 @@ func writeScore(w *wire.Writer, f float64) {
 	w.Double(collection.AppendScore(space[:0], f))
 }
 
-// Values for composed commands.
+// These are the replies null and OK, for commands whose result the router computes itself.
 var (
 	nullValue = collection.Value{Kind: collection.KindNull}
 	okValue   = collection.Value{Kind: collection.KindStatus, Bytes: []byte("OK")}

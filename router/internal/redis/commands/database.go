@@ -14,30 +14,30 @@ import (
 // Database translates between the keys that a client sends and the full keys that stores hold, which begin with the
 // database's prefix. A Database is immutable.
 //
-// A command's plan function sees only the client's keys, and a request has only full keys. Planner.read,
-// Planner.write and opRequest build all requests, and add the prefix. So a plan cannot reach another database,
-// whichever keys it uses or derives, and the keys in its reply need no translation.
+// The function that turns a command into requests (Row.Plan) sees only the client's keys. It builds every request
+// through Planner.read, Planner.write or opRequest, which add the prefix. So a command cannot reach another database
+// by any choice of keys, and the keys in its reply need no translation.
 type Database struct {
 	keyspace.Keyspace
 	prefix []byte
-	// hasOthers is true once the cluster has reserved the key prefixes of namespaces and databases. Until then all
-	// keys belong to database 0.
+	// hasOthers is true once the cluster supports multiple databases and namespaces. Some key prefixes are then
+	// reserved for them. Until then, all keys belong to database 0.
 	hasOthers bool
 }
 
 const errReservedKey = "ERR keys that begin with __db:, __ns: or {__ns: belong to other databases and namespaces: use another name, or SELECT"
 
-// NewDatabase returns the Database of a keyspace. hasOthers says whether the cluster has any database besides
-// database 0 of the root namespace.
+// NewDatabase returns the Database of a keyspace. hasOthers says whether the cluster supports multiple databases and
+// namespaces.
 func NewDatabase(k keyspace.Keyspace, hasOthers bool) *Database {
 	return &Database{Keyspace: k, prefix: k.Prefix(), hasOthers: hasOthers}
 }
 
-// HasOthers reports whether, when d was created, the cluster had databases besides database 0 of the root namespace.
+// HasOthers reports whether the cluster supported multiple databases and namespaces when d was created.
 func (d *Database) HasOthers() bool { return d.hasOthers }
 
-// Select returns the database with the given number in d's namespace, or the error reply. The argument caller is nil
-// if the result only serves to check rights.
+// Select returns the database with the given number in d's namespace, or the error reply. Pass a nil caller if the
+// command will not run, and is planned only to check the user's permissions.
 func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_ *Database, errText string) {
 	n, ok := wire.ParseInt(number)
 	switch {
@@ -58,8 +58,8 @@ func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_
 	return NewDatabase(d.Namespace.Database(int(n)), d.hasOthers || n > 0 && caller != nil), ""
 }
 
-// IsDatabase reports whether an argument is a valid database number for Redis. If Select refuses such a number, the
-// cause is the cluster's state and not the argument.
+// IsDatabase reports whether Redis would accept the argument as a database number. Database.Select may still refuse
+// the number, depending on the cluster's state.
 func IsDatabase(number []byte) bool {
 	n, ok := wire.ParseInt(number)
 	return ok && n >= 0 && n < keyspace.Databases
@@ -73,7 +73,7 @@ func (d *Database) Key(key []byte) []byte {
 	return slices.Concat(d.prefix, key)
 }
 
-// Keys returns the full key for each of a client's keys.
+// Keys returns a client's keys with the database's prefix added to each.
 func (d *Database) Keys(keys [][]byte) [][]byte {
 	if d.prefix == nil {
 		return keys
@@ -88,36 +88,40 @@ func (d *Database) Keys(keys [][]byte) [][]byte {
 // Name returns the client's key for a full key, by removing the database's prefix.
 func (d *Database) Name(full []byte) []byte { return full[len(d.prefix):] }
 
-// Span returns the range of full keys between two of the client's keys. An empty bound is open. The range may include
-// keys of other databases, which the method Hides identifies.
+// Span converts a range of a client's keys to a range of stored keys, by adding the database's prefix. An empty start
+// or end means no bound on that side.
+//
+// Database 0 of the root namespace has no prefix, so its range may include keys of other databases. Use
+// Database.Hides to filter those out.
 func (d *Database) Span(start, end []byte) guard.Span {
 	s := guard.Span{Start: d.Key(start), End: d.Key(end)}
 	if len(end) == 0 {
 		s.End = kvpb.PrefixEnd(d.prefix)
 	}
-	// The bounds are cut to the longest possible key. The start keeps one more byte, because a scan may resume just
-	// after such a key.
+	// Truncate both bounds to the maximum key length. The start may be one byte longer, so that a scan can resume
+	// just after a key of that length.
 	s.Start = s.Start[:min(len(s.Start), MaxKeyBytes+1)]
 	s.End = s.End[:min(len(s.End), MaxKeyBytes)]
 	return s
 }
 
-// Hides reports whether a stored key within a range from Span belongs to another database. That happens only in
-// database 0 of the root namespace, which has no key prefix.
+// Hides reports whether a scan of d must skip a stored key, because the key belongs to another database. Only
+// database 0 of the root namespace meets such keys. It has no key prefix, so its key range includes all other
+// databases.
 func (d *Database) Hides(full []byte) bool {
 	return d.prefix == nil && d.hasOthers && keyspace.Reserved(full)
 }
 
-// Has reports whether a full key belongs to the database.
+// Has reports whether a stored key, including its prefix, belongs to the database.
 func (d *Database) Has(full []byte) bool { return bytes.HasPrefix(full, d.prefix) && !d.Hides(full) }
 
-// Invalid reports whether a client's key cannot be stored. Redis accepts such keys, so a read finds
-// nothing instead of failing.
+// Invalid reports whether a client's key cannot be stored, because it is empty, too long or has a reserved prefix.
+// Redis accepts such keys. For compatibility, a read of one reports a missing key instead of an error.
 func (d *Database) Invalid(key []byte) bool {
 	return InvalidKey(key) || len(d.prefix)+len(key) > MaxKeyBytes || d.Hides(key)
 }
 
-// InvalidKey reports whether no database can store a key.
+// InvalidKey reports whether a key is empty or too long, and thus invalid in every database.
 func InvalidKey(key []byte) bool { return len(key) == 0 || len(key) > MaxKeyBytes }
 
 func (d *Database) errInvalid(key []byte) string {

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// dumpCommands returns DUMP and RESTORE. They run as jobs, so that all pieces of a collection are read at one
-// version, or written in one commit.
+// dumpCommands returns DUMP and RESTORE. A large collection takes several ops to read or write, so both commands run
+// as jobs. DUMP then sees one version of the collection, and RESTORE writes it in one commit.
 func dumpCommands() []Row {
 	const complexity = "O(N) where N is the size of the value"
 	row := rowsOf("generic")
@@ -57,7 +57,7 @@ func planDump(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// readPieces reads the whole of a collection that exists.
+// readPieces reads a whole collection, piece by piece, and returns the encoded pieces. The key must exist.
 func (k *composer) readPieces(key []byte) (pieces [][]byte, err error) {
 	size := 0
 	for read := (collection.Extent{}); !read.Last; {
@@ -87,7 +87,8 @@ func (k *composer) holdAndPace(bytes int) error {
 	return k.hold(bytes)
 }
 
-// planRestore reports errors in Redis's order: the options, an existing key, the TTL, the payload.
+// planRestore plans RESTORE. It checks for errors in the same order as Redis: invalid options, an existing key, an
+// invalid TTL, an invalid payload.
 func planRestore(p *Planner, args [][]byte) Reply {
 	key, ttl, payload := args[1], args[2], args[3]
 	options, errText := parseRestoreOptions(args[4:])
@@ -119,7 +120,7 @@ type restoreOptions struct{ replace, absolute bool }
 // parseRestoreOptions parses the options of RESTORE. It validates IDLETIME and FREQ but discards their values,
 // because a key stores neither.
 func parseRestoreOptions(args [][]byte) (o restoreOptions, errText string) {
-	hint := "" // IDLETIME or FREQ, which exclude each other
+	hint := "" // hint records whether IDLETIME or FREQ was given, because a command may not have both.
 	for i := 0; i < len(args); i++ {
 		switch option := wire.Lower(args[i]); {
 		case option == "replace":
@@ -144,7 +145,8 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, errText string) {
 	return o, ""
 }
 
-// parseRestoreTTL returns nil for a key that does not expire.
+// parseRestoreTTL parses the TTL argument of RESTORE. It returns a nil expiry for 0, which means that the key does
+// not expire.
 func parseRestoreTTL(name string, arg []byte, absolute bool) (*kvpb.Expiry, string) {
 	switch n, ok := wire.ParseInt(arg); {
 	case ok && n < 0:
@@ -194,8 +196,8 @@ func (k *composer) loadCollection(key []byte, v rdb.Value) error {
 	return nil
 }
 
-// removeExpiredFields deletes the fields of a restored hash that have already expired by the shard's clock. The
-// shard would remove them only after the commit (C29), so the job's later commands would see them.
+// removeExpiredFields deletes the fields of a restored hash that have already expired by the shard's clock. Otherwise
+// the job's later commands would see those fields, because the shard itself removes them only after the commit (C29).
 func (k *composer) removeExpiredFields(key []byte) error {
 	for {
 		remain, err := k.run(key, collection.Op{Code: collection.HReap})

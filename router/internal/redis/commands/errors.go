@@ -39,8 +39,8 @@ func errExpireTime(name string) string {
 
 // TextOf returns the Redis error reply for a failure.
 func TextOf(d *kvpb.ErrorDetail) string {
-	// The write may have taken effect. Only UNKNOWN says so: every other error prefix promises that nothing was
-	// written.
+	// If the failure is not a refusal, the write may have taken effect. The reply must then begin with UNKNOWN,
+	// because every other error prefix promises that nothing was written.
 	if d.Kind != kvpb.Kind_KIND_REFUSED {
 		return "UNKNOWN " + d.Message
 	}
@@ -49,12 +49,12 @@ func TextOf(d *kvpb.ErrorDetail) string {
 	}
 	text := kvpb.RowOf(d.Reason).Redis
 	if strings.Contains(text, " ") {
-		return text // This is Redis's complete error text, not just a prefix.
+		return text // A text with a space is a complete Redis error and not just an error code, so append nothing.
 	}
 	return text + " " + d.Message
 }
 
-// Failure is the first failure among responses, nil if there is none.
+// Failure returns the first error in the responses, or nil if all requests have succeeded.
 func Failure(responses []*kvpb.Response) *kvpb.ErrorDetail {
 	for _, a := range responses {
 		if d := a.GetError(); d != nil {
@@ -106,7 +106,8 @@ func RefusalText(d *kvpb.ErrorDetail) string {
 	return TextOf(d)
 }
 
-// Shown returns an argument as Redis quotes it in an error: cut to a maximum length, and at the first zero byte.
+// Shown shortens a client's argument for an error message, as Redis does. It keeps at most the given number of bytes,
+// and stops at the first zero byte.
 func Shown(arg []byte, most int) string {
 	s := string(arg[:min(len(arg), most)])
 	s, _, _ = strings.Cut(s, "\x00")

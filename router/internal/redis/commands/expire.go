@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// expiryCommands set and get expiry times. A TTL starts when the shard applies the command.
+// expiryCommands returns the commands that set and get a key's expiry. A new TTL starts when the shard applies the
+// command.
 func expiryCommands() []Row {
 	const writes, reads, varies = "write fast", "readonly fast", "nondeterministic_output"
 	rows := []Row{
@@ -34,8 +35,8 @@ func expiryCommands() []Row {
 	return rows
 }
 
-// planExpire plans the EXPIRE family. The argument unit is 1000 if the command takes seconds, and 1 for milliseconds.
-// The argument absolute says that the command takes a Unix time instead of a TTL.
+// planExpire plans the EXPIRE family. "unit" is 1000 if the command takes seconds, and 1 for milliseconds. "absolute"
+// is true if the command takes a Unix time instead of a TTL.
 func planExpire(unit int64, absolute bool) func(*Planner, [][]byte) Reply {
 	return func(p *Planner, args [][]byte) Reply {
 		when, errText := parseWhen(args[3:])
@@ -67,7 +68,7 @@ func parseDeadline(name string, arg []byte, unit int64, absolute bool) (*kvpb.Ex
 	case !absolute && n > 0:
 		return within(n), ""
 	case !absolute:
-		return at(1), "" // an expiry time in the distant past
+		return at(1), "" // The TTL is zero or negative. Return a time in the distant past, which deletes the key.
 	}
 	return at(max(n, 1)), ""
 }
@@ -121,9 +122,9 @@ func planExpireTime(unit int64) func(*Planner, [][]byte) Reply {
 	return planMoment(unit, func(r *kvpb.GetResponse) uint64 { return r.ExpiryMs })
 }
 
-// planMoment plans TTL, EXPIRETIME or their millisecond forms. The callback picks the time from the record. The
-// argument unit is 1000 for a reply in seconds, and 1 for milliseconds. The reply is rounded to the nearest unit, as
-// in Redis.
+// planMoment plans TTL, PTTL, EXPIRETIME or PEXPIRETIME. The callback returns the key's TTL or expiry time in
+// milliseconds. "unit" is 1000 for a reply in seconds, and 1 for milliseconds. The reply is rounded to the nearest
+// unit, as in Redis.
 func planMoment(unit int64, of func(*kvpb.GetResponse) uint64) func(*Planner, [][]byte) Reply {
 	return func(p *Planner, args [][]byte) Reply {
 		p.Head(args[1])

@@ -12,7 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// geoCommands work on sorted sets whose scores are positions (geo_grid.go). Stores know only the sorted set.
+// geoCommands returns the GEO commands. The router implements them on ordinary sorted sets, whose scores encode
+// positions (geo_grid.go). Stores know nothing about positions.
 func geoCommands() []Row {
 	const (
 		perMember = "O(log N) for each member"
@@ -61,12 +62,14 @@ func planGeoAdd(p *Planner, args [][]byte) Reply {
 	return p.op(args[1], op)
 }
 
-// planPositions plans GEOPOS or GEOHASH. For each member that the command names, one of the two callbacks writes the
-// reply, depending on whether the member exists.
+// planPositions plans GEOPOS or GEOHASH. "found" writes the reply for a member that exists, and "missing" for one
+// that does not.
 func planPositions(found func(*wire.Writer, position), missing func(*wire.Writer)) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		if len(args) == 2 {
-			p.op(args[1], collection.Op{Code: collection.ZCard}) // only checks that the key holds no other type
+			// Without members, the reply is an empty array. Run ZCARD anyway, so that a key of another type gets
+			// WRONGTYPE.
+			p.op(args[1], collection.Op{Code: collection.ZCard})
 			return onOp(func(w *wire.Writer, _ collection.Value) { w.Array(0) })
 		}
 		p.op(args[1], collection.Op{Code: collection.ZMScore, Args: args[2:]})
@@ -131,7 +134,8 @@ func parseUnit(arg []byte) (meters float64, errText string) {
 	return meters, ""
 }
 
-// writePosition writes up to 17 decimals, as Redis 7 and Valkey do.
+// writePosition writes a longitude and a latitude to the reply. Each has up to 17 decimal places, as in Redis 7 and
+// Valkey.
 func writePosition(w *wire.Writer, p position) {
 	var space [32]byte
 	w.Array(2)

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// geoArea is the circle or box of a search.
+// geoArea is the circle or box in which a command such as GEOSEARCH looks for members.
 type geoArea struct {
 	center position
 	isBox  bool
@@ -23,8 +23,9 @@ func (a geoArea) measure(p position) (meters float64, inside bool) {
 	return meters, corner.metersTo(a.center) <= a.halfHeight && p.metersTo(corner) <= a.halfWidth
 }
 
-// cells returns the grid cell that contains the area's center, and each of the eight neighbouring cells that the area
-// reaches. The cells have the same size and order as in Redis, because they decide the order of an unsorted reply.
+// cells returns the grid cells to search: the cell with the area's center, and those of its eight neighbours that
+// overlap the area. The size and order of the cells match Redis, so that an unsorted reply lists its members in the
+// same order as there.
 func (a geoArea) cells() (cells []gridCell) {
 	reach := a.bounds()
 	middle := a.center.cell(a.cellBits())
@@ -38,8 +39,8 @@ func (a geoArea) cells() (cells []gridCell) {
 		unreached := to.east < 0 && reach.west > own.west || to.east > 0 && reach.east < own.east ||
 			to.north < 0 && reach.south > own.south || to.north > 0 && reach.north < own.north
 		cell := middle.moved(to.east, to.north)
-		// On the coarsest grid (1 bit) keep even the cells that seem out of reach. The bounds of so large an area may
-		// pass a pole, which makes them meaningless.
+		// On the coarsest grid (1 bit), keep even the cells that the search area does not seem to reach. The area is
+		// then so large that its bounding box may cross a pole, and cannot be trusted.
 		if (!unreached || middle.bits == 1) && !slices.Contains(cells, cell) {
 			cells = append(cells, cell)
 		}
@@ -56,16 +57,17 @@ func (a geoArea) bounds() geoBounds {
 	return geoBounds{c.longitude - width, c.longitude + width, c.latitude - height, c.latitude + height}
 }
 
-// cellBits chooses a grid whose cells are about as large as the area.
+// cellBits chooses how finely to divide the world map for a search, so that one grid cell is about as large as the
+// search area. The result n stands for a grid of 2^n by 2^n cells.
 func (a geoArea) cellBits() int {
 	const halfEquatorMeters = 20037726.37
 	radius := a.halfWidth
 	if a.isBox {
 		radius = math.Hypot(a.halfWidth, a.halfHeight)
 	}
-	// math.Abs is needed because a client may send a radius of -0.
+	// A client may send a radius of -0. Without math.Abs, the logarithm would then be NaN.
 	bits := math.Ceil(math.Log2(halfEquatorMeters/math.Abs(radius))) - 1
-	switch latitude := math.Abs(a.center.latitude); { // cells get narrower towards the poles
+	switch latitude := math.Abs(a.center.latitude); { // Use a coarser grid near the poles, where cells are narrower.
 	case latitude > 80:
 		bits -= 2
 	case latitude > 66:

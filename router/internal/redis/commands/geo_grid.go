@@ -2,13 +2,14 @@ package commands
 
 import "math"
 
-// A geo index is a sorted set. The map is a grid of 2^26 by 2^26 cells, and a member's score is the number
-// of its cell: the bits of the column and the row, interleaved. So a cell of any coarser grid is one range
-// of scores. The constants are those of Redis, whose scores and distances clients store and compare.
+// A geo index is a sorted set. The world map is a grid of 2^26 by 2^26 cells, and a member's score is the number of
+// its cell: the bits of the column and the row, interleaved. So a cell of any coarser grid is one range of scores.
+// The constants are the same as in Redis, because clients store and compare the resulting scores and distances.
 const (
 	gridBits     = 26
 	maxLongitude = 180
-	// maxLatitude is the edge of a square Mercator map.
+	// maxLatitude is the highest latitude, north or south, that a geo index accepts. A square Mercator map ends at
+	// this latitude.
 	maxLatitude       = 85.05112878
 	earthRadiusMeters = 6372797.560856
 	radiansPerDegree  = math.Pi / 180
@@ -19,8 +20,8 @@ type position struct{ longitude, latitude float64 }
 
 func (p position) score() float64 { return float64(p.cell(gridBits).number()) }
 
-// positionOf returns the middle of the cell that a score encodes. It accepts every score, because ZADD can put any
-// score into a geo index.
+// positionOf converts a member's score to a position. A score encodes a cell of a grid that covers the earth, and the
+// result is the middle of that cell. Every score is accepted, because ZADD can put any score into a geo index.
 func positionOf(score float64) position {
 	var number uint64
 	if math.Abs(score) < 1<<63 { // outside this range the conversion's result depends on the processor
@@ -35,8 +36,9 @@ func positionOf(score float64) position {
 	return position{min((b.west+b.east)/2, maxLongitude), min((b.south+b.north)/2, maxLatitude)}
 }
 
-// geohash returns the standard geohash string of a position. Unlike the grid of scores, the geohash grid reaches the
-// poles. As in Redis, the eleventh character is always 0.
+// geohash returns the standard geohash string of a position. It cannot reuse the bits of a member's score, because a
+// geohash covers latitudes up to 90 degrees and a score only up to maxLatitude. As in Redis, the eleventh character
+// is always 0.
 func (p position) geohash() []byte {
 	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
 	c := p.cell(gridBits)
@@ -60,7 +62,8 @@ func (p position) metersTo(q position) float64 {
 }
 
 // arcsine is more exact than math.Asin, which loses several digits near 1 and often the last digit elsewhere. That
-// matters because STOREDIST shows all digits. A Taylor series is used for distances up to about 120 km.
+// matters because STOREDIST shows all digits. The function uses a Taylor series for small x, which corresponds to two
+// positions up to about 120 km apart.
 func arcsine(x float64) float64 {
 	if square := x * x; square < 1e-4 {
 		return x + x*square*(1.0/6+square*(3.0/40+square*(15.0/336+square*105/3456)))
@@ -68,12 +71,12 @@ func arcsine(x float64) float64 {
 	return math.Atan2(x, math.Sqrt((1-x)*(1+x)))
 }
 
-// radians converts from degrees. The explicit float64 keeps the compiler from fusing the product with a later
-// addition, which could give a position a nonzero distance from itself.
+// radians converts degrees to radians. The explicit float64 keeps the compiler from fusing this multiplication with a
+// later addition. A fused operation rounds differently, so a position could get a nonzero distance from itself.
 func radians(degrees float64) float64 { return float64(degrees * radiansPerDegree) }
 
-// gridCell is a cell of the grid that has 2^bits columns and rows. As in Redis, a position exactly on the
-// eastern or northern edge of the map lies in one further column or row.
+// gridCell is one cell of a grid that divides the world map into 2^bits columns and 2^bits rows. As in Redis, a
+// position exactly on the map's eastern or northern edge gets the column or row 2^bits, just outside the grid.
 type gridCell struct {
 	column, row uint32
 	bits        int
@@ -95,7 +98,7 @@ func (c gridCell) number() (n uint64) {
 	return n
 }
 
-// scores returns the half-open range [from, to) of the scores that lie in the cell.
+// scores returns the range [from, to) of the sorted-set scores that encode the positions inside this grid cell.
 func (c gridCell) scores() (from, to float64) {
 	number, finer := c.number(), 2*(gridBits-c.bits)
 	return float64(number << finer), float64((number + 1) << finer)

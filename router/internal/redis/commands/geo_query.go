@@ -14,20 +14,24 @@ const (
 
 // geoSyntax describes the syntax of a geo search command, such as GEOSEARCH or GEORADIUS.
 type geoSyntax struct {
-	// center is fromPosition or fromMember if the center and a radius directly follow the key, as in GEORADIUS. It is
-	// empty if options give the center and the shape, as in GEOSEARCH.
+	// center says how the command gives the center of the search. It is fromPosition for GEORADIUS, and fromMember
+	// for GEORADIUSBYMEMBER. It is empty for GEOSEARCH, where the client chooses with an option.
 	center string
 	stores bool
 }
 
-// geoQuery holds the arguments of a search.
+// geoQuery holds the parsed arguments of a command such as GEOSEARCH or GEORADIUS.
 type geoQuery struct {
 	syntax geoSyntax
 	key    []byte
 	store  [][]byte // the destination key, or nil if the result is not stored
 
-	from, by   string   // the option that gave the center (such as FROMMEMBER), and that of the shape (such as BYBOX)
-	members    [][]byte // members holds the argument of each FROMMEMBER. All must exist, and the last is the center.
+	// "from" is the option that gave the center of the search, such as FROMMEMBER. "by" is the option that gave its
+	// shape, such as BYBOX.
+	from, by string
+	// members holds the member named by each FROMMEMBER option. If the option is repeated, all these members must
+	// exist, and the last one is the center of the search.
+	members    [][]byte
 	area       geoArea
 	unitMeters float64
 
@@ -38,8 +42,9 @@ type geoQuery struct {
 
 	withDist, withHash, withCoord bool
 
-	// These error replies are deferred, because Redis gives them only after it has checked the key and the members.
-	// badRadius is for GEORADIUSBYMEMBER, and is ignored if the key is missing.
+	// badRadius and badOptions are the error replies for an invalid radius of GEORADIUSBYMEMBER and for invalid
+	// options. Redis first reports any problem with the key or with the member at the center. So the parser only
+	// saves these replies, and the search reports them. badRadius is ignored if the key is missing.
 	badRadius, badOptions string
 }
 
@@ -172,7 +177,7 @@ func (q *geoQuery) validate(name string) (errText string) {
 	return ""
 }
 
-// details counts the values that follow each member in the reply.
+// details returns how many of WITHDIST, WITHHASH and WITHCOORD are set. Each adds one value per member to the reply.
 func (q *geoQuery) details() (n int) {
 	for _, wanted := range []bool{q.withDist, q.withHash, q.withCoord} {
 		if wanted {

@@ -55,7 +55,8 @@ func (q *geoQuery) listMatches(k *composer) (collection.Value, error) {
 	return listValue(collection.KindArray, items...), nil
 }
 
-// reply writes the result of listMatches, with the details that the query has asked for.
+// reply writes the matches of a search to the client. r comes from listMatches, and holds a member, a score and a
+// distance for each match. The WITH options decide what is written besides the member.
 func (q *geoQuery) reply(w *wire.Writer, r collection.Reply) {
 	list, items := r.Next()
 	w.Array(list.Len / 3)
@@ -140,8 +141,8 @@ func (q *geoQuery) locate(k *composer) (area geoArea, exists bool, err error) {
 	return area, exists, nil
 }
 
-// readPage reads one page of a cell's members, and returns those in the area. The caller must charge their memory to
-// the job.
+// readPage reads up to geoPageMembers members from one grid cell of the world map, and returns those that lie in the
+// search area. The caller must charge the job for the memory of the returned matches.
 func (q *geoQuery) readPage(k *composer, area geoArea, cell gridCell, offset int) (matches []geoMatch, more bool, err error) {
 	defer k.job.ReleaseTo(k.job.Held())
 	from, to := cell.scores()
@@ -152,7 +153,9 @@ func (q *geoQuery) readPage(k *composer, area geoArea, cell gridCell, offset int
 	members := scoredMembersOf(pairs)
 	for _, m := range members {
 		if meters, inside := area.measure(positionOf(m.score)); inside {
-			m.member = bytes.Clone(m.member) // a slice would keep the whole page in memory
+			// Copy the member's name. Otherwise it would point into the op's reply, and keep that whole reply in
+			// memory.
+			m.member = bytes.Clone(m.member)
 			matches = append(matches, geoMatch{m, meters})
 		}
 	}

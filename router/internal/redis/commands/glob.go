@@ -9,7 +9,8 @@ type Glob []byte
 // All reports whether every key matches.
 func (g Glob) All() bool { return len(g) == 1 && g[0] == '*' }
 
-// Prefix is what every match begins with.
+// Prefix returns the part of the pattern before its first special character. Every matching key begins with that
+// prefix.
 func (g Glob) Prefix() []byte {
 	if i := bytes.IndexAny(g, `*?[\`); i >= 0 {
 		return g[:i]
@@ -34,7 +35,7 @@ func (g Glob) Matches(key []byte) bool {
 		if retry == nil {
 			return false
 		}
-		retry = retry[1:] // the star takes one byte more
+		retry = retry[1:] // backtrack: let the last "*" match one more byte of the key
 		pattern, key = starred, retry
 	}
 	return len(bytes.TrimLeft(pattern, "*")) == 0

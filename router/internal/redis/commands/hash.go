@@ -89,8 +89,8 @@ func planDrawPairs(code collection.Code, option string, flag uint32) planFunc {
 	}
 }
 
-// parseDrawCount reads a count whose sign selects a mode of the command. It refuses the lowest int64, which
-// cannot be negated.
+// parseDrawCount parses a number that may be negative, such as the count of SRANDMEMBER or the RANK of LPOS. It
+// refuses the lowest int64, which cannot be negated.
 func parseDrawCount(arg []byte) (count int64, errText string) {
 	count, ok := wire.ParseInt(arg)
 	switch {
@@ -102,15 +102,17 @@ func parseDrawCount(arg []byte) (count int64, errText string) {
 	return count, ""
 }
 
-// planMemberScan plans HSCAN, SSCAN or ZSCAN. The argument width is the number of values per element, such as 2 for a
-// field and its value.
+// planMemberScan plans HSCAN, SSCAN or ZSCAN. "width" is the number of values per element, such as 2 for a field and
+// its value.
 func planMemberScan(scan, length collection.Code, width int) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		o, errText := parseScanOptions(args[2:], scan == collection.HScan)
 		if _, validCursor := parseCursor(args[2]); !validCursor {
 			return Fails(errText)
 		}
-		if errText != "" { // Redis looks at the options only if the key exists
+		// If the options are invalid, check whether the key exists. For a missing key, Redis returns an empty result
+		// instead of the error.
+		if errText != "" {
 			p.op(args[1], collection.Op{Code: length})
 			return onOp(func(w *wire.Writer, size collection.Value) {
 				if size.Int > 0 {
@@ -128,11 +130,15 @@ func planMemberScan(scan, length collection.Code, width int) planFunc {
 	}
 }
 
-// filterStep turns the cursor and the items that a store has returned into those for the client. It applies
-// MATCH and NOVALUES, and rounds the cursor down. Elements beyond the rounded cursor are left to the next call,
-// so that none is returned twice.
+// filterStep turns a store's result for one HSCAN, SSCAN or ZSCAN into the cursor and the items for the client. It
+// applies MATCH and NOVALUES.
+//
+// It also rounds the cursor down, because Lua clients keep only 14 digits (see RoundCursor). It drops the elements at
+// or after the rounded cursor, because the client's next call will return them.
 func (o ScanOptions) filterStep(next uint64, items []collection.Value, width int) (uint64, []collection.Value) {
-	if rounded := RoundCursor(next); rounded > o.Cursor { // round only if the scan still advances
+	// Round the next cursor down, because Lua clients keep only 14 digits. The rounded cursor must still be above the
+	// client's cursor, or the scan would never advance.
+	if rounded := RoundCursor(next); rounded > o.Cursor {
 		next = rounded
 	}
 	kept := items[:0]

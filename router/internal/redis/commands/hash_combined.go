@@ -12,9 +12,9 @@ import (
 
 const errNumFields = "ERR numfields should be greater than 0 and match the provided number of fields"
 
-// combinedHashCommands get or set fields, and also delete them or change their expiry. They have the syntax and the
-// errors of Valkey 9.1. The router builds each command from the ops of simpler commands (C16), so stores need no new
-// ops.
+// combinedHashCommands returns the commands that do two things to the fields of a hash, such as get and delete them.
+// They have the syntax and the errors of Valkey 9.1. The router builds each command from the ops of simpler commands
+// (C16), so stores need no new ops.
 func combinedHashCommands() []Row {
 	const since, cost = "8.0.0", "O(log N) for each field"
 	row := rowsOf("hash")
@@ -29,8 +29,8 @@ func combinedHashCommands() []Row {
 type hsetEx struct {
 	key           []byte
 	pairs, fields [][]byte
-	keyTest       string // "nx", "xx" or ""
-	fieldTest     string // "fnx", "fxx" or ""
+	keyTest       string // the condition on the key's existence: "nx", "xx", or "" for none
+	fieldTest     string // the condition on the fields' existence: "fnx", "fxx", or "" for none
 	keepTTL       bool
 	expire        *collection.Op // the op that sets the fields' expiry; nil if the command gives no expiry time
 }
@@ -43,7 +43,8 @@ func planHSetEx(p *Planner, args [][]byte) Reply {
 	case h.keyTest != "" || h.fieldTest != "" || h.keepTTL:
 		return p.compose(args[1:2], args[1:2], h.run)
 	case h.expire != nil:
-		return p.compose(nil, args[1:2], h.run) // No key is listed as read, so the user needs no right to read the hash.
+		// Pass nil as the keys that the command reads, so that the user needs no permission to read the hash.
+		return p.compose(nil, args[1:2], h.run)
 	}
 	p.op(h.key, collection.Op{Code: collection.HSet, Args: h.pairs})
 	return onOp(func(w *wire.Writer, _ collection.Value) { w.Int(1) })
@@ -112,8 +113,8 @@ func (h *hsetEx) failsFieldTest(expiry collection.Value) bool {
 	return h.fieldTest != "" && exists != (h.fieldTest == "fxx")
 }
 
-// restoreExpiries gives the fields back the expiry times that HSet has removed. It runs one op for each distinct
-// time.
+// restoreExpiries implements the option KEEPTTL of HSETEX. Setting a field clears its expiry, so this method sets the
+// old expiry times again. It runs one op for each distinct time.
 func (h *hsetEx) restoreExpiries(k *composer, expiries []collection.Value) error {
 	fieldsAt := map[int64][][]byte{}
 	for i, expiry := range expiries {
@@ -155,8 +156,9 @@ func planHGetEx(p *Planner, args [][]byte) Reply {
 		}
 		results, err := k.run(key, *change)
 		for i, result := range results.Items {
-			// A missing field gets a null. That includes the second mention of a field, if an expiry in the past has
-			// deleted the field at its first mention.
+			// Reply with null for a field that the expiry op did not find. This matters if the command names a field
+			// twice with an expiry in the past: the first occurrence deletes the field, so the second must return
+			// null.
 			if result.Int == collection.NoSuchField {
 				values.Items[i] = nullValue
 			}
@@ -191,9 +193,9 @@ func planHGetDel(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// cutAtFields splits a command's arguments at the word FIELDS. The second result holds the count after that word, and
-// the fields. The first result holds the other arguments. Both are empty if FIELDS is missing or is the last
-// argument. The parameter width is the number of arguments per field.
+// cutAtFields splits the arguments of a command such as HSETEX into its options and its list of fields. That list is
+// the "numfields field ..." after the word FIELDS. Both results are empty if FIELDS is missing or is the last
+// argument. "width" is the number of arguments per field.
 func cutAtFields(args [][]byte, width int) (options, counted [][]byte) {
 	at := slices.IndexFunc(args[:len(args)-1], func(arg []byte) bool { return len(arg) == len("fields") && wire.Lower(arg) == "fields" })
 	if at < 0 {
@@ -205,8 +207,9 @@ func cutAtFields(args [][]byte, width int) (options, counted [][]byte) {
 
 var fieldOptions = []string{"nx", "xx", "gt", "lt", "fnx", "fxx", "ex", "px", "exat", "pxat", "keepttl", "persist"}
 
-// cutTrailingOptions splits off the options that follow the list of fields, where Redis 8 accepts them too. If the
-// first word after the fields is not an option, the client has miscounted the fields, and nothing is split off.
+// cutTrailingOptions splits "numfields field ... option ..." into the list of fields and the options. Redis 8 accepts
+// options after the fields as well as before them. If the first word after the fields is not an option, the client
+// has miscounted the fields, and nothing is split off.
 func cutTrailingOptions(args [][]byte, width int) (counted, options [][]byte) {
 	n, ok := wire.ParseInt(args[0])
 	if !ok || n < 1 || n > int64((len(args)-2)/width) {
@@ -219,8 +222,8 @@ func cutTrailingOptions(args [][]byte, width int) (counted, options [][]byte) {
 	return args[:end], args[end:]
 }
 
-// parseCounted reads a count of fields, followed by that many fields. The parameter width is the number of arguments
-// per field.
+// parseCounted reads a count of fields, followed by that many fields. "width" is the number of arguments per field,
+// such as 2 for a field and its value.
 func parseCounted(args [][]byte, width int) (rest [][]byte, errText string) {
 	if len(args) == 0 {
 		return nil, errNumFields

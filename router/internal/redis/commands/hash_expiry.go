@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// fieldExpiryCommands set and get the expiry of fields, with the syntax of Redis 7.4.
+// fieldExpiryCommands returns the commands that set and get the expiry of hash fields. They have the syntax of Redis
+// 7.4.
 func fieldExpiryCommands() []Row {
 	const writes, reads, since, cost = "write fast", "readonly fast", "7.4.0", "O(log N) for each field"
 	row := rowsOf("hash")
@@ -26,8 +27,7 @@ func fieldExpiryCommands() []Row {
 
 var fieldConditions = map[string]uint32{"nx": collection.ExpireNX, "xx": collection.ExpireXX, "gt": collection.ExpireGT, "lt": collection.ExpireLT}
 
-// planHExpire plans the HEXPIRE family. The argument unit is 1000 if the command takes seconds, and 1 for
-// milliseconds.
+// planHExpire plans the HEXPIRE family. "unit" is 1000 if the command takes seconds, and 1 for milliseconds.
 func planHExpire(unit int64, flags uint32) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		latest := int64(collection.MaxFieldExpiry)
@@ -59,8 +59,8 @@ func planHExpire(unit int64, flags uint32) planFunc {
 	}
 }
 
-// planOnFields plans a command, such as HTTL, that takes only a key and a list of fields. The argument unit is 1000
-// for a reply in seconds, and 1 for milliseconds. The times in the reply are rounded up, as in Redis.
+// planOnFields plans a command, such as HTTL, that takes only a key and a list of fields. "unit" is 1000 for a reply
+// in seconds, and 1 for milliseconds. The times in the reply are rounded up, as in Redis.
 func planOnFields(code collection.Code, unit int64) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		fields, errText := parseFields(args[2:], "ERR Number of fields must be a positive integer")

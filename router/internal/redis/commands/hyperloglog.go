@@ -45,7 +45,8 @@ func planPFAdd(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// planPFCount plans PFCOUNT as a pure read. Redis also caches the count in the value, which would cost a write here.
+// planPFCount plans PFCOUNT as a pure read. Unlike Redis, it does not cache the computed count in the key's value,
+// because that would cost a write.
 func planPFCount(p *Planner, args [][]byte) Reply {
 	if len(args) == 2 {
 		p.get(args[1])

@@ -10,11 +10,12 @@ import (
 // keySpec says which arguments are keys. First, Last and Step give a fixed range of positions. The other fields
 // describe keys whose positions depend on the arguments, such as those after a count.
 type keySpec struct {
-	First, Last, Step int  // a negative Last counts from the end of the arguments
-	CountAt           int  // the index of the argument that holds the number of keys, or 0 if there is none
-	CountsPairs       bool // each of the counted keys is followed by a value
-	// GeoStoreFrom, if not zero, is the argument at which the search for STORE or STOREDIST begins. A key follows the
-	// last such option.
+	First, Last, Step int // a negative Last counts from the end of the arguments
+	CountAt           int // the index of the argument that holds the number of keys, or 0 if there is none
+	// CountsPairs is true if the count at CountAt is followed by key-value pairs instead of only keys.
+	CountsPairs bool
+	// GeoStoreFrom is the index of the first argument that may be the option STORE or STOREDIST, as in GEORADIUS. The
+	// argument after the last such option is a key. Zero means that the command has no such key.
 	GeoStoreFrom int
 	AfterStreams bool // the keys are the first half of the arguments after STREAMS
 	AfterStore   bool // a key follows the last STORE, as in SORT
@@ -40,7 +41,8 @@ func NumKeysAt(index int) keySpec { return keySpec{CountAt: index} }
 
 func keyAndGeoStore(from int) keySpec { return keySpec{First: 1, Last: 1, Step: 1, GeoStoreFrom: from} }
 
-// CountedStep returns the distance, in arguments, between the keys that follow a key count (at index k.CountAt).
+// CountedStep is for commands with a numkeys argument. It returns the distance from one key argument to the next: 2
+// if each key has a value, and otherwise 1.
 func (k keySpec) CountedStep() int {
 	if k.CountsPairs {
 		return 2
@@ -112,7 +114,7 @@ func keysAfterStreams(args [][]byte) [][]byte {
 	for i := 1; i < len(args); i++ {
 		switch {
 		case bytes.EqualFold(args[i], []byte("group")):
-			i += 2 // a group or a consumer may have the name "streams"
+			i += 2 // Skip the names of the group and the consumer, because either could be "streams".
 		case bytes.EqualFold(args[i], []byte("streams")):
 			rest := args[i+1:]
 			return slices.Clip(rest[:len(rest)/2])

@@ -3,15 +3,18 @@ package commands
 import shardcmd "github.com/miruvor/miruvor/shard/command"
 
 const (
-	// The stores set these limits.
+	// MaxKeyBytes and MaxValueBytes are the sizes of the largest key and value that a store accepts.
 	MaxKeyBytes   = shardcmd.MaxKey
 	MaxValueBytes = shardcmd.MaxValue
-	// redisValueBytes is the size of the largest string that Redis allows. Redis refuses a larger offset too.
+	// redisValueBytes is the size of the largest string that Redis allows. It also limits the offset of a command
+	// such as SETRANGE.
 	redisValueBytes = 512 << 20
 
-	// defaultScanCount and maxScanCount are the default and the maximum COUNT of SCAN, HSCAN, SSCAN and ZSCAN.
-	// Capping is allowed, because COUNT is only a hint in Redis too. The default is above Redis's 10 because each
-	// SCAN asks all shards, and tools such as redis-cli --bigkeys set no COUNT.
+	// defaultScanCount and maxScanCount are the default and the maximum COUNT of SCAN, HSCAN, SSCAN and ZSCAN. A
+	// larger COUNT is lowered to the maximum, which is compatible because Redis treats COUNT only as a hint.
+	//
+	// The default is above Redis's 10 to save calls: each SCAN asks all shards, and tools such as redis-cli --bigkeys
+	// set no COUNT.
 	defaultScanCount = 100
 	maxScanCount     = 10_000
 
@@ -38,12 +41,14 @@ const (
 	// Redis's defaults for the COUNT of XAUTOCLAIM and XINFO STREAM.
 	defaultAutoClaims = 100
 	defaultInfoCount  = 10
-	// maxConsumersAtQuota is how many consumers a stream's group may grow to after a quota has been reached. Some new
-	// consumers must be allowed, because an application often uses a new consumer name after a restart.
+	// maxConsumersAtQuota is the number of consumers up to which a consumer group may grow while the user's quota is
+	// full. Some applications pick a new consumer name at each restart. Without this allowance, a full quota would
+	// keep them from reading their streams.
 	maxConsumersAtQuota = 128
 )
 
-// These estimates serve to charge a job for the working memory of composed commands, such as SORT.
+// These sizes estimate the memory that a command such as SORT uses while it computes its result in the router. The
+// command's job is charged for that memory.
 const (
 	// decodedValueBytes is roughly the size of a collection.Value in memory.
 	decodedValueBytes = 96

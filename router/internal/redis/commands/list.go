@@ -168,8 +168,8 @@ func planRPopLPush(p *Planner, args [][]byte) Reply {
 	return p.moveElement(args[1:3], listTail, listHead, args[3:])
 }
 
-// moveElement plans the move of one list element from the first key to the second. The argument timeout is empty
-// unless the command is a blocking one.
+// moveElement plans the move of one list element from the first key to the second. "timeout" holds the timeout
+// argument of a blocking command such as BLMOVE, and is otherwise empty.
 func (p *Planner) moveElement(keys [][]byte, from, to listEnd, timeout [][]byte) Reply {
 	if len(timeout) > 0 {
 		if _, errText := parseTimeout(timeout[0]); errText != "" {

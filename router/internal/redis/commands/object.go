@@ -24,7 +24,8 @@ func objectCommand() Row {
 	return parent("object", "generic", "2.2.3", "Commands about how a key is stored",
 		sub("encoding", "2.2.3", "Get the encoding of a value", func(w *wire.Writer, t collection.Type) { w.Text(encodings[t]) }),
 		sub("refcount", "2.2.3", "Get 1, because keys share no values", func(w *wire.Writer, _ collection.Type) { w.Int(1) }),
-		// The idle time is always 0, so a program that deletes idle keys deletes none.
+		// Idle times are not tracked, so OBJECT IDLETIME always replies 0. That is the safe answer: a program that
+		// deletes idle keys will delete none.
 		sub("idletime", "2.2.3", "Get 0, because a key has no time of access", func(w *wire.Writer, _ collection.Type) { w.Int(0) }),
 		sub("freq", "4.0.0", "Fail as on a Redis without an LFU policy", func(w *wire.Writer, _ collection.Type) { w.Fail(errNoFrequency) }),
 		helpRow("object", "generic",

@@ -11,20 +11,22 @@ import (
 
 // Planner collects the requests of one command.
 type Planner struct {
-	Name     string        // the command's name, for error replies
-	Caller   *guard.Caller // nil if the plan only serves to check rights
-	Database *Database     // the database of the command's keys
+	Name string // the command's name, for error replies
+	// Caller is the user who runs the command. It is nil if the command is planned only to check permissions.
+	Caller   *guard.Caller
+	Database *Database // the database of the command's keys
 	Requests []KeyRequest
 	// Refusal is the error reply if a request could not be planned, such as an invalid write.
 	Refusal string
-	// OverLimit says that the field Refusal is due to a limit which Redis does not have (X31).
+	// OverLimit is true if the command was refused for exceeding a limit that Redis does not have (X31).
 	OverLimit bool
-	// NeedsJob is set if the command must run as an optimistic transaction. Either the command is composed of several
-	// dependent requests, or its requests are too large for a store.
+	// NeedsJob is true if the command must run as a job. One example is RENAME, whose writes depend on its reads.
+	// Another is an MSETNX with more keys than a store accepts in one batch.
 	NeedsJob bool
 }
 
-// Reset drops the planned requests, so an idle connection does not retain its last value.
+// Reset drops the planned requests, so that an idle connection does not keep the keys and values of its last command
+// in memory.
 func (p *Planner) Reset() {
 	p.NeedsJob, p.OverLimit = false, false
 	clear(p.Requests)
@@ -34,7 +36,8 @@ func (p *Planner) Reset() {
 	}
 }
 
-// KeyRequest is one request for one full key.
+// KeyRequest is one of the requests that a command has planned for the stores. Its key includes the database's
+// prefix.
 type KeyRequest struct {
 	Request *kvpb.Request
 	Key     []byte
@@ -42,25 +45,33 @@ type KeyRequest struct {
 	Ops     bool        // the request is an op on a collection, or contains such an op
 	Level   level.Level // the feature level that the write or op needs
 	Bytes   int         // the size of a write or op
-	// HasPrevious is set if the response to the write may hold the key's previous record, or elements of a
+	// HasPrevious is set for a write whose response may contain data: the key's previous record, or elements of a
 	// collection.
 	HasPrevious   bool
 	ShowsPrevious bool // the command's reply includes the key's previous record
-	// WholeTag is set for a transaction or job. A pipeline orders such a request by hash tag instead of by key.
+	// WholeTag is set for a transaction or job. Within a pipeline, such a request must keep its order relative to all
+	// commands with the same hash tag, and not only those with the same key.
 	WholeTag bool
-	// AnyKeys is set for a transaction or atomic batch that cannot be sent as an ordinary request, for example
-	// because its keys have several partition hashes.
-	AnyKeys     bool
-	DerivesKeys bool // the function Derive may use keys that the command does not name
-	// MayExceed is set if a store may refuse the request for exceeding a limit, depending on what the key holds.
+	// AnyKeys is true if this Txn or atomic batch must be sent as a transaction that may span shards. The usual
+	// reason is that its keys have several partition hashes.
+	AnyKeys bool
+	// DerivesKeys is true if the command may use keys that its arguments do not list. For example, "SORT k BY
+	// weight_*" builds key names from the elements of k.
+	DerivesKeys bool
+	// MayExceed is true if the request may exceed a limit that only the store can check. For example, APPEND fails if
+	// the stored string would become too long.
 	MayExceed bool
-	// Move tells the quota checks whether the write only moves data from another key (composer.moveTo).
-	Move  guard.Move
-	Known *kvpb.Response // the response, if no store is needed to know it
-	// Extract is set for a get whose command needs only a part of the string.
+	// Move says whether the write only moves existing data from another key, as RENAME does. Moved data does not
+	// count against quotas again.
+	Move guard.Move
+	// Known holds the response if the router knows it without asking a store. The request is then not sent. For
+	// example, a read of an invalid key always finds nothing.
+	Known *kvpb.Response
+	// Extract, if set, computes the command's reply from the string that this request reads. For GETBIT, for example,
+	// it picks out one bit.
 	Extract Extract
-	// Derive, if set, runs in a job and computes the response. The field Request is then not sent, and serves only to
-	// check permissions.
+	// Derive is set for a command that the router computes itself, such as SORT. A job calls Derive to get the
+	// response. KeyRequest.Request is then never sent, and serves only to check permissions.
 	Derive func(Job) (*kvpb.Response, error)
 }
 
@@ -148,7 +159,8 @@ func TxnRequest(key []byte, txn *kvpb.TxnRequest) KeyRequest {
 // AppendKeys appends the keys of a planned request to a slice. It skips a request whose response is known without
 // asking a store.
 func (req *KeyRequest) AppendKeys(keys [][]byte) [][]byte {
-	if batch := req.Request.GetBatchWrite(); batch != nil { // an atomic batch, as MSETNX plans it
+	// If the request is a batch, as for MSETNX, append the key of each write.
+	if batch := req.Request.GetBatchWrite(); batch != nil {
 		for _, w := range batch.Writes {
 			keys = append(keys, write.Of(w).Key)
 		}
@@ -160,9 +172,10 @@ func (req *KeyRequest) AppendKeys(keys [][]byte) [][]byte {
 	return append(keys, req.Key)
 }
 
-// Authorize checks the permissions and quotas for all requests of the named command, and returns the error reply or
-// "". The argument margin lets the writes exceed the quotas of keys and storage. The last argument says how to wait
-// if a quota's usage must be counted first.
+// Authorize checks the permissions and quotas for all requests of the named command. It returns an error reply, or ""
+// if all are allowed.
+//   - "margin" doubles the user's quotas on keys and bytes, so that a script that has begun to write can finish.
+//   - "wait" limits how long a quota check may block while the router measures the usage or evicts keys.
 func Authorize(caller *guard.Caller, name string, requests []KeyRequest, margin bool, wait *guard.Wait) string {
 	for i := range requests {
 		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin, Wait: wait}); d != nil {

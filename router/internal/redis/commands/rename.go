@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// renameCommands run as jobs, because they must read one key and write its value to another atomically.
+// renameCommands returns RENAME, RENAMENX, COPY and MOVE. These commands run as jobs, because they must read one key
+// and write another atomically.
 func renameCommands() []Row {
 	const complexity = "O(N) where N is the size of the value"
 	row := rowsOf("generic")
@@ -103,8 +104,9 @@ func planMove(p *Planner, args [][]byte) Reply {
 	}, namedKeys{p.Database, keys, keys}, namedKeys{target, keys, keys})
 }
 
-// refuseDatabase returns the error reply of a command whose destination database cannot be selected. If Redis would
-// accept that database number, the refusal is recorded as caused by a limit.
+// refuseDatabase returns the error reply for a COPY or MOVE whose destination database cannot be selected. If Redis
+// would have accepted the database number, the client does not expect this error. The method then sets p.OverLimit,
+// which makes an enclosing script or EXEC discard all its writes (X31).
 func (p *Planner) refuseDatabase(number []byte, errText string) Reply {
 	if IsDatabase(number) {
 		return p.exceed(errText)
@@ -126,9 +128,11 @@ func truthValue(yes bool) collection.Value {
 	return intValue(0)
 }
 
-// copyKey copies the value and the expiry of one key to another. The second argument is the composer for the
-// destination's database. If moveTo was called on that composer, a collection may be renamed instead of copied, which
-// also removes the source.
+// copyKey copies the value and the expiry of one key to another. The source key is in the database of k, and the
+// destination key in the database of "into".
+//
+// A command such as RENAME first marks the copy as a move, by calling into.moveTo. copyKey may then rename a
+// collection instead of copying it, which removes the source key.
 func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool) (found, copied bool, err error) {
 	if into.db.Invalid(to) {
 		return false, false, k.exceed(into.db.errInvalid(to))
@@ -170,9 +174,11 @@ func (k *composer) copyString(from []byte, into *composer, to []byte) error {
 	return into.put(to, value, false)
 }
 
-// movesHead reports whether a collection can be renamed in place, without copying its elements (C28). The command
-// must move the key rather than copy it, both keys must have the same partition hash, and the cluster's feature level
-// must support renaming. A cluster that supports multiple databases is known to have that level.
+// movesHead reports whether a collection can get a new key while its elements stay in place (C28). Only its head, the
+// record under its key, is then moved. All of these must hold:
+//   - The command removes the source key, as RENAME does and COPY does not.
+//   - Both keys have the same partition hash.
+//   - The cluster supports this kind of rename. Support for multiple databases (k.db.hasOthers) implies that.
 func (k *composer) movesHead(from, to []byte) bool {
 	return k.move != guard.NoMove && k.db.hasOthers && partition.Of(from) == partition.Of(to) && k.job.Tx().CanRename()
 }
@@ -223,10 +229,11 @@ func (k *composer) errTooLargeToCopy(from, to []byte) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)
 }
 
-// noWrite returns a request that reads the metadata of a key, which must include its database's prefix. A command
-// that ends up writing nothing makes this read, so that its destination is still part of the transaction. A cluster
-// below level.Transactions then always refuses a source and a destination with different hash tags, whatever the keys
-// hold.
+// noWrite returns a read of a key's metadata. Its only purpose is to make the key part of the transaction. The key
+// must include its database's prefix.
+//
+// A cluster below level.Transactions refuses a COPY between keys with different hash tags. That refusal should not
+// depend on whether the source exists. So COPY uses noWrite on the destination if there is nothing to copy.
 func noWrite(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 }

@@ -31,18 +31,20 @@ type Row struct {
 	// more than once for one command.
 	Plan planFunc
 	Solo bool // the command is not batched with other commands of its pipeline
-	// ReadsTTL is set if the reply is a remaining TTL. A script's transaction must be told of such a read, because
-	// the reply depends on the clock.
+	// ReadsTTL is true if the command returns a key's remaining TTL. A script might write that TTL back, which must
+	// not extend the key's life. So the script's later TTLs count from this read instead of from the commit
+	// (optimistic.Tx.SawTTL).
 	ReadsTTL bool
 
-	// Blocks is set for a blocking command. It returns what a call with these arguments waits for.
+	// Blocks is set for a blocking command such as BLPOP. Given the command's arguments, it returns the keys to wait
+	// on and the timeout.
 	Blocks func(args [][]byte) *Blocking
-	// Summarize is set for a command such as MGET, whose keys are independent. The connection may then run the plan
-	// for some keys at a time, and calls Summarize to write the reply.
+	// Summarize writes the reply of a command whose keys are independent, such as MGET. If it is set, the connection
+	// may process the keys in chunks, collect the results in a Summary, and call Summarize at the end.
 	Summarize func(w *wire.Writer, s Summary)
 }
 
-// Rows returns the rows of all data commands.
+// Rows returns the command table's entries for all commands that read or write data.
 func Rows() []Row {
 	return slices.Concat(
 		stringCommands(), numberCommands(), conditionalCommands(), bitCommands(), hyperLogLogCommands(),
@@ -54,8 +56,8 @@ func Rows() []Row {
 // planFunc turns the arguments of a command into requests, and returns the function that writes the command's reply.
 type planFunc = func(p *Planner, args [][]byte) Reply
 
-// rowsOf returns the constructor for the rows of one of Redis's command groups. Each command has one key by default;
-// use Row.on to change that.
+// rowsOf returns a function that builds entries of the command table for one of Redis's command groups, such as
+// "hash". Each command has one key by default; use Row.on to change that.
 func rowsOf(group string) func(name string, arity int, flags, since, complexity, summary string, plan planFunc) Row {
 	return func(name string, arity int, flags, since, complexity, summary string, plan planFunc) Row {
 		return Row{
@@ -65,7 +67,8 @@ func rowsOf(group string) func(name string, arity int, flags, since, complexity,
 	}
 }
 
-// on returns a copy of the row with the given key positions.
+// on returns a copy of the row with its Keys field set. It adds the flag "movablekeys" if the positions of the keys
+// depend on the arguments.
 func (c Row) on(keys keySpec) Row {
 	c.Keys = keys
 	if keys.Movable() && !c.HasFlag("movablekeys") {
@@ -74,18 +77,19 @@ func (c Row) on(keys keySpec) Row {
 	return c
 }
 
-// blocking returns a copy of the row as a blocking command. The given function says what a call waits for.
+// blocking returns a copy of c that is marked as a blocking command, such as BLPOP. The callback gets the command's
+// arguments, and returns the keys to wait for and the timeout.
 func (c Row) blocking(blocks func(args [][]byte) *Blocking) Row {
 	c.Blocks = blocks
 	return c
 }
 
-// parent is the row of a command that has only subcommands.
+// parent returns the command table's entry for a command that always needs a subcommand, such as OBJECT.
 func parent(name, group, since, summary string, subs ...Row) Row {
 	return Row{Name: name, Arity: -2, Group: group, Since: since, Complexity: "Depends on subcommand.", Summary: summary, Subcommands: subs}
 }
 
-// helpRow is the subcommand HELP.
+// helpRow returns the command table's entry for a command's HELP subcommand, which replies with the given lines.
 func helpRow(parent, group string, lines ...string) Row {
 	return Row{
 		Name: parent + "|help", Arity: 2, Flags: "loading stale", Categories: categoryOf(group), Group: group, Since: "5.0.0",
@@ -100,7 +104,8 @@ func categoryOf(group string) string {
 	return strings.ReplaceAll(group, "-", "")
 }
 
-// The commands whose reply, or whose order of elements, may differ between two calls on the same data.
+// These constants list nondeterministic commands. Given the same data, a command in varyingReplies may return
+// different replies. A command in varyingOrders returns the same elements, but in any order.
 const (
 	varyingReplies = `hrandfield hscan spop srandmember sscan zrandmember zscan xadd xtrim xclaim xautoclaim xpending xinfo|consumers
 		object|encoding object|freq object|idletime object|refcount`

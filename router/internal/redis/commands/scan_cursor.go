@@ -6,18 +6,18 @@ import (
 	"strconv"
 )
 
-// RoundCursor rounds a cursor of 52 bits down to 14 significant digits. Lua 5.1 and LuaJIT print only 14 digits of a
-// number, so a Lua client that converts an unrounded cursor to a number and back would change it.
+// RoundCursor rounds a 52-bit scan cursor down to at most 14 significant digits. Lua 5.1 and LuaJIT print only 14
+// digits of a number, so a Lua client that converts an unrounded cursor to a number and back would change it.
 //
-// A cursor with fewer bits would also survive that conversion. But routers of different releases would then read the
-// same cursor as different positions in a collection, and skip elements.
+// Using fewer than 52 bits would solve that too, but would change the cursor's format. Routers of different releases
+// would then disagree about a cursor's position in a collection, and skip elements.
 func RoundCursor(cursor uint64) uint64 { return cursor - cursor%100 }
 
 // luaCursor matches the exponent notation in which Lua prints a number of 15 or 16 digits.
 var luaCursor = regexp.MustCompile(`^\d(\.\d{1,13})?e\+1[45]$`)
 
-// parseCursor reads a cursor as C's strtoul does, except that it allows no blanks. It also accepts Lua's
-// exponent notation.
+// parseCursor parses the cursor of a command such as SCAN. The cursor is a decimal number, and a leading sign is
+// ignored. A form such as "1.5e+15" is accepted too, because Lua clients print large numbers that way.
 func parseCursor(arg []byte) (uint64, bool) {
 	digits := bytes.TrimLeft(arg, "+-")
 	if len(arg)-len(digits) > 1 {

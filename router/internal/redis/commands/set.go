@@ -63,7 +63,7 @@ func planSMove(p *Planner, args [][]byte) Reply {
 	from, to, member := args[1], args[2], args[3:]
 	return p.compose(args[1:3], args[1:3], func(k *composer) (collection.Value, error) {
 		size, err := k.run(from, collection.Op{Code: collection.SCard})
-		if err != nil || size.Int == 0 { // with an empty source, the destination's type does not matter
+		if err != nil || size.Int == 0 { // If the source is empty, reply 0 without checking the destination's type.
 			return size, err
 		}
 		present, err := k.run(to, collection.Op{Code: collection.SIsMember, Args: member})

@@ -63,7 +63,7 @@ func (algebra setAlgebra) collect(k *composer, keys [][]byte) ([][]byte, error) 
 	return result.items, cmp.Or(err, result.err)
 }
 
-// intersectSets computes an intersection. It reads the smallest set completely, and only looks up those members in
+// intersectSets computes an intersection. Only the smallest set is read completely. Its members are then looked up in
 // the other sets.
 func intersectSets(k *composer, keys [][]byte, emit func([][]byte) bool) error {
 	sets, err := measureSets(k, keys)
@@ -74,8 +74,8 @@ func intersectSets(k *composer, keys [][]byte, emit func([][]byte) bool) error {
 	return filterSet(k, sets[0], sets[1:], true, emit)
 }
 
-// subtractSets computes a difference. It reads the first set completely, and only looks up those members in the other
-// sets.
+// subtractSets computes a difference. Only the first set is read completely. Its members are then looked up in the
+// other sets.
 func subtractSets(k *composer, keys [][]byte, emit func([][]byte) bool) error {
 	sets, err := measureSets(k, keys)
 	if err != nil {
@@ -110,9 +110,11 @@ type sizedSet struct {
 	size int64
 }
 
-// measureSets returns the size of each set. It thereby checks the type of every key, as Redis does even if the result
-// is plainly empty. It drops repeated keys, except for one repetition of the first key, which makes the result of
-// SDIFF empty.
+// measureSets returns the size of each set. It does not stop at an empty set, because Redis checks the type of every
+// key.
+//
+// Duplicate keys are skipped. Only the first key may appear twice in the result, because "SDIFF a a" must subtract
+// the set from itself.
 func measureSets(k *composer, keys [][]byte) (sets []sizedSet, err error) {
 	seen := map[string]bool{}
 	for i, key := range keys {
@@ -129,8 +131,8 @@ func measureSets(k *composer, keys [][]byte) (sets []sizedSet, err error) {
 	return sets, nil
 }
 
-// filterSet emits the members of a set that are in all of the other sets, if the argument inOthers is true. Otherwise
-// it emits the members that are in none of the other sets.
+// filterSet passes some members of a set to the callback. If inOthers is true, it passes the members that are in all
+// other sets. If false, it passes those that are in no other set.
 func filterSet(k *composer, set sizedSet, others []sizedSet, inOthers bool, emit func([][]byte) bool) error {
 	for members, err := range k.members(set.key, 0) {
 		for i := 0; i < len(others) && len(members) > 0 && err == nil; i++ {

@@ -34,7 +34,8 @@ type sorting struct {
 	offset, count int64 // the arguments of LIMIT; a negative count means all elements
 	descending    bool
 	alpha         bool
-	unsorted      bool // a BY pattern has no "*", which turns sorting off
+	// unsorted is true if the BY pattern contains no "*", as in "BY nosort". Such a pattern turns sorting off.
+	unsorted bool
 }
 
 func planSort(mayStore bool) planFunc {
@@ -124,7 +125,9 @@ func (s sorting) selectElements(k *composer) ([][]byte, error) {
 		to = from + min(s.count, size.Int-from)
 	}
 	switch {
-	case s.unsorted && typ == collection.Set: // in scripts and for STORE, Redis sorts a set alphabetically
+	// If BY has turned sorting off and the key is a set, sort alphabetically anyway, because a set has no order.
+	// Miruvor always does this, whereas Redis does it only in scripts and with STORE.
+	case s.unsorted && typ == collection.Set:
 		s.by, s.alpha = sortPattern{self: true}, true
 	case s.unsorted && s.descending:
 		elements, err := s.read(k, size.Int-to, size.Int-from)
@@ -202,7 +205,8 @@ func (s sorting) sort(k *composer, elements [][]byte) error {
 	return nil
 }
 
-// lookUpGets looks up each GET pattern of SORT for each element, and returns the values element by element.
+// lookUpGets returns the values that the GET patterns of SORT select. The result has all values for the first
+// element, then all values for the second, and so on.
 func (s sorting) lookUpGets(k *composer, elements [][]byte) ([][]byte, error) {
 	columns := resultList{composer: k}
 	for _, pattern := range s.gets {
@@ -220,8 +224,9 @@ func (s sorting) lookUpGets(k *composer, elements [][]byte) ([][]byte, error) {
 	return rows, nil
 }
 
-// sortPattern is an argument of BY or GET: "#" for the element itself, or a key in which the element
-// replaces the first star. After the star, "->" names a field of a hash.
+// sortPattern is the argument of BY or GET in SORT. "#" stands for the element being sorted. A pattern such as
+// "weight_*" names a key, with the element in place of the first "*". "weight_*->f" names the field f of the hash at
+// that key.
 type sortPattern struct {
 	self, star            bool
 	prefix, suffix, field []byte
@@ -236,8 +241,8 @@ func parseSortPattern(text []byte) sortPattern {
 	return p
 }
 
-// lookUp returns the value that the pattern names for each element, with nil for a missing value. The composer checks
-// the user's right to read each key (C24).
+// lookUp substitutes each element into a BY or GET pattern of SORT, and returns the values of the resulting keys or
+// hash fields. A missing value is nil. The user's permission is checked for each key that is read (C24).
 func (p sortPattern) lookUp(k *composer, elements [][]byte) ([][]byte, error) {
 	switch {
 	case p.self:

@@ -30,8 +30,9 @@ func streamCommands() []Row {
 
 // trimming holds the options that XADD and XTRIM share.
 type trimming struct {
-	flags     uint32
-	threshold collection.StreamID // with the flag XMaxLen, threshold.Ms holds the maximum length
+	flags uint32
+	// threshold is the argument of MINID or MAXLEN. For MAXLEN, the length is stored in threshold.Ms.
+	threshold collection.StreamID
 	limit     int64
 	hasLimit  bool
 	exact     bool // the client wrote "=" before the threshold, which asks for exact trimming
@@ -87,7 +88,8 @@ func (t *trimming) check(required bool) (errText string) {
 	case required && !t.trims():
 		return "ERR syntax error, XTRIM must be called with a trimming strategy"
 	case t.exact:
-		// Redis replicates "~ N LIMIT M" as "= RESULT LIMIT M", and its replicas ignore the limit.
+		// If the client asks for exact trimming with "=", ignore any LIMIT. A Redis master replicates an approximate
+		// trim as "=" with the original LIMIT. Redis replicas accept such a command, and so does Miruvor.
 		t.limit = 0
 	case t.hasLimit && !roughly:
 		return "ERR syntax error, LIMIT cannot be used without the special ~ option"
@@ -158,7 +160,7 @@ func planXAdd(p *Planner, args [][]byte) Reply {
 	return p.op(args[1], op)
 }
 
-// parseNewID reads the ID of XADD. The result auto is the op flag that says which parts of the ID the shard must
+// parseNewID reads the ID of XADD. The second result is the op flag that says which parts of the ID the shard must
 // generate.
 func parseNewID(arg []byte) (id collection.StreamID, auto uint32, ok bool) {
 	if string(arg) == "*" {
@@ -251,8 +253,11 @@ func parseFirstID(arg []byte) (collection.StreamID, string) {
 	return parseBound(arg, 0, collection.StreamID.Next, "ERR invalid start ID for the interval")
 }
 
-// parseBound reads one end of a range of stream IDs. For an exclusive bound, which begins with "(", it calls the
-// function step to get the next ID inside the range. If there is no such ID, the last argument is the error reply.
+// parseBound parses the start or end of a range of stream IDs, and returns an inclusive bound. An ID without a
+// sequence number gets missingSeq.
+//
+// For an exclusive bound such as "(5-1", it calls step() to get the adjacent ID. If no adjacent ID exists, it returns
+// the error reply in ifNoStep.
 func parseBound(arg []byte, missingSeq uint64, step func(collection.StreamID) (collection.StreamID, bool), ifNoStep string) (collection.StreamID, string) {
 	text, excluded := bytes.CutPrefix(arg, []byte("("))
 	parse := collection.ParseStreamBound

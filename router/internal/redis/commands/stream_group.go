@@ -53,8 +53,8 @@ func streamGroupCommands() []Row {
 	}
 }
 
-// onGroupOp returns a Reply that writes the error of an op on a consumer group, or calls the given Reply if there is
-// no error. The first argument is the error text for a missing key or group.
+// onGroupOp adds error handling to r, the Reply of an op on a consumer group. The first argument is the error reply
+// for a missing key or group. r is called only if the op has succeeded.
 func onGroupOp(missing string, r Reply) Reply { return onMissing(missing, missing, r) }
 
 func onMissing(noStream, noGroup string, r Reply) Reply {
@@ -89,13 +89,14 @@ func errSubcommandSyntax(args [][]byte) string {
 	return "ERR unknown subcommand or wrong number of arguments for '" + Shown(args[1], 128) + "'. Try " + strings.ToUpper(string(args[0])) + " HELP."
 }
 
-// hasGroup returns an op that only checks that a group exists. For some invalid arguments Redis reports a missing
-// group first, so a command runs this op before it reports such an argument.
+// hasGroup returns an op that only checks that a consumer group exists. Some commands run it when they find an
+// invalid argument. If the group is missing too, they must report the missing group, as Redis does.
 func hasGroup(name []byte) collection.Op {
 	return collection.Op{Code: collection.XHasGroup, Args: [][]byte{name}}
 }
 
-// planGroupOp plans a stream subcommand of the form "COMMAND SUBCOMMAND key [group ...]".
+// planGroupOp plans a stream subcommand of the form "COMMAND SUBCOMMAND key [group ...]". noStream is the error reply
+// for a missing key.
 func planGroupOp(code collection.Code, noStream string) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		op := collection.Op{Code: code, Args: args[3:]}
@@ -124,7 +125,7 @@ func planGroupPosition(code collection.Code) planFunc {
 				return Fails(errSubcommandSyntax(args))
 			}
 		}
-		if len(args) > 8 { // an option is repeated
+		if len(args) > 8 { // More than 8 arguments are possible only if an option is repeated. Refuse that.
 			return Fails(errSubcommandSyntax(args))
 		}
 		return onMissing(errGroupNeedsKey, errNoGroup(args[2], args[3]), p.op(args[2], op))
@@ -134,7 +135,8 @@ func planGroupPosition(code collection.Code) planFunc {
 func planXInfoStream(p *Planner, args [][]byte) Reply {
 	op, errText := parseXInfoStream(args)
 	if errText != "" {
-		p.op(args[2], collection.Op{Code: collection.XInfoGroups}) // Redis looks for the key first
+		// Check the key anyway, because Redis reports a missing key before invalid options.
+		p.op(args[2], collection.Op{Code: collection.XInfoGroups})
 		return onGroupOp("", Fails(errText))
 	}
 	return p.op(args[2], op)

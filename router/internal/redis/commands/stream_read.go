@@ -26,7 +26,7 @@ type streamReader struct {
 	blocks  bool
 	timeout time.Duration
 	keys    [][]byte
-	ids     [][]byte // the stream ID that is given for each key
+	ids     [][]byte // ids holds, for each key, the entry ID after which to read, or a special ID such as "$".
 }
 
 func planXRead(p *Planner, args [][]byte) Reply {
@@ -37,8 +37,11 @@ func planXRead(p *Planner, args [][]byte) Reply {
 	return r.plan(p, args)
 }
 
-// blockOnStreams is Row.Blocks for XREAD and XREADGROUP. All attempts of one blocked command share a streamReader,
-// which remembers the stream IDs that the first attempt has seen.
+// blockOnStreams returns the keys that an XREAD or XREADGROUP waits on, and its timeout. It returns nil if the
+// command does not block.
+//
+// A blocked command may try its read several times. The first try replaces "$" with the stream's last ID. All tries
+// share one streamReader, so the later ones use that same ID.
 func blockOnStreams(args [][]byte) *Blocking {
 	r, errText := parseXRead(args)
 	if errText != "" || !r.blocks {
@@ -128,8 +131,10 @@ func (r *streamReader) plan(p *Planner, _ [][]byte) Reply {
 	})
 }
 
-// op returns the op that reads the nth stream. If that stream's ID is invalid, it returns the error and an op
-// that only checks the key, because Redis reports a problem with the key first.
+// op returns the op that reads the command's nth stream.
+//
+// If the client gave an invalid entry ID for that stream, errText is set. The returned op then only checks the key.
+// Run it anyway, because Redis reports a bad key before a bad ID.
 func (r *streamReader) op(nth int) (op collection.Op, errText string) {
 	op = collection.Op{Code: collection.XRead, Flags: r.flags}
 	check := collection.Op{Code: collection.XLen}
@@ -222,8 +227,8 @@ func (r *streamReader) reply(w *wire.Writer, replies collection.Reply) {
 	}
 }
 
-// shows reports whether a stream appears in the command's reply, given the reply of its op. A read of a
-// consumer's pending entries appears even if it is empty.
+// shows reports whether the reply of XREAD or XREADGROUP should list a stream, given the result of reading that
+// stream. A stream without results is left out, unless the command has asked for a consumer's pending entries.
 func (r *streamReader) shows(reply collection.Reply) bool {
 	v, _ := reply.Next()
 	return v.Kind == collection.KindArray && (v.Len > 0 || r.grouped)
@@ -238,9 +243,9 @@ func skipValue(r collection.Reply) collection.Reply {
 	return r
 }
 
-// prepareRetry is called after an attempt of a blocking read has found nothing (C19). It replaces "$" with the
-// stream's last ID at that attempt. Otherwise the next attempt would skip the entries that were added during the
-// wait.
+// prepareRetry is called when a blocking read has found no entries and will be tried again (C19). For XREAD, it
+// replaces each "$" with the stream's current last ID, taken from the replies. Otherwise the next try would skip the
+// entries that were added during the wait.
 func (r *streamReader) prepareRetry(replies []collection.Reply) {
 	if r.grouped {
 		r.flags |= collection.XRetry
@@ -250,7 +255,8 @@ func (r *streamReader) prepareRetry(replies []collection.Reply) {
 	for nth, reply := range replies {
 		v, _ := reply.Next()
 		r.ids[nth] = bytes.Clone(v.Bytes)
-		// A read with the ID "+" has found the stream empty, so the next attempt reads from the start.
+		// An XREAD of "+" (the last entry) on an empty stream returns an array, and no ID to continue from. In that
+		// case, make the blocked command's next try read from the start of the stream.
 		if v.Kind == collection.KindArray {
 			r.ids[nth] = []byte("0")
 		}

@@ -141,7 +141,7 @@ func planSet(p *Planner, args [][]byte) Reply {
 	return r
 }
 
-// replyPrevious writes the previous value, whether or not it was replaced.
+// replyPrevious replies with the value that the key had before a write, even if the write was not applied.
 var replyPrevious = onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 	writeRecord(w, write.ResultOf(responses[0]).Previous)
 })
@@ -210,7 +210,8 @@ func planGetEx(p *Planner, args [][]byte) Reply {
 		return replyValue
 	}
 	change := write.Write{Op: shardcmd.Expire, Key: args[1], Expiry: o.expiry, ReturnPrevious: true}
-	// PERSIST must not change the version of a key that has no expiry, because WATCH compares versions.
+	// Apply PERSIST only if the key has an expiry. Otherwise it would give an unchanged key a new version, which
+	// WATCH would treat as a change.
 	if o.expiry.GetNever() {
 		change.When = kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE
 	}
@@ -332,7 +333,9 @@ func (p *Planner) putAll(pairs [][2][]byte, condition *kvpb.Condition, expiry *k
 		p.write(&write.Write{Op: shardcmd.Put, Key: pair[0], Value: pair[1], Condition: condition, Expiry: expiry})
 	}
 	if p.Refusal != "" {
-		return // skip Reset, which would clear p.OverLimit
+		// One of the puts was refused. Return now, because p.Reset below would clear p.OverLimit, which the caller
+		// still needs.
+		return
 	}
 	first := p.Requests[0].Key
 	anyKeys, hash := false, partition.Of(first)

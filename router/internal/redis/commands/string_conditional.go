@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// conditionalCommands delete a key depending on its value. DELEX is from Redis, DELIFEQ from Valkey.
+// conditionalCommands returns the commands that delete a key depending on its value. DELEX is from Redis, and DELIFEQ
+// from Valkey.
 func conditionalCommands() []Row {
 	return []Row{
 		{

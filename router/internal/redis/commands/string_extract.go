@@ -10,7 +10,8 @@ import (
 // change in place afterwards.
 type Extract func(value []byte, exists bool) collection.Value
 
-// extract plans a command that reads a string, and returns only a part or a property of it.
+// extract plans a command such as GETBIT or BITCOUNT. The plan reads the whole string, and f then computes the reply
+// from it.
 func (p *Planner) extract(key []byte, f Extract) Reply {
 	p.get(key)
 	p.Requests[len(p.Requests)-1].Extract = f
@@ -21,7 +22,8 @@ func (p *Planner) extract(key []byte, f Extract) Reply {
 			return
 		}
 		v := f(got.GetValue(), got.GetFound())
-		// Write the string directly. writeValue would make a copy that counts towards no memory limit.
+		// If the result is a string, write it directly. writeValue would copy it, and no memory limit would account
+		// for the copy.
 		if v.Kind == collection.KindBulk {
 			w.Bulk(v.Bytes)
 			return
@@ -30,8 +32,8 @@ func (p *Planner) extract(key []byte, f Extract) Reply {
 	})
 }
 
-// ReplaceValue computes the command's reply from the string in the response to a get, and stores the encoded reply in
-// place of that string. It leaves an error response unchanged.
+// ReplaceValue lets a job drop a string as soon as a command such as GETBIT has read it. It calls f on the string in
+// a get's response, and overwrites that field with the encoded result. It leaves an error response unchanged.
 func (f Extract) ReplaceValue(response *kvpb.Response) {
 	if got := response.GetGet(); got != nil {
 		got.Value, got.IsReply = encodeValue(f(got.Value, got.Found)), true

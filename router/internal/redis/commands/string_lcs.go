@@ -14,7 +14,7 @@ type lcsOptions struct {
 	minLength                        int64
 }
 
-// commonRun is a part of a common subsequence that has no gap in either string.
+// commonRun is one match of LCS: consecutive bytes that occur in both strings, at the offsets inA and inB.
 type commonRun struct{ inA, inB, length int }
 
 func planLCS(p *Planner, args [][]byte) Reply {
@@ -92,9 +92,11 @@ func commonRuns(k *composer, a, b []byte) (runs []commonRun, err error) {
 	return runs, nil
 }
 
-// lcsChoices returns one bit for each pair of prefixes a[:i] and b[:j]. The bit is set if dropping the last byte of
-// a[:i] leaves a longer common subsequence than dropping the last byte of b[:j]. Only one row of the usual table of
-// lengths is kept in memory.
+// lcsChoices builds the table from which the caller traces a longest common subsequence, starting at the strings'
+// ends. The table has one bit for each pair (i, j). If a[i] and b[j] differ, a set bit means "skip a[i]", and a clear
+// bit means "skip b[j]".
+//
+// To save memory, the function keeps only one row of the algorithm's usual table of lengths.
 func lcsChoices(k *composer, a, b []byte) (skipsA []byte, err error) {
 	if (len(a)+1)*(len(b)+1) > maxLCSPairs {
 		return nil, commandError("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
@@ -104,7 +106,9 @@ func lcsChoices(k *composer, a, b []byte) (skipsA []byte, err error) {
 		return nil, err
 	}
 	skipsA = make([]byte, size)
-	lengths := make([]uint16, len(b)) // A uint16 suffices, because no length exceeds the square root of maxLCSPairs.
+	// A uint16 suffices. A common subsequence is no longer than the shorter string, which the check above limits to
+	// under 12,000 bytes.
+	lengths := make([]uint16, len(b))
 	pair, paced := 0, 0
 	for i := range a {
 		var length, withoutBoth uint16
@@ -127,8 +131,8 @@ func lcsChoices(k *composer, a, b []byte) (skipsA []byte, err error) {
 	return skipsA, nil
 }
 
-// pace checks the time limit, and may let other jobs run. Call it after about as much computing as one request
-// costs.
+// pace checks the command's time limit, and may pause to let other jobs run. A long computation must call it
+// regularly. Between two calls, it should use about as much CPU time as one request takes.
 func (k *composer) pace() error {
 	if err := k.job.CheckTime(k.name, k.began); err != nil {
 		return err

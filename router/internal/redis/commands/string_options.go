@@ -80,8 +80,10 @@ func takeGetExOptions(args [][]byte) (o setOptions, ok bool) {
 	return o, true
 }
 
-// takeExpiry consumes an expiry option and returns the option's number of arguments, or -1 if the option is not
-// allowed here. If an option is repeated, the last value wins, as in Redis.
+// takeExpiry parses an expiry option such as EX. It returns how many arguments it has consumed from "rest", or -1 if
+// the option is not allowed. If an option is repeated, the last value wins, as in Redis.
+//
+// Each command also has one expiry option without an argument, such as KEEPTTL for SET. Pass its name as "bare".
 func (o *setOptions) takeExpiry(option string, rest [][]byte, bare string) int {
 	if o.option != "" && o.option != option {
 		return -1
@@ -128,8 +130,8 @@ func within(ms int64) *kvpb.Expiry {
 	return &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: uint64(min(ms, shardcmd.MaxTime))}}
 }
 
-// parseTTL parses a TTL. The argument unit is 1000 for seconds, and 1 for milliseconds. The resulting expiry time, in
-// Unix milliseconds, must fit in an int64.
+// parseTTL parses a TTL. "unit" is 1000 for seconds, and 1 for milliseconds. The resulting expiry time, in Unix
+// milliseconds, must fit in an int64.
 func parseTTL(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
 	ms, errText := parsePositive(name, arg, unit)
 	if errText == "" && ms > math.MaxInt64-time.Now().UnixMilli() {
@@ -138,7 +140,7 @@ func parseTTL(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
 	return within(ms), errText
 }
 
-// parseTime parses a Unix time. The argument unit is 1000 for seconds, and 1 for milliseconds.
+// parseTime parses a Unix time. "unit" is 1000 for seconds, and 1 for milliseconds.
 func parseTime(name string, arg []byte, unit int64) (*kvpb.Expiry, string) {
 	ms, errText := parsePositive(name, arg, unit)
 	return at(ms), errText

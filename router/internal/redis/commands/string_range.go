@@ -17,8 +17,8 @@ var replyLength = onString(func(w *wire.Writer, responses []*kvpb.Response) {
 	w.Int(int64(responses[0].GetGet().GetLength()))
 })
 
-// onString is like onSuccess, but also replies WRONGTYPE if the key is not a string. It is for reads that omit the
-// value, for which a store does not check the type.
+// onString wraps r with a type check: the client gets WRONGTYPE if the key is not a string. r is called only after a
+// successful read. A read that omits the value needs this wrapper, because the store does not check its type.
 func onString(r Reply) Reply {
 	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 		if responses[0].GetGet().GetType() != kvpb.ValueType_VALUE_TYPE_STRING {
@@ -34,7 +34,7 @@ func planAppend(p *Planner, args [][]byte) Reply {
 	return replyNewLength
 }
 
-// replyNewLength writes the length of a value after a write.
+// replyNewLength replies with the string's new length after a command such as SETRANGE.
 var replyNewLength = onReason(kvpb.Reason_REASON_TOO_LARGE, errStringTooBig, replyNumber)
 
 func planSetRange(p *Planner, args [][]byte) Reply {
@@ -45,7 +45,8 @@ func planSetRange(p *Planner, args [][]byte) Reply {
 	case offset < 0:
 		return Fails(errOffset)
 	case len(args[3]) == 0:
-		return planStrLen(p, args) // an empty value writes nothing, so no size limit applies
+		// SETRANGE with an empty value changes nothing, however large the offset is. Reply with the string's length.
+		return planStrLen(p, args)
 	case offset > redisValueBytes-int64(len(args[3])):
 		return Fails(errStringTooBig)
 	case offset > MaxValueBytes-int64(len(args[3])):

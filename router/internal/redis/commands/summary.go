@@ -12,12 +12,14 @@ import (
 // be dropped.
 type Summary struct {
 	keys, existed, Failed int
-	// First is the first failure of any kind. The field unknown is the first failure that is not a refusal.
+	// First is the first failure of any kind. "unknown" is the first failure of a request that may have taken effect.
 	First, unknown *kvpb.ErrorDetail
-	mixed          bool // the failures differ, so they do not stem from one atomic request
+	// mixed is true if the keys have failed with different errors. The command then cannot have run as one atomic
+	// request, which would give every key the same error.
+	mixed bool
 
-	// Values holds the values that were read, with nil for a missing key. They are collected only if the slice is not
-	// nil.
+	// Values holds the values that were read, with nil for a missing key. To collect them, set Values to a non-nil
+	// slice before calling Add.
 	Values     [][]byte
 	ValueBytes int
 }
@@ -80,7 +82,7 @@ func (s *Summary) writeFailure() string {
 // Lookups counts the keyspace hits and misses that INFO reports.
 type Lookups struct{ Hits, Misses int64 }
 
-// Count counts the reads in a response. It ignores errors, and the responses to writes.
+// Count counts each get in a response as a keyspace hit or miss. It ignores errors, and the responses to writes.
 func (l *Lookups) Count(r *kvpb.Response) {
 	l.countGet(r.GetGet())
 	for _, answer := range r.GetTxn().GetAnswers() {
@@ -95,7 +97,8 @@ func (l *Lookups) CountWrite(call write.Call, r *kvpb.Response) {
 	}
 }
 
-// CountWrites is like CountWrite, but takes a planned request, which may be a Txn with several writes.
+// CountWrites counts the keyspace hits and misses of a single write, or of the writes in a Txn. A write counts only
+// if it returns the key's previous value, as GETEX does.
 func (l *Lookups) CountWrites(req *KeyRequest, r *kvpb.Response) {
 	txn, answers := req.Request.GetTxn(), r.GetTxn().GetAnswers()
 	switch {

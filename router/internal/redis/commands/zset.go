@@ -70,7 +70,7 @@ var zaddFlags = map[string]uint32{
 	"nx": collection.ZIfAbsent, "xx": collection.ZIfPresent, "gt": collection.ZIfGreater, "lt": collection.ZIfLess, "ch": collection.ZCountChanged,
 }
 
-// planZAdd also serves ZINCRBY, which is ZADD with INCR.
+// planZAdd plans ZADD, and also ZINCRBY, which is the same as ZADD with the option INCR.
 func planZAdd(code collection.Code) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		op, pairs := collection.Op{Code: code}, args[2:]

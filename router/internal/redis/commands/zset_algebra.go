@@ -11,16 +11,19 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// scoredAlgebra is the union, the intersection or the difference of sorted sets and sets.
+// scoredAlgebra describes one of three operations: union, intersection or difference. Its inputs may be sorted sets
+// or plain sets.
 //
 // The inputs are read in pages, so an input may be larger than the reply of one op. An intersection reads only its
-// smallest input completely, and a difference only its first input. Both then look up those members in the other
-// inputs.
+// smallest input completely, and a difference only its first input. The members of that input are then looked up in
+// the others.
 type scoredAlgebra struct {
-	// compute passes the members of the result to the callback in chunks, until the callback returns false.
+	// compute calculates the union, intersection or difference. It passes the resulting members to emit in chunks,
+	// and stops early if emit returns false.
 	compute func(q *scoredQuery, k *composer, emit func([]scoredMember) bool) error
 	store   collection.Code
-	// options lists the options that the command takes besides WITHSCORES.
+	// options lists the options that this set operation accepts, such as WEIGHTS for a union. WITHSCORES is handled
+	// separately.
 	options []string
 }
 
@@ -77,14 +80,15 @@ func planZInterCard(p *Planner, args [][]byte) Reply {
 	})
 }
 
-// collect returns the whole result, in the order of a sorted set.
+// collect computes the union, intersection or difference, and returns all its members, sorted by score and then by
+// name.
 func (a scoredAlgebra) collect(q *scoredQuery, k *composer) (result []scoredMember, err error) {
 	var holdErr error
 	err = a.compute(q, k, func(members []scoredMember) bool {
 		size := 0
 		for _, m := range members {
 			size += scoredMemberBytes + len(m.member)
-			// Without the copy, the member would keep its whole page in memory.
+			// Copy the member. It points into the buffer of a whole reply, and would keep that buffer in memory.
 			result = append(result, scoredMember{bytes.Clone(m.member), m.score})
 		}
 		holdErr = k.hold(size)
@@ -115,17 +119,19 @@ func scoredList(members []scoredMember, withScores bool) collection.Value {
 type scoredQuery struct {
 	keys    [][]byte
 	weights []float64
-	// combine merges the score of a member so far with its weighted score in another input.
+	// combine implements AGGREGATE. It merges a member's weighted score from one input into that member's running
+	// total.
 	combine    func(total, score float64) float64
 	withScores bool
 	limit      int64
-	// badOptions is the error reply for invalid options. It is deferred, because Redis first reports a key of the
-	// wrong type.
+	// badOptions is the error reply for invalid options. It is reported only after the keys' types have been checked,
+	// because WRONGTYPE takes precedence in Redis.
 	badOptions string
 }
 
-// scoreAggregates implements the AGGREGATE option. A weighted score is NaN if it is the product of zero and infinity.
-// If the second argument is NaN, MIN and MAX ignore it, and SUM returns zero.
+// scoreAggregates maps each value of the AGGREGATE option to the function that merges a score into a member's total.
+// The score can be NaN, because applying a weight may multiply zero by infinity. MIN and MAX ignore such a score, and
+// SUM returns zero.
 var scoreAggregates = map[string]func(total, score float64) float64{
 	"sum": func(total, score float64) float64 { return zeroIfNaN(total + score) },
 	"min": func(total, score float64) float64 {
@@ -197,8 +203,8 @@ type scoredInput struct {
 	size   int64
 }
 
-// inputs returns the key, weight and size of each input. It checks the type of every key, even if the result is
-// plainly empty.
+// inputs returns the key, weight and size of each input set. It does not stop at an empty set, so that the type of
+// every key is checked.
 func (q *scoredQuery) inputs(k *composer) ([]scoredInput, error) {
 	inputs := make([]scoredInput, len(q.keys))
 	for i, key := range q.keys {
@@ -279,11 +285,13 @@ func (q *scoredQuery) subtract(k *composer, emit func([]scoredMember) bool) erro
 	return filterScored(k, inputs, emit, func(_ *scoredMember, _ scoredInput, other collection.Value) bool { return other.IsNull() })
 }
 
-// scoredFilter decides whether a member stays in the result. It gets the member's score in another input, or null if
-// that input lacks the member. It may change the member.
+// scoredFilter decides whether the member m belongs in the result of a command such as ZINTER or ZDIFF. m comes from
+// one input set, and has been looked up in a second set, "in". The argument "other" is m's score there, or null if m
+// is absent. The filter may change m's score.
 type scoredFilter func(m *scoredMember, in scoredInput, other collection.Value) bool
 
-// filterScored emits the members of the first input that pass the filter against every other input.
+// filterScored computes an intersection or difference of the input sets. It looks up each member of the first set in
+// every other set, and calls keep() after each lookup. A member is passed to emit() if all those calls return true.
 func filterScored(k *composer, inputs []scoredInput, emit func([]scoredMember) bool, keep scoredFilter) error {
 	for page, err := range inputs[0].pages(k) {
 		for i := 1; i < len(inputs) && len(page) > 0 && err == nil; i++ {
@@ -296,8 +304,8 @@ func filterScored(k *composer, inputs []scoredInput, emit func([]scoredMember) b
 	return nil
 }
 
-// pages yields all members with their weighted scores. The caller owns each page, and must charge the job for the
-// memory of the members that it keeps.
+// pages iterates over the members of the input set in batches, with their scores multiplied by the input's weight.
+// The caller owns each batch, and must charge the job for the memory of the members that it keeps.
 func (in scoredInput) pages(k *composer) iter.Seq2[[]scoredMember, error] {
 	return func(yield func([]scoredMember, error) bool) {
 		for offset := int64(0); offset < in.size; {

@@ -53,9 +53,11 @@ func appendScoreEnd(op *collection.Op, arg []byte, openFlag uint32) bool {
 
 // rangeSyntax describes the syntax of ZRANGE or a similar command, such as ZRANGEBYSCORE.
 type rangeSyntax struct {
-	flags   uint32 // the op's flags that the command's name implies
-	choices bool   // the command takes the options BYSCORE, BYLEX and REV
-	stores  bool   // the command stores its result, and so takes no WITHSCORES
+	// flags holds the op flags that the command's name implies. For example, ZRANGEBYSCORE implies
+	// collection.ZByScore.
+	flags   uint32
+	choices bool // the command takes the options BYSCORE, BYLEX and REV
+	stores  bool // the command stores its result, and so takes no WITHSCORES
 }
 
 func (s rangeSyntax) plan(p *Planner, args [][]byte) Reply {

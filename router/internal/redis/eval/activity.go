@@ -10,25 +10,27 @@ import (
 // Activity is what one run of a job has done, for INFO and MONITOR. A job may run several times after conflicts, but
 // must be counted only once. So each run collects its activity here, and only the last run's activity is reported.
 type Activity struct {
-	// Calls has one entry for each command that the run's scripts have called.
+	// Calls counts the Redis commands that the job's scripts have called. It has one entry per command name.
 	Calls []CallCounts
 	// inlineCalls is the initial backing array of the field Calls. Most scripts use few commands, and so need no
 	// allocation.
 	inlineCalls [4]CallCounts
-	// Lookups counts the hits and misses of the run's reads.
+	// Lookups counts the reads that found their key and those that did not, for INFO's keyspace hits and misses.
 	Lookups commands.Lookups
 
-	// Lines has the run's commands for MONITOR. It is empty unless a client is running MONITOR.
+	// Lines holds the job's commands, formatted for MONITOR. It is empty unless a client is running MONITOR.
 	Lines []MonitorLine
 	// lineBytes is the memory that the field Lines takes. It is charged to Config.Buffers.
 	lineBytes int
-	// SkippedLines counts the run's last commands, whose lines for MONITOR were dropped for lack of memory.
+	// SkippedLines counts the commands that MONITOR will not show, for lack of memory. Once one line does not fit,
+	// all later lines are skipped too.
 	SkippedLines int
 }
 
-// CallCounts is what one run adds to a command's line of INFO commandstats.
+// CallCounts counts how often one run of a job has called one Redis command. The counts are added to INFO
+// commandstats.
 type CallCounts struct {
-	// Index is the Command.Index of the command.
+	// Index identifies the counted command by its position in the command table.
 	Index int32
 	// Calls counts the calls that ran, and Failed counts those of them that replied with an error.
 	Calls, Failed int32
@@ -36,7 +38,8 @@ type CallCounts struct {
 	Rejected int32
 }
 
-// countCall counts a command that has run and has written this reply.
+// countCall counts one call of a command for INFO commandstats. If the reply is an error, the call also counts as
+// failed.
 func (a *Activity) countCall(cmd *Command, reply []byte) {
 	counts := a.countsOf(cmd)
 	counts.Calls++
@@ -60,8 +63,8 @@ func (a *Activity) countsOf(cmd *Command) *CallCounts {
 	return &a.Calls[len(a.Calls)-1]
 }
 
-// keepMonitorLine keeps a command for MONITOR until the job has ended. Once a line does not fit, all later
-// ones are skipped too, so that a monitor sees one gap at the end.
+// keepMonitorLine formats a command for MONITOR, and saves the line until the job has ended. If there is no memory
+// for a line, that line and all later ones are skipped. The MONITOR client thus misses only the end of the job.
 func (j *Job) keepMonitorLine(db *commands.Database, in Invocation, inScript bool) {
 	a, conn := &j.activity, j.session.conn
 	if !conn.Monitored(in.Command) {

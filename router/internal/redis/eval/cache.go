@@ -10,16 +10,18 @@ import (
 // scriptCache holds the scripts of one router. It is safe for concurrent use.
 //
 // Compiling a script or fetching it from another router takes long, so no lock is held meanwhile. A caller takes a
-// copy of the entry with the method get, completes the copy, and stores it with the method put. If a SCRIPT FLUSH has
-// come between the two calls, the entry is dropped, so that a flushed script cannot return.
+// copy of the entry with scriptCache.get, fills in the source or the compiled script, and stores it with
+// scriptCache.put. If a SCRIPT FLUSH has come between the two calls, the entry is dropped, so that a flushed script
+// cannot return.
 type scriptCache struct {
 	// maxBytes bounds the size of the scripts from SCRIPT LOAD, and separately the size of all other scripts.
 	maxBytes int
 
 	mu    sync.Mutex
 	bySHA map[string]*fairlru.Item[cachedScript]
-	// loaded is the eviction list for the scripts of SCRIPT LOAD, and the second list is for all other scripts. With
-	// a single list, an application that generates a new script for each EVAL would evict the loaded scripts.
+	// loaded lists the scripts from SCRIPT LOAD, and "others" lists the rest, both in eviction order. The lists are
+	// separate so that an application which generates a new script for each EVAL cannot evict the scripts from SCRIPT
+	// LOAD.
 	loaded, others fairlru.List[cachedScript]
 	// flushes counts how often the cache has been emptied.
 	flushes uint64
@@ -32,13 +34,14 @@ type scriptCache struct {
 type cachedScript struct {
 	sha    string
 	source []byte
-	// owner is the user towards whose share of the cache the script counts.
+	// owner is the user who added the script. The script counts towards that user's share of the cache.
 	owner string
 	// compiled is nil until a client of this router loads or calls the script.
 	compiled *Script
 	// loaded is set if the script has come from SCRIPT LOAD.
 	loaded bool
-	// flushes is the value that scriptCache.flushes had when scriptCache.get returned this entry.
+	// flushes is the cache's flush count at the time when scriptCache.get returned this entry. scriptCache.put uses
+	// it to detect a SCRIPT FLUSH since then.
 	flushes uint64
 }
 
@@ -50,7 +53,8 @@ func (s *cachedScript) bytes() int {
 }
 
 // get returns a copy of a script's entry, and marks the script as recently used. After a miss it returns an entry
-// without a source. In both cases the caller may complete the entry and store it with c.put.
+// without a source. In both cases the caller may fill in the source or the compiled script, and store the entry with
+// c.put.
 func (c *scriptCache) get(sha string) (_ cachedScript, found bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,8 +66,9 @@ func (c *scriptCache) get(sha string) (_ cachedScript, found bool) {
 	return item.Value, true
 }
 
-// put stores an entry, and evicts other entries to make space. It does nothing if the cache was flushed since c.get
-// returned the entry. A script that came from SCRIPT LOAD keeps that status and its owner.
+// put stores a script in the cache, and evicts others to make space. s must come from c.get. If the cache has been
+// flushed since that call, put does nothing. A script that is already cached from SCRIPT LOAD keeps that status and
+// its owner.
 func (c *scriptCache) put(s cachedScript) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +95,7 @@ func (c *scriptCache) listOf(s *cachedScript) *fairlru.List[cachedScript] {
 	return &c.others
 }
 
-// remove deletes an entry. The caller holds c.mu.
+// remove deletes a script from the cache. The caller holds c.mu.
 func (c *scriptCache) remove(item *fairlru.Item[cachedScript]) {
 	delete(c.bySHA, item.Value.sha)
 	c.listOf(&item.Value).Remove(item)

@@ -28,7 +28,7 @@ func newSharedScripts(mesh *pubsub.Mesh, maxBytes int) *sharedScripts {
 	}
 }
 
-// add compiles and caches a script. If the argument load is true, it also sends the source to all routers.
+// add compiles and caches a script. If "load" is true, as for SCRIPT LOAD, it also sends the source to all routers.
 func (c *sharedScripts) add(owner string, source []byte, load bool) (*Script, error) {
 	s, found := c.get(script.SHA(source))
 	if !found {
@@ -54,7 +54,7 @@ func (c *sharedScripts) find(owner, sha string) (*Script, error) {
 	return c.compile(s)
 }
 
-// compile returns the compiled form of an entry. The first call compiles the source and caches the result.
+// compile returns the compiled form of a cached script. The first call compiles the source and caches the result.
 func (c *sharedScripts) compile(s cachedScript) (*Script, error) {
 	if s.compiled != nil {
 		return s.compiled, nil
@@ -92,15 +92,16 @@ func (c *sharedScripts) fetch(owner, sha string) (s cachedScript, found bool) {
 	return s, false
 }
 
-// flush empties the caches of all routers. Between the begin and end messages, routers fetch no scripts from each
-// other. Otherwise a router could get a script back from another that has not flushed yet.
+// flush empties the script caches of all routers. It sends two messages, BEGIN_FLUSH and END_FLUSH, between which
+// routers fetch no scripts from each other. Otherwise a router could get a script back from another that has not
+// flushed yet.
 func (c *sharedScripts) flush() {
 	c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_BEGIN_FLUSH})
 	c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_END_FLUSH})
 }
 
-// Serve answers an operation on scripts or claims that a router has sent to all routers, itself included. It never
-// compiles a script, because that would delay the Pub/Sub messages that the sender has queued behind the operation.
+// Serve answers a router's message about scripts or claims. The sender may be this router itself. Serve never
+// compiles a script, because that would delay the Pub/Sub messages that are queued behind this message.
 func (e *Evaluator) Serve(op *relaypb.Op) *relaypb.Result {
 	switch op.Verb {
 	case relaypb.Verb_VERB_LOAD_SCRIPT:

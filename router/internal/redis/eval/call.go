@@ -26,11 +26,12 @@ type Request struct {
 	Proto int
 }
 
-// Call is one call of a script with its keys and arguments. It is a whole job, or one step of a transaction.
+// Call is one EVAL or EVALSHA: a script with its keys and arguments. Normally it has a job of its own. Between MULTI
+// and EXEC, it is one step of the EXEC's job.
 //
-// Each run of the job runs the script from its start. The script's commands go to the job's transaction
-// (call_command.go). The Call keeps the script's encoded return value, and the messages that the script publishes.
-// After the commit, the method reply publishes the messages of the last run and writes that run's return value.
+// The script's commands go to the job's transaction (call_command.go). After a conflict, the script runs again from
+// its start. So the Call holds back the script's return value and Pub/Sub messages. After the commit, Call.reply
+// delivers those of the last run.
 //
 // A Call belongs to the goroutine that owns its job.
 type Call struct {
@@ -54,8 +55,8 @@ type Call struct {
 
 	// selected is the database that the running script uses now. SELECT changes it until the run ends.
 	selected *commands.Database
-	// bufferedBytes is the size of the run's largest reply to redis.call. That much memory is charged to
-	// Config.Budget.
+	// bufferedBytes is the memory that this run has reserved in Config.Budget for replies to redis.call. It is the
+	// size of the largest reply so far.
 	bufferedBytes int
 	// usedKeys has the keys that the run has used. Each key counts as one request towards the user's rate quota. The
 	// map is nil if the user has no such quota.
@@ -65,7 +66,8 @@ type Call struct {
 	output []byte
 	// afterCommit holds the last run's commands that publish messages. They are executed once that run has committed.
 	afterCommit []Invocation
-	// wrote is set if the transaction had writes when the script's last run ended.
+	// wrote is true if the job had written a key when the script finished. After the commit, Call.reply uses it to
+	// record that this script has committed a write.
 	wrote bool
 }
 
@@ -106,14 +108,17 @@ func (c *Call) Script() *Script { return c.script }
 // SetTracker makes the call report its keys for CLIENT TRACKING.
 func (c *Call) SetTracker(t Tracker) { c.tracker = t }
 
-// Function identifies the script to the runner, which predicts a call's keys from earlier calls of the same script.
+// Function returns a value that identifies the script. The runner remembers which keys earlier calls of that script
+// have used, to guess and prefetch the keys of this call.
 func (c *Call) Function() any { return c.script }
 
-// Args returns the script's ARGV, from which the runner predicts undeclared keys.
+// Args returns the script's ARGV. The runner uses it to guess which keys the script will use besides KEYS, and
+// prefetches them.
 func (c *Call) Args() [][]byte { return c.args }
 
-// MayRead reports whether the runner may prefetch a key that it expects this call to use. The database is checked
-// too, because a predicted key may have any prefix, even that of another namespace.
+// MayRead reports whether the runner may prefetch a key for this call. The user must be allowed to read the key, and
+// the key must lie in the call's database. The second check is needed because the runner guesses the keys to
+// prefetch, and a wrong guess could even lie in another namespace.
 func (c *Call) MayRead(key []byte) bool {
 	return c.database.Has(key) && c.session.caller.MayRead(key)
 }

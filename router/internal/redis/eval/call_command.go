@@ -71,8 +71,9 @@ func errUnknownInScript(name string) string {
 	return "ERR Unknown Redis command called from script: " + strconv.Quote(name)
 }
 
-// permit checks the user's permissions for a command, and returns the error reply or "". For a command of the kind
-// Planned it does not check the keys. executePlanned checks them later, so that the command is planned only once.
+// permit checks the user's permissions for a command, and returns the error reply or "". For a data command such as
+// GET, it checks only the command itself. executePlanned checks the keys later, once it has built the command's
+// requests.
 func (c *Call) permit(j *Job, in Invocation) string {
 	if in.Command.Kind == Planned {
 		return c.session.conn.PermitCommand(in.Command)
@@ -124,7 +125,8 @@ func (c *Call) executePlanned(j *Job, scratch *callScratch, in Invocation) (refu
 	return "", nil
 }
 
-// recordUsedKeys notes the keys of a command's requests, if the user has a quota of requests.
+// recordUsedKeys adds the keys of the requests to c.usedKeys, so that they count towards the user's rate quota. It
+// does nothing if the user has no such quota.
 func (c *Call) recordUsedKeys(j *Job, requests []commands.KeyRequest) {
 	if c.usedKeys == nil {
 		return
@@ -139,8 +141,8 @@ func (c *Call) recordUsedKeys(j *Job, requests []commands.KeyRequest) {
 	}
 }
 
-// recordUsedKey adds a key to c.usedKeys. Once that map is full, each use of a key outside it counts as one request
-// towards the user's quota.
+// recordUsedKey records that the script has used a key, so that each distinct key counts as one request towards the
+// user's quota. It remembers at most optimistic.MaxKeys keys. Any further key is charged each time that it is used.
 func (c *Call) recordUsedKey(j *Job, key []byte) {
 	switch {
 	case c.usedKeys[string(key)]:
@@ -162,11 +164,13 @@ func (c *Call) chargeReply(j *Job, size int) error {
 	return nil
 }
 
-// selectDatabase is SELECT in a script. The choice lasts until the end of the run.
+// selectDatabase runs SELECT for a script. The database stays selected until this run of the script ends.
 func (c *Call) selectDatabase(j *Job, w *wire.Writer, number []byte) {
 	db, errText := c.selected.Select(j.Caller(), "select", number)
 	if errText != "" {
-		if commands.IsDatabase(number) { // Redis would have accepted this database number.
+		// Miruvor may refuse a database number that Redis accepts. A script does not expect that error, and could be
+		// left half done. So in that case, call NoteLimit to discard all of the script's writes.
+		if commands.IsDatabase(number) {
 			j.NoteLimit(errText)
 		}
 		w.Fail(errText)
@@ -176,9 +180,11 @@ func (c *Call) selectDatabase(j *Job, w *wire.Writer, number []byte) {
 	w.OK()
 }
 
-// list runs a command on a whole database, such as SCAN. Such a command may see keys of any partition hash, so the
-// method first checks that this cannot break the order of the client's pipeline. A one-shard namespace needs no
-// check.
+// list runs a command on a whole database, such as SCAN, for a script.
+//
+// The client's pipeline may be running other commands concurrently, on partition hashes that the script has not
+// declared. SCAN could see their effects out of order, so list then fails. A one-shard namespace has only one hash,
+// and needs no such check.
 func (c *Call) list(j *Job, w *wire.Writer, in Invocation) error {
 	if !c.selected.Namespace.OneShard() {
 		if err := j.enterAllHashes(); err != nil {
@@ -236,7 +242,7 @@ func (s *callScratch) reset() {
 	s.step = Step{Responses: responses[:0]}
 }
 
-// release returns the scratch to the pool, unless its reply buffer has grown large.
+// release returns s to its pool for reuse, unless its reply buffer has grown beyond maxScratchBytes.
 func (s *callScratch) release() {
 	s.reset()
 	if cap(s.writer.Buf) <= maxScratchBytes {

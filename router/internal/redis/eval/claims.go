@@ -10,12 +10,16 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// AnnounceClaim asks all routers to hold back their writes to some keys and hashes, so that a job which keeps losing
-// conflicts can commit.
+// AnnounceClaim asks all routers to hold back their writes to some keys and partition hashes, so that a job which
+// keeps losing conflicts can commit.
 //
-// The message's field Payload holds the fingerprints of the keys, followed by hashes. The field Cursor holds the
-// number of fingerprints. A router of an older release reads each fingerprint as two more hashes, which at worst
-// delays a write needlessly.
+// The message uses these fields:
+//   - Hash holds the first partition hash.
+//   - Payload holds an 8-byte digest of each key, followed by the other hashes of 4 bytes each.
+//   - Cursor holds the number of digests.
+//
+// A router of an older release expects only hashes, and so reads each digest as two hashes. At worst that delays a
+// write needlessly.
 func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
 	op := &relaypb.Op{
 		Verb: relaypb.Verb_VERB_CLAIM_TURN, Name: []byte(c.ID), Hash: uint32(c.Hashes[0]),
@@ -30,7 +34,7 @@ func AnnounceClaim(mesh *pubsub.Mesh, c optimistic.Claim) {
 	mesh.Do(op)
 }
 
-// claimOf decodes the operation that AnnounceClaim has sent.
+// claimOf decodes a claim from the message that a router has sent with AnnounceClaim.
 func claimOf(op *relaypb.Op) optimistic.Claim {
 	c := optimistic.Claim{Hashes: []partition.Hash{partition.Hash(op.Hash)}, ID: string(op.Name), For: time.Duration(op.DurationUs) * time.Microsecond}
 	rest := op.Payload

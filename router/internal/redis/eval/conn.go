@@ -7,9 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Conn is what jobs need from the connection that has sent them. A job calls these methods on a goroutine
-// of the runner, while the connection's own goroutine waits for the pipeline. Several jobs of one
-// connection may do so at once.
+// Conn is what a job needs from its client's connection. Jobs call these methods on the runner's goroutines, so
+// several calls may be concurrent. Meanwhile the connection's own goroutine is waiting for its commands to finish.
 type Conn interface {
 	CommandTable
 	Pipeline
@@ -23,28 +22,28 @@ type CommandTable interface {
 	Find(args [][]byte) (cmd *Command, errText string)
 	// Permit checks that the user may run a command with these keys and channels.
 	Permit(in Invocation, wait *guard.Wait) (errText string)
-	// PermitCommand checks that the user may run a command, whatever its keys and channels are.
+	// PermitCommand checks that the user may run a command. Unlike Permit, it does not check keys or channels.
 	PermitCommand(cmd *Command) (errText string)
-	// Run runs a command of the kind Local or Publishing. For a Publishing command it is called after the commit, on
-	// the connection's goroutine.
+	// Run runs a command that needs no store, such as TIME or PUBLISH. For a command that publishes, Run is called
+	// after the commit, on the connection's goroutine.
 	Run(w *wire.Writer, in Invocation)
-	// Preview writes the reply of a Publishing command, but publishes nothing.
+	// Preview writes the reply that a command such as PUBLISH would have, but publishes nothing.
 	Preview(w *wire.Writer, in Invocation)
-	// List runs a command on a whole database, such as SCAN, inside the job's transaction. If the command is not
-	// allowed, List writes the error reply and also returns it as the first result. A non-nil error ends the job's
-	// run.
+	// List runs a command that covers a whole database, such as SCAN, inside the job's transaction. If the command is
+	// not allowed, the error reply is both written to w and returned as "refusal". A non-nil err ends the job's run.
 	List(j *Job, db *commands.Database, w *wire.Writer, in Invocation) (refusal string, err error)
 }
 
-// Pipeline keeps a job from overtaking the commands that run concurrently with it. The parameter home is the
-// partition hash of the job's declared keys. If a method returns an error, the job must not use the hashes that it
-// asked for.
+// Pipeline protects the order of a client's pipelined commands, which may run concurrently if they use different
+// partition hashes. A job asks the Pipeline before it uses a hash that it has not declared, and must not use that
+// hash if it gets an error. In both methods, "home" is the hash of the job's declared keys.
 type Pipeline interface {
-	// EnterHash reserves a further partition hash for the job. It fails if another command of the pipeline uses that
-	// hash.
+	// EnterHash lets the job use a partition hash other than "home", which is the hash of its declared keys. It fails
+	// if another command of the pipeline uses the requested hash.
 	EnterHash(home, hash partition.Hash) error
-	// EnterAllHashes asks whether the job may use all partition hashes. It fails if a command of the pipeline has
-	// declared any hash other than the given one, which is the hash of the job's declared keys.
+	// EnterAllHashes asks whether the job may use all partition hashes, as SCAN does. "home" is the hash of the job's
+	// declared keys. Pipelined commands on other hashes run concurrently with the job, so the job could see them out
+	// of order. The call fails if the pipeline has such a command.
 	EnterAllHashes(home partition.Hash) error
 }
 
@@ -55,12 +54,14 @@ type Observer interface {
 	// MonitorLine formats a command for MONITOR. The argument inScript is true if a script called the command, and
 	// false if MULTI queued it.
 	MonitorLine(db *commands.Database, in Invocation, inScript bool) MonitorLine
-	// Report receives the activity of a job's last run, on the connection's goroutine. If the job was
-	// discarded, its commands still count in INFO, but monitors must not see them.
+	// Report passes the commands of a job's last run to INFO and MONITOR. It is called on the connection's goroutine.
+	// If discarded is true, the job has failed without any effect. Its commands then still count in INFO, but MONITOR
+	// must not show them.
 	Report(a *Activity, discarded bool)
 }
 
-// MonitorLine is one line of MONITOR. A job only keeps it, and hands it back through Observer.Report.
+// MonitorLine is one line of MONITOR output. The connection creates it. The job stores it without looking inside, and
+// later passes it to Observer.Report.
 type MonitorLine interface {
 	// Bytes returns the memory that the line takes.
 	Bytes() int
@@ -68,18 +69,22 @@ type MonitorLine interface {
 
 // Tracker records the keys of one script call for CLIENT TRACKING.
 type Tracker interface {
-	// BeginRun forgets the keys of the previous run.
+	// BeginRun is called each time the script starts. It forgets any keys that an earlier run has recorded for CLIENT
+	// TRACKING.
 	BeginRun()
-	// Record notes the keys of a command that has run, and charges their memory to the job.
+	// Record remembers the keys of one of the script's commands, so that CLIENT TRACKING can track them after the
+	// commit. The job is charged for their memory.
 	Record(j *Job, db *commands.Database, in Invocation) error
-	// Commit begins to track the keys of the last run. It is called before the script's reply is written.
+	// Commit starts CLIENT TRACKING for the keys that were recorded since the last BeginRun. It is called before the
+	// script's reply is written.
 	Commit()
 }
 
-// Command is a row of the server's command table, as jobs see it.
+// Command describes one Redis command, such as GET, to the jobs that run it. It wraps the command's entry in the
+// command table.
 type Command struct {
 	*commands.Row
-	// Index is the position of the row in the table, by which the Conn recognizes the command.
+	// Index is the command's position in the command table. The connection uses it to identify the command.
 	Index int
 	// Kind says how a script runs the command.
 	Kind Kind
@@ -89,7 +94,7 @@ type Command struct {
 type Kind uint8
 
 const (
-	// Forbidden is a command that scripts may not call, such as MULTI.
+	// Forbidden marks a command that scripts may not call, such as MULTI.
 	Forbidden Kind = iota
 	// Planned is a command on data, such as GET. Row.Plan turns it into requests of the job's transaction.
 	Planned
@@ -97,7 +102,7 @@ const (
 	Local
 	// Publishing is a command whose effect cannot be undone, such as PUBLISH. It takes effect after the commit.
 	Publishing
-	// Listing is a command on a whole database, such as SCAN or FLUSHDB.
+	// Listing marks a command that goes through the keys of a whole database, such as SCAN or FLUSHDB.
 	Listing
 	// Selecting is SELECT. It changes the database of the script's later commands.
 	Selecting

@@ -15,32 +15,36 @@ import (
 
 // Config connects an Evaluator to its Redis server. All fields but Account are required.
 type Config struct {
-	// Mesh carries the operations by which the routers share their scripts.
+	// Mesh carries messages between the routers. They use it to share their scripts.
 	Mesh *pubsub.Mesh
-	// Runner runs the jobs. The Evaluator passes it the claims that arrive from the Mesh.
+	// Runner runs the jobs. The Evaluator also forwards to it the claims that routers announce.
 	Runner *optimistic.Runner
-	// Budget is charged for the replies that jobs hold. Its size also sets the memory limit of a script.
+	// Budget limits the memory of the replies that jobs hold. The memory limit of a script is also derived from the
+	// budget's size.
 	Budget *budget.Budget
-	// Buffers is charged for the lines that jobs keep for MONITOR. A line that does not fit is skipped.
+	// Buffers limits the memory of the MONITOR output that jobs collect. A line that does not fit is skipped.
 	Buffers *budget.Budget
 	// Account counts the memory of running scripts towards the router's overall memory limit. It may be nil.
 	Account *budget.Account
-	// CacheBytes bounds the size of the cached scripts from SCRIPT LOAD. The same bound applies separately to all
-	// other cached scripts.
+	// CacheBytes limits each of the two parts of the script cache: the scripts from SCRIPT LOAD, and all other
+	// scripts.
 	CacheBytes int
-	// MaxMonitorBytes bounds the lines that one job keeps for MONITOR.
+	// MaxMonitorBytes limits the size of the MONITOR output that one job collects while it runs.
 	MaxMonitorBytes int
-	// RunTime bounds one run of a script or of a composed command.
+	// RunTime is the time limit for one run of a script, or of a command that the router computes itself, such as
+	// SORT.
 	RunTime time.Duration
-	// RetryTime bounds the retries of a job after conflicts.
+	// RetryTime limits how long a job is retried after conflicts.
 	RetryTime time.Duration
 	// RequestTimeout returns the timeout of an ordinary request. A job has at least as much time.
 	RequestTimeout func() time.Duration
-	// Sample reports a request of a job to the statistics of the load.
+	// Sample records one of a job's requests in the router's load statistics.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
-	// LimitErrors lists the error replies that a command of the kind Local gives when it hits a limit of the router.
-	// Unlike an ordinary error, such a reply aborts and rolls back a script that writes or publishes. The type
-	// runLimits explains why.
+	// LimitErrors lists error replies that mean "a limit of the router was exceeded". The list is needed only for
+	// commands that the router answers without a store.
+	//
+	// A script written for Redis does not expect these errors, and could be left half done. So if a script gets one,
+	// its writes and Pub/Sub messages are discarded (see runLimits).
 	LimitErrors []string
 	// Log receives what scripts write with redis.log.
 	Log *slog.Logger
@@ -54,8 +58,8 @@ type Evaluator struct {
 	scripts *sharedScripts
 }
 
-// New returns an Evaluator with an empty script cache. The caller must pass the operations that arrive from
-// Config.Mesh to the method Serve.
+// New returns an Evaluator with an empty script cache. Routers exchange scripts and claims over c.Mesh. The caller
+// must pass each such incoming message to Evaluator.Serve.
 func New(c Config) *Evaluator {
 	return &Evaluator{
 		config:  c,
@@ -64,8 +68,8 @@ func New(c Config) *Evaluator {
 	}
 }
 
-// Load is SCRIPT LOAD: it compiles a script, and sends its source to all routers. The script counts
-// towards the owner's share of the cache.
+// Load implements SCRIPT LOAD: it compiles a script, and sends its source to all routers. The owner is the user who
+// loads the script. The script counts towards that user's share of the cache.
 func (e *Evaluator) Load(owner string, source []byte) (sha string, err error) {
 	s, err := e.scripts.add(owner, source, true)
 	if err != nil {
@@ -80,18 +84,19 @@ func (e *Evaluator) Compile(owner string, source []byte) error {
 	return err
 }
 
-// Exists reports whether any router has the script with a SHA-1 in hexadecimal.
+// Exists reports whether any router has cached a script. The argument is the script's SHA-1 in hexadecimal.
 func (e *Evaluator) Exists(sha []byte) bool {
 	return len(sha) == shaLength && e.scripts.exists(wire.Lower(sha))
 }
 
-// Flush is SCRIPT FLUSH: it empties the caches of all routers.
+// Flush implements SCRIPT FLUSH. It empties the script caches of all routers.
 func (e *Evaluator) Flush() { e.scripts.flush() }
 
 // CachedScripts counts the scripts in this router's cache.
 func (e *Evaluator) CachedScripts() int64 { return e.scripts.count() }
 
-// KillSlow is SCRIPT KILL: it aborts this router's slow scripts, and reports whether there were any.
+// KillSlow implements SCRIPT KILL. It aborts the scripts on this router that have run for longer than killAfter, and
+// reports whether there were any.
 func (e *Evaluator) KillSlow() bool { return e.engine.Kill(killAfter) }
 
 // KillAll aborts every script that is running on this router.

@@ -18,17 +18,17 @@ import (
 // jobDone is the response that tells the connection that a job has ended. The results stay in the Job.
 var jobDone = &kvpb.Response{}
 
-// Job is an EVAL, an EXEC or a composed command that runs as an optimistic transaction (T8).
+// Job is an EVAL, an EXEC or a command such as SORT, which runs as an optimistic transaction (T8).
 //
-// What these commands write depends on what they read, so they cannot be planned as requests. Instead the
-// runner of package optimistic calls the job's body with a transaction that records reads and buffers
-// writes. The runner commits the writes if nothing that was read has changed, and otherwise calls the body
-// again. One such call is a run.
+// What these commands write depends on what they read, so they cannot be planned as requests. Instead the runner of
+// package optimistic calls the job's body with a transaction that records reads and buffers writes. The runner
+// commits the writes if nothing that was read has changed, and otherwise calls the body again. One such call is a
+// run.
 //
 // A job goes through these steps:
 //
-//  1. The connection creates it with Session.ScriptJob, TransactionJob or CommandJob. Each also returns the
-//     function that will write the reply.
+//  1. The connection creates it with Session.ScriptJob, TransactionJob or CommandJob. Each also returns the function
+//     that will write the reply.
 //  2. The connection places the job in its pipeline (job_order.go), and submits the result of Prepare.
 //  3. The runner runs the job until a run commits, a run fails, or the deadline passes.
 //  4. The connection calls the reply function.
@@ -36,10 +36,10 @@ var jobDone = &kvpb.Response{}
 // Invariants:
 //
 //   - A run has no effect outside its transaction, and first drops the results of the previous run.
-//   - Whatever must happen exactly once waits for step 4: writing the reply, charging the quotas of rates,
-//     publishing a script's messages, and reporting to INFO and MONITOR.
-//   - A goroutine of the runner owns the job during step 3. The connection's goroutine owns it before and
-//     after that, so the job needs no lock.
+//   - Whatever must happen exactly once waits for step 4: writing the reply, charging the rate quotas, publishing a
+//     script's messages, and reporting to INFO and MONITOR.
+//   - A goroutine of the runner owns the job during step 3. The connection's goroutine owns it before and after that,
+//     so the job needs no lock.
 type Job struct {
 	session *Session
 	// user is the name that the connection's user had when the job was created.
@@ -52,15 +52,15 @@ type Job struct {
 	commandBytes int
 	// submission is the job as the runner sees it.
 	submission optimistic.Job
-	// isExec is set for a transaction, whose errors are worded differently from those of a script.
+	// isExec is set if the job is an EXEC. The errors of an EXEC are worded differently from those of a script.
 	isExec bool
 
-	// oneHash is set if the job has declared keys, and all of them have the same hash.
+	// oneHash is true if Job.keys is not empty and all its keys have the same partition hash.
 	oneHash bool
 	// exclusive is set if the job may use any key, so that other commands of its pipeline must not overlap it.
 	exclusive bool
-	// unclassified is a script of the job for which this router has not yet learned whether it keeps to the hash of
-	// its declared keys. It is nil if the job has no such script.
+	// The router learns from a script's first call whether the script uses keys outside the partition hash of its
+	// KEYS. unclassified is a script of this job for which the answer is still unknown, or nil.
 	unclassified *Script
 
 	// The remaining fields describe the current run, or the last one after the job has ended.
@@ -69,22 +69,24 @@ type Job struct {
 	tx  *optimistic.Tx
 	// script is the script that is running, or that ran last. It is nil until the job has started a script.
 	script *Script
-	// heldBytes is the memory that the run has charged with the method Hold, for example for the replies that it
-	// keeps.
+	// heldBytes is the memory that the job's current run has reserved with Job.Hold, for example for replies.
 	heldBytes int
-	// trafficBytes counts the bytes that the run has read and written, for the user's quota of bytes.
+	// trafficBytes counts the bytes that the job's current run has read and written. They count towards the user's
+	// rate quota.
 	trafficBytes int
-	// extraRequests counts the run's requests that must still be charged to the user's quota, in addition to the
-	// charge when the job was admitted.
+	// extraRequests is how many more requests to charge to the user's rate quota when the job ends. The command was
+	// already charged on arrival, but a script may then use more keys than it has declared.
 	extraRequests int
-	// found collects the keys that the run has seen to exist. It is nil unless RecordFoundKeys was called.
+	// found collects the keys that existed when the job's current run used them. It is nil unless RecordFoundKeys was
+	// called.
 	found map[string]bool
-	// unpacedBytes is the work that composed commands have done since they last let other jobs run.
+	// unpacedBytes measures the job's work since Job.Pace last let other jobs run. It counts the bytes that were
+	// read, plus a fixed cost for each request.
 	unpacedBytes int
 	limits       runLimits
 	storage      storageCharge
-	// quotaWait holds the deadline and context with which the run waits if a quota check must first count the user's
-	// usage.
+	// A write near a storage quota may have to wait while the router measures the usage or evicts keys. quotaWait
+	// limits that wait for the job's writes.
 	quotaWait guard.Wait
 	activity  Activity
 	// err is the error with which the job has ended, or nil after its commit.
@@ -96,15 +98,16 @@ func (s *Session) ScriptJob(call *Call) (*Job, commands.Reply) {
 	return s.newJob(call.fullKeys, []Step{{script: call}}, call.run, call.reply)
 }
 
-// CommandJob returns the job of a single command with these full keys, and the function that writes its reply.
+// CommandJob returns a job that runs a single command, and the function that writes its reply. The keys must include
+// their database's prefix.
 func (s *Session) CommandJob(keys [][]byte, step Step) (*Job, commands.Reply) {
 	body := func(j *Job) error { return j.runStep(&step) }
 	committed := func(w *wire.Writer, _ []*kvpb.Response) { step.Reply(w, step.Responses) }
 	return s.newJob(keys, []Step{step}, body, committed)
 }
 
-// newJob returns a job that consists of the given steps, and the function that writes its reply. The argument body
-// executes the steps. The last argument writes the reply if the job succeeds.
+// newJob returns a new job with the given steps, and the function that writes the job's reply. Each run of the job
+// calls body() to execute the steps. If the job commits, the reply function calls committed().
 func (s *Session) newJob(keys [][]byte, steps []Step, body func(*Job) error, committed commands.Reply) (*Job, commands.Reply) {
 	j := &Job{session: s, user: s.caller.Name(), keys: keys, body: body}
 	j.classify(steps)
@@ -115,7 +118,8 @@ func (s *Session) newJob(keys [][]byte, steps []Step, body func(*Job) error, com
 	return j, func(w *wire.Writer, _ []*kvpb.Response) { j.reply(w, committed) }
 }
 
-// Request returns the placeholder that stands for the job among the requests of its pipeline.
+// Request returns a placeholder request for the job, which is never sent. The pipeline uses it to order the job among
+// the other commands, by the hash tag of the job's first key.
 func (j *Job) Request() commands.KeyRequest {
 	req := commands.KeyRequest{WholeTag: true}
 	if len(j.keys) > 0 {
@@ -133,12 +137,14 @@ func (j *Job) SetName(name string) { j.submission.Name = name }
 // SetCommandBytes tells the job how much memory the connection holds for its command.
 func (j *Job) SetCommandBytes(n int) { j.commandBytes = n }
 
-// RecordFoundKeys makes the job collect the keys that it sees to exist. A connection needs them if it has run WATCH
-// on a key that was missing at the time.
+// RecordFoundKeys tells the job to remember every existing key that it uses. FoundKeys returns those keys.
+//
+// A connection needs this while it WATCHes a missing key. If the job finds that key, the key has been created. The
+// next EXEC must then fail, even if the key is missing again by then.
 func (j *Job) RecordFoundKeys() { j.found = map[string]bool{} }
 
-// FoundKeys returns the full keys that the last run has seen to exist. It returns nil unless RecordFoundKeys was
-// called.
+// FoundKeys returns the keys that existed when the job's last run used them, each with its database's prefix. It
+// returns nil unless RecordFoundKeys was called.
 func (j *Job) FoundKeys() map[string]bool { return j.found }
 
 // Prepare returns the job in the form that the runner takes, with a deadline that counts from now. The callback is
@@ -154,8 +160,8 @@ func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
 		j.ctx = nil
 		j.tx = nil
 		j.quotaWait = guard.Wait{}
-		// Drop the references to the command's arguments. The runner may keep the job after the reply, but by then
-		// the arguments no longer count towards the router's memory budget.
+		// Drop the references to the command's arguments. After the reply, the memory budget no longer counts them.
+		// The runner may keep the job for longer, and would otherwise keep that uncounted memory alive.
 		j.body, j.keys, s.Keys, s.Call = nil, nil, nil, nil
 		j.storage.settle()
 		j.err = err
@@ -209,7 +215,8 @@ func (j *Job) discarded() bool {
 	return errors.As(j.err, new(script.Error)) || j.err != nil && kvpb.DetailOf(j.err).GetKind() == kvpb.Kind_KIND_REFUSED
 }
 
-// Hold charges n more bytes to the memory budget, until the next run begins or the reply has been written.
+// Hold reserves n bytes of the memory budget for data that the job keeps, such as a reply. The bytes are released
+// when the job restarts after a conflict, or once its reply has been written.
 func (j *Job) Hold(n int) error {
 	if j.heldBytes+n > maxJobReplyBytes {
 		return j.errRepliesTooLarge()
@@ -222,16 +229,18 @@ func (j *Job) Hold(n int) error {
 	return nil
 }
 
-// Held returns the sum of the bytes that the run has passed to Hold and not released.
+// Held returns how many bytes of memory the job has reserved with Hold and not yet released.
 func (j *Job) Held() int { return j.heldBytes }
 
-// ReleaseTo releases memory until the run's total is back at an earlier result of Held.
+// ReleaseTo releases the memory that the job has reserved since an earlier call of Held. The argument is the result
+// of that call.
 func (j *Job) ReleaseTo(held int) {
 	j.config().Budget.Release(costOf(j.heldBytes) - costOf(held))
 	j.heldBytes = held
 }
 
-// release frees all memory that the last run holds outside its transaction.
+// release frees the memory of the job's last run: all that was reserved with Hold, and the lines for MONITOR. It does
+// not free the memory of the transaction.
 func (j *Job) release() {
 	j.ReleaseTo(0)
 	j.activity.reset(j.config().Buffers)

@@ -12,36 +12,40 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// runLimits keeps a limit from cutting a script or a transaction in half (X31).
+// runLimits keeps a script or an EXEC from being left half done when a command exceeds one of Miruvor's limits (X31).
 //
-// In Redis a command that fails does not undo the others. Programs accept that because they can rule out
-// Redis's errors, such as a wrong type. They cannot rule out a quota, or a size that Redis would accept:
-// a script that pops a task from a queue and then fails to store it would lose the task.
+// In Redis a command that fails does not undo the others. Programs accept that because they can rule out Redis's
+// errors, such as a wrong type. They cannot rule out Miruvor's quotas and lower size limits. A script that pops a
+// task from a queue and then fails to store it would lose the task.
 //
-// So a run commits nothing if a limit has refused one of its commands. The code that refuses a command
-// calls Job.NoteLimit, and Job.checkLimits follows each command. It ends the run as soon as the run has both
-// a refusal and an effect, in either order. A run that only reads gets the refusal as an ordinary error.
+// So a job commits nothing if one of its commands has exceeded such a limit. The code that refuses the command calls
+// Job.NoteLimit. Job.checkLimits runs after each command, and aborts the job if there has been both a refusal and a
+// write or published message. A job that only reads gets the refusal as an ordinary error.
 //
-// The limits on a whole run, such as those on its time and memory, end it directly. A low disk and the
-// read-only mode refuse the commit.
+// Other limits do not need this type. Running out of time or memory aborts the job directly. If disk space is low or
+// the read-only mode is on, the whole commit is refused.
 type runLimits struct {
-	// refusal is the first error reply that a limit has caused in this run, or "".
+	// refusal is the error reply of the first command that exceeded one of Miruvor's limits, such as a quota. It is
+	// "" if no command did.
 	refusal string
-	// publishes is set if the run has a message to publish after its commit. checkLimits treats such a message like a
-	// write.
+	// publishes is true if the job will publish a Pub/Sub message after its commit. Job.checkLimits treats that like
+	// a write: it aborts the job if any command has exceeded a limit.
 	publishes bool
-	// mayExceedQuota lets the running script write up to twice the quotas of keys and storage. As in Redis, a script
-	// may finish once it has called a command that writes. Otherwise an application at its quota could not run the
-	// scripts that drain its queues.
+	// mayExceedQuota doubles the user's quotas on keys and bytes for the running script. A script that frees space,
+	// such as a queue consumer, may have to write too. A full quota would otherwise stop it.
+	//
+	// The flag is set after the script's first successful write, or from the start if the script begins with "#!lua".
+	// This mirrors Redis, which lets such scripts finish even if its memory is full.
 	mayExceedQuota bool
 }
 
-// NoteLimit records that a limit has refused a command with this error reply. It ignores "".
+// NoteLimit records the error reply of a command that has exceeded a limit which Redis does not have. The job will
+// then commit nothing. An empty errText is ignored.
 func (j *Job) NoteLimit(errText string) { j.limits.refusal = cmp.Or(j.limits.refusal, errText) }
 
-// noteLocalReply checks the reply of a command that the router answers without a store, and calls NoteLimit if a
-// limit has refused the command. Such a command does not know that it runs in a job, so it cannot call NoteLimit
-// itself.
+// noteLocalReply keeps the job from committing if the reply says that a limit was exceeded (Config.LimitErrors). It
+// is for commands that the router answers without a store. Their code has no access to the job, so the reply's text
+// is the only sign of the failure.
 func (j *Job) noteLocalReply(reply []byte) {
 	for _, refusal := range j.config().LimitErrors {
 		if bytes.HasPrefix(reply, []byte("-"+refusal)) {
@@ -50,9 +54,11 @@ func (j *Job) noteLocalReply(reply []byte) {
 	}
 }
 
-// noteDenial records a refusal by the check of permissions and quotas as a limit, so that the run commits nothing. It
-// ignores "". Two refusals stay ordinary errors, because Redis has them too: a missing permission, and a full quota
-// at a script's first write.
+// noteDenial decides whether a failed authorization discards the whole job. errText is the error reply, or "" if the
+// command was authorized.
+//
+// As in Redis, two errors fail only the one command: a missing permission, and a full quota at a script's first
+// write. Any other error keeps the job from committing.
 func (j *Job) noteDenial(errText string) {
 	switch code, _, _ := strings.Cut(errText, " "); {
 	case code == "NOPERM":
@@ -62,7 +68,7 @@ func (j *Job) noteDenial(errText string) {
 	}
 }
 
-// noteResponse calls NoteLimit if a response says that its request was refused for exceeding a size limit.
+// noteResponse keeps the job from committing if the request was refused for exceeding a size limit.
 func (j *Job) noteResponse(req *commands.KeyRequest, response *kvpb.Response) {
 	switch d := response.GetError(); {
 	case d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
@@ -75,8 +81,8 @@ func (j *Job) noteResponse(req *commands.KeyRequest, response *kvpb.Response) {
 
 func (j *Job) hasEffects() bool { return j.limits.publishes || j.tx.Wrote() }
 
-// checkLimits returns an error that ends the run if a limit has refused one of the run's commands, and the run also
-// writes or publishes. Otherwise it returns nil.
+// checkLimits keeps a job from being left half done. It returns an error, which aborts the job, if one command has
+// exceeded one of Miruvor's limits and the job also writes or publishes.
 func (j *Job) checkLimits() error {
 	if j.limits.refusal == "" || !j.hasEffects() {
 		return nil
@@ -84,7 +90,8 @@ func (j *Job) checkLimits() error {
 	return j.errDiscarded(j.limits.refusal)
 }
 
-// errDiscarded returns the error reply of a script or a transaction that a refusal has ended.
+// errDiscarded builds the client's error for a script or EXEC that was aborted and had no effect. "refusal" is the
+// error reply of the command that caused the abort.
 func (j *Job) errDiscarded(refusal string) error {
 	if j.isExec {
 		return script.Error(AbortedBecause + strings.TrimPrefix(refusal, "ERR "))
@@ -92,8 +99,9 @@ func (j *Job) errDiscarded(refusal string) error {
 	return script.Error(refusal + " (the script had no effect)")
 }
 
-// checkQuotaAtStart refuses a script with a shebang if the user's quota is full. As in Redis, such a script
-// is checked before it starts instead of at its first write, and the flag allow-oom skips that check.
+// checkQuotaAtStart refuses to start a "#!lua" script if the user's storage quota is full. Redis likewise checks its
+// memory before a script with that first line starts, whereas other scripts fail at their first write. Read-only
+// calls and scripts with the flag allow-oom are not checked.
 func (c *Call) checkQuotaAtStart(j *Job) error {
 	if c.script.Shebang && !c.script.AllowOOM && !c.readOnly {
 		if d := j.Caller().AuthorizeGrowth(j.submission.Name, &j.quotaWait); d != nil {
@@ -110,11 +118,12 @@ func (c *Call) checkQuotaAtStart(j *Job) error {
 type storageCharge struct {
 	// growth is how many keys and bytes the writes of the current run may add.
 	growth guard.Growth
-	// reservation counts the run's new keys and bytes against the quotas until the run is committed or dropped.
+	// reservation holds quota for the keys and bytes that the job's writes may add. It lasts until those writes are
+	// committed or discarded.
 	reservation *guard.Reservation
 }
 
-// add counts a write of the current run.
+// add records how many keys and bytes one of the job's writes may add, if the user has a storage quota.
 func (s *storageCharge) add(caller *guard.Caller, req *commands.KeyRequest, response *kvpb.Response) {
 	if caller.LimitsStorage() {
 		s.growth.Add(req.Request, req.Move)
@@ -122,8 +131,8 @@ func (s *storageCharge) add(caller *guard.Caller, req *commands.KeyRequest, resp
 	}
 }
 
-// reserve reserves quota for the keys and bytes that a finished run may add. If they do not fit, it returns the
-// quota's error reply.
+// reserve reserves quota for the keys and bytes that the job's writes may add. It is called before the commit, and
+// returns an error reply if the quota would be exceeded.
 func (s *storageCharge) reserve(caller *guard.Caller, wait *guard.Wait) error {
 	var d *kvpb.ErrorDetail
 	s.reservation, d = caller.Reserve("commit", &s.growth, wait)
@@ -133,7 +142,8 @@ func (s *storageCharge) reserve(caller *guard.Caller, wait *guard.Wait) error {
 	return nil
 }
 
-// settle ends the reservation of a run that has been committed or dropped.
+// settle is called once the job's writes have been committed or discarded. It ends the reservation of storage quota
+// that was made for those writes.
 func (s *storageCharge) settle() {
 	s.reservation.Settle()
 	*s = storageCharge{}

@@ -10,36 +10,42 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Script is a compiled script, together with what this router has learned from its runs. It is safe for
-// concurrent use.
+// Script is a compiled script, together with what this router has learned from its runs. It is safe for concurrent
+// use.
 //
-// A pipeline runs commands concurrently only if they use different hashes (X19), so it must know the hashes
-// of a job in advance. But a script may use keys that it has not declared, and its source does not tell
-// whether it will. Most scripts never do, and their calls should run concurrently.
+// To decide which commands may run concurrently with a job, a pipeline must know the job's partition hashes in
+// advance (X19). But a script may use keys that it has not declared, and its source does not tell whether it will.
+// Most scripts never do, and their calls should run concurrently.
 //
-// So the router judges a script by its earlier calls that declared keys of one hash. The first such call
-// is exclusive: it overlaps no other command of its pipeline. If it keeps to its hash, later calls run
-// concurrently. If one of those then needs another hash, it asks the Pipeline, which refuses if the order
-// of the commands could break. From then on all calls of the script are exclusive.
+// So the router observes the calls whose declared keys share one hash. The first such call is exclusive: it overlaps
+// no other command of its pipeline. If that call uses no other hash, later calls run concurrently. A later call may
+// still need another hash. It must then ask the Pipeline, which refuses if commands could be reordered. Whatever the
+// answer, all further calls of the script are exclusive.
 type Script struct {
 	*script.Script
-	// scope is scopeUnknown, scopeOneHash or scopeAnyHash. It never goes back to a lower value.
+	// scope records whether the script has used keys outside the partition hash of its KEYS. It only moves forward in
+	// the order scopeUnknown, scopeOneHash, scopeAnyHash.
 	scope atomic.Uint32
-	// writingRuns counts how many of the script's latest runs in a row have written. The count is capped at
-	// trustedRuns.
+	// writingRuns counts how many runs of the script in a row have written a key. It stops at trustedRuns. The router
+	// then expects the next run to write too, which allows cheaper reads.
 	writingRuns atomic.Uint32
-	// hasWritten is set once a run that wrote has committed, which proves that the cluster's feature level allows
-	// transactions. Until then the router must not simplify the script's commit to a conditional put, which even a
-	// cluster without transactions would accept. On such a cluster a script could then take an application's lock,
-	// while the script that releases the lock would be refused.
+	// hasWritten is set once the script has committed a write. Until then, the router always commits the script as a
+	// transaction, even if a cheaper conditional put would do.
+	//
+	// This makes all writing scripts fail alike on a cluster whose feature level allows no transactions. Otherwise
+	// only the simplest scripts would work there. An application could then acquire a lock with one script, and be
+	// unable to release it with another.
 	hasWritten atomic.Bool
 }
 
-// The scope of a script says which keys its calls have used on this router.
+// These are the values of Script.scope. They say whether a script has used keys outside the partition hash of its
+// KEYS, as far as this router has seen.
 const (
-	// scopeUnknown means that the router has not yet seen a finished call whose declared keys share one hash.
+	// scopeUnknown means that the router does not know yet which keys the script uses. It learns that from the first
+	// finished call whose KEYS share one partition hash.
 	scopeUnknown = iota
-	// scopeOneHash means that each call which declared keys of one hash has used only keys of that hash.
+	// scopeOneHash means that the script has so far stayed within the partition hash of its KEYS. The router judges
+	// this only from calls whose KEYS share one hash.
 	scopeOneHash
 	// scopeAnyHash means that a call has used a key outside the hash of its declared keys, or has run a command such
 	// as SCAN.
@@ -65,8 +71,10 @@ func (s *Script) noteRun(j *Job) {
 	}
 }
 
-// classify decides whether a new job is exclusive, which means that no other command of its pipeline may overlap it.
-// A job is exclusive unless its declared keys have one hash, and no step is expected to use another hash.
+// classify decides whether a new job is exclusive. An exclusive job never runs concurrently with another command of
+// its pipeline. A job is exclusive in either of two cases:
+//   - Its declared keys do not have exactly one partition hash.
+//   - One of its commands might use another hash.
 func (j *Job) classify(steps []Step) {
 	_, j.oneHash = optimistic.HashOf(j.keys)
 	j.exclusive = !j.oneHash
@@ -92,13 +100,14 @@ func (j *Job) classifyStep(s *Step) {
 	}
 }
 
-// Exclusive reports whether the job may use any key, so that it must keep its order with every other
-// command of its pipeline.
+// Exclusive reports whether the job might use any key. If so, no other command of its pipeline may run concurrently
+// with it.
 func (j *Job) Exclusive() bool { return j.exclusive }
 
-// UnclassifiedScript returns a script of the job for which the router has not yet learned whether it keeps to its
-// declared hash, or nil. Such a script makes the job run alone in its pipeline. After this job, further calls of the
-// script can probably run concurrently.
+// UnclassifiedScript returns a script of this job whose use of keys is still unknown, or nil.
+//
+// The first call of such a script runs alone in its pipeline. The router observes whether the script stays within the
+// partition hash of its KEYS. If so, later calls can run concurrently.
 func (j *Job) UnclassifiedScript() *Script { return j.unclassified }
 
 // User returns the name of the job's user. The runner keeps jobs in order only if they have the same user.
@@ -119,8 +128,8 @@ func (j *Job) enterHash(hash partition.Hash) error {
 	return j.session.conn.EnterHash(partition.Of(j.keys[0]), hash)
 }
 
-// enterAllHashes checks that the job may use all partition hashes without breaking the order of its pipeline. It is
-// called before the running script runs a command such as SCAN.
+// enterAllHashes is called before a script executes a command such as SCAN, which uses all partition hashes. It
+// returns an error if that could reorder the commands of the client's pipeline.
 func (j *Job) enterAllHashes() error {
 	j.script.scope.Store(scopeAnyHash)
 	if j.exclusive {

@@ -13,8 +13,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// This file runs the requests of commands inside a job's transaction. Its exported methods are valid only
-// during a run. Composed commands use them through commands.Job, and listing commands use them directly.
+// This file runs the requests of commands inside a job's transaction. Its exported methods may be called only while
+// the job is running. Commands such as SORT call them through the interface commands.Job. Commands on a whole
+// database, such as SCAN, call them directly.
 
 // Tx returns the transaction of the current run. Its methods check no permissions.
 func (j *Job) Tx() *optimistic.Tx { return j.tx }
@@ -43,8 +44,8 @@ func (j *Job) runStep(s *Step) error {
 	return j.Hold(size)
 }
 
-// execute runs the requests of a step, and stores the responses in s.Responses. It returns the total size of the
-// responses.
+// execute runs the requests of one command of the job, and stores the responses in s.Responses. It returns their
+// total size.
 func (j *Job) execute(s *Step) (size int, err error) {
 	j.NoteLimit(s.OverLimit)
 	if err := j.prefetch(s.Requests); err != nil {
@@ -112,8 +113,10 @@ func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 	return response, nil
 }
 
-// evaluate runs a request. If the command needs only a part of a string, the response holds the command's reply in
-// place of the string. The job then neither keeps nor copies the whole string.
+// evaluate runs a request in the job's transaction.
+//
+// A command such as GETBIT reads a whole string, but needs only a small result. evaluate computes that result at
+// once, and returns it instead of the string. So the job neither keeps nor copies the string.
 func (j *Job) evaluate(req *commands.KeyRequest) (*kvpb.Response, error) {
 	if req.Extract == nil {
 		return j.tx.Do(req.Request)
@@ -123,8 +126,8 @@ func (j *Job) evaluate(req *commands.KeyRequest) (*kvpb.Response, error) {
 		return nil, err
 	}
 	req.Extract.ReplaceValue(response)
-	// Let other jobs run. A command such as BITCOUNT may read megabytes for a tiny reply, so the limit on the size of
-	// replies does not bound this work.
+	// Give other jobs a chance to run. A command such as BITCOUNT may have just processed megabytes. Its reply is
+	// tiny, so a job could run very many such commands before it reaches its limit on reply bytes.
 	if err := j.Pace(0); err != nil {
 		return nil, err
 	}
@@ -143,15 +146,16 @@ func (j *Job) permit(name string, requests []commands.KeyRequest) string {
 	return errText
 }
 
-// list runs a Listing command, and counts its reply towards the user's quota of bytes.
+// list runs a command on a whole database, such as SCAN. The size of the reply counts towards the user's rate quota.
 func (j *Job) list(db *commands.Database, w *wire.Writer, in Invocation) (refusal string, err error) {
 	refusal, err = j.session.conn.List(j, db, w, in)
 	j.trafficBytes += len(w.Buf)
 	return refusal, err
 }
 
-// Pace counts the size of a response that a composed command, such as SORT, has read. After every paceBytes of work
-// it lets other jobs use the CPU.
+// Pace keeps a long command, such as SORT, from monopolizing the CPU. The command calls it with the size of each
+// response that it reads. Pace adds up these sizes and a fixed cost per call, and lets other jobs run whenever the
+// sum reaches paceBytes.
 func (j *Job) Pace(bytes int) error {
 	j.trafficBytes += bytes
 	j.unpacedBytes += opBytes + bytes
@@ -162,8 +166,9 @@ func (j *Job) Pace(bytes int) error {
 	return j.tx.Pace(nil)
 }
 
-// CheckTime returns an error if the run was canceled, or if the named command has exceeded the time limit for
-// scripts. Without this check, a command that names one large key many times could hold up other jobs without bound.
+// CheckTime returns an error if the job was canceled, or if the named command has run for longer than a script may.
+// Without this check, a client could delay other jobs indefinitely, for example with a command that names the same
+// large collection many times.
 func (j *Job) CheckTime(name string, began time.Time) error {
 	if limit := j.config().RunTime; time.Since(began) > limit {
 		return script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: use fewer or smaller keys", name, limit))

@@ -4,26 +4,31 @@ import "time"
 
 // Limits on jobs. The limits on their keys are in package optimistic, and those on the interpreter in package script.
 const (
-	// maxJobReplyBytes bounds the responses to one command of a job, and also all replies that the job holds.
+	// maxJobReplyBytes is the limit for each of two sizes:
+	//   - All replies that one job keeps in memory for its client.
+	//   - The data that any single command of the job reads.
 	maxJobReplyBytes = 64 << 20
-	// freeJobBytes is how much a job may hold without a charge to the memory budget. A connection has at
-	// most 1,024 jobs in flight, so it holds at most 1 MiB without a charge.
+	// freeJobBytes is how much memory a job may use without reserving it in the memory budget. A connection has at
+	// most 1,024 jobs in flight, so at most 1 MiB per connection goes uncounted.
 	freeJobBytes = 1 << 10
-	// paceBytes is how much work a composed command does before it lets other jobs use the CPU.
+	// paceBytes is how many bytes a long command, such as SORT, may process before it lets other jobs use the CPU.
 	paceBytes = 64 << 10
-	// opBytes is the fixed cost of one request when Job.Pace measures work in bytes. The size of the response is
-	// added to it.
+	// Job.Pace estimates a job's CPU use in bytes processed, to decide when other jobs should run. opBytes is the
+	// amount that it adds for each request, on top of the response's size.
 	opBytes = 4 << 10
 )
 
 // Limits and settings for calls of scripts.
 const (
-	// maxScratchBytes is the largest reply buffer with which a callScratch returns to its pool.
+	// maxScratchBytes limits the reply buffers that are reused for redis.call. A callScratch with a larger buffer is
+	// not returned to its pool.
 	maxScratchBytes = 4 << 10
-	// maxScratchResponses is the largest slice of responses that a callScratch keeps for the next command.
+	// maxScratchResponses limits the capacity of the slice of responses that is reused from one redis.call to the
+	// next.
 	maxScratchResponses = 256
-	// trustedRuns is how many runs of a script must have written in a row before the router expects the next run to
-	// write (X23). A wrong expectation costs a Raft log entry, and a right one saves a round of reads.
+	// Once a script has written in trustedRuns consecutive runs, the router expects its next run to write too (X23).
+	// That run's reads skip the Raft read round, because the commit will verify them anyway. If the run writes
+	// nothing after all, verifying its reads costs an extra Raft log entry.
 	trustedRuns = 8
 	// killAfter is how long a script must have run before SCRIPT KILL stops it. The delay spares the ordinary
 	// scripts that run beside a stuck one.
@@ -36,7 +41,8 @@ const (
 	shaLength = 40
 	// cacheEntryBytes is roughly what a cached script takes in addition to its source and its compiled code.
 	cacheEntryBytes = 256
-	// maxFlushTime bounds how long a router fetches no scripts from other routers after a SCRIPT FLUSH has begun. It
-	// matters only if the end of the flush never arrives, for example because the router that began it has died.
+	// During a SCRIPT FLUSH, a router fetches no scripts from other routers, because it might get a flushed one back.
+	// Normally a message announces the end of the flush. maxFlushTime is how long the router waits for that message,
+	// whose sender may have died.
 	maxFlushTime = 5 * time.Second
 )

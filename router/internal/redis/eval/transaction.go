@@ -13,20 +13,22 @@ import (
 // AbortedBecause begins the error reply of an EXEC that has had no effect. The cause follows.
 const AbortedBecause = "EXECABORT Transaction discarded because of: "
 
-// Transaction is the planned form of the commands between MULTI and EXEC. The connection sends most
-// transactions to the stores as requests. It turns the others into a job with Session.TransactionJob.
+// Transaction holds the commands between MULTI and EXEC, after they have been turned into requests. Usually the
+// connection sends these requests to the stores. If that is not enough, as when one command is a script, it runs the
+// transaction as a job (Session.TransactionJob).
 type Transaction struct {
 	// Watched has one comparison for each key of WATCH. The steps run only if all comparisons hold.
 	Watched []*kvpb.Compare
 	// Steps has one step for each queued command.
 	Steps []Step
-	// Keys has the full keys that are watched, and those of the steps' requests.
+	// Keys holds the watched keys and the keys of the queued commands' requests, each with its database's prefix.
 	Keys [][]byte
-	// Monitored has the command of each step if a client is running MONITOR, and is nil otherwise.
+	// Monitored holds the transaction's commands for the output of MONITOR, one per step. It is nil if no client is
+	// running MONITOR.
 	Monitored []MonitoredStep
 }
 
-// MonitoredStep is what MONITOR shows of one step.
+// MonitoredStep is what MONITOR shows of one command between MULTI and EXEC.
 type MonitoredStep struct {
 	Invocation
 	// Database is the database that is selected at this step of the transaction.
@@ -82,8 +84,12 @@ func (t *Transaction) Reply(w *wire.Writer, unchanged bool) {
 	}
 }
 
-// MayPartlyFail reports whether a limit may refuse one step while another has effects. Such a transaction must
-// run as a job, because a store would still apply the other steps (X31).
+// MayPartlyFail reports whether a store could leave the transaction half done. That happens if one command exceeds a
+// limit of Miruvor while another command writes or publishes. The store would refuse only the command that exceeds
+// the limit.
+//
+// If the result is true, the transaction must run as a job. A job commits nothing once a command has exceeded a limit
+// (X31).
 func (t *Transaction) MayPartlyFail() bool {
 	var effectsBefore, limitBefore bool
 	for i := range t.Steps {
@@ -97,8 +103,9 @@ func (t *Transaction) MayPartlyFail() bool {
 	return false
 }
 
-// RereadsString reports whether many steps read parts of the same string. A store would return the whole string for
-// each step, and might refuse so large a response. A job reads the string only once.
+// RereadsString reports whether many commands of the transaction read parts of the same string. Such a transaction
+// should run as a job, which reads the string only once. A store would return the whole string for each command, and
+// might refuse so large a response.
 func (t *Transaction) RereadsString() bool {
 	reads := map[string]int{}
 	for i := range t.Steps {
@@ -115,8 +122,9 @@ func (t *Transaction) RereadsString() bool {
 	return false
 }
 
-// Step is one planned command of a transaction or a script. At most one of the fields Requests, script and listing is
-// set. If none is set, the step does its work in Reply, which runs once, after the commit.
+// Step is one command of a transaction or a script, ready to run. A data command sets the field "Requests", an EVAL
+// sets "script", and a command such as SCAN sets "listing". Any other command does its work in Step.Reply, which runs
+// once after the commit.
 type Step struct {
 	// Requests holds the planned requests if the step is a data command, such as GET.
 	Requests []commands.KeyRequest
@@ -128,13 +136,16 @@ type Step struct {
 	Responses []*kvpb.Response
 	// Reply writes the command's reply, given the responses to its requests.
 	Reply commands.Reply
-	// OverLimit is the command's error reply if a limit refused it when it was planned, and otherwise "".
+	// OverLimit is the error reply if the command exceeds a limit that Redis does not have, such as Miruvor's maximum
+	// value size. It covers only limits that are checked before the command runs. Otherwise it is "".
 	OverLimit string
-	// Publishes is set if Reply publishes a message, which counts as an effect of the transaction.
+	// Publishes is true if Step.Reply publishes a Pub/Sub message. The message counts as an effect of the
+	// transaction, like a write. It is discarded if another command exceeds a quota or size limit.
 	Publishes bool
 }
 
-// PlanStep plans a command on data. The planner must not have any requests yet.
+// PlanStep turns a data command, such as GET, into a Step with its requests. The planner must not have any requests
+// yet.
 func PlanStep(p *commands.Planner, in Invocation) Step {
 	p.Name, p.Refusal = in.Command.Name, ""
 	reply := in.Command.Plan(p, in.Args)
@@ -144,8 +155,8 @@ func PlanStep(p *commands.Planner, in Invocation) Step {
 	return Step{Requests: p.Requests, Reply: reply}
 }
 
-// RefusedStep returns a step that only replies with an error. The argument overLimit says that a limit has caused the
-// error.
+// RefusedStep returns a Step that only replies with the given error. Set overLimit if the command has exceeded a
+// limit that Redis does not have. The enclosing script or EXEC then commits nothing.
 func RefusedStep(errText string, overLimit bool) Step {
 	s := Step{Reply: commands.Fails(errText)}
 	if overLimit {
@@ -154,7 +165,7 @@ func RefusedStep(errText string, overLimit bool) Step {
 	return s
 }
 
-// ScriptStep returns the step of an EVAL or EVALSHA. Its transaction must run as a job.
+// ScriptStep returns the Step for an EVAL or EVALSHA. A transaction that contains such a step must run as a job.
 func ScriptStep(call *Call) Step { return Step{script: call, Reply: call.reply} }
 
 // ListingStep returns the step of a command on a whole database, such as SCAN. The argument proto is the RESP version
@@ -178,7 +189,7 @@ type queuedListing struct {
 	database   *commands.Database
 	// proto is the version of RESP in which the reply is encoded.
 	proto int
-	// output is the encoded reply of the last run.
+	// output is the command's encoded reply, from the latest run of its job.
 	output []byte
 }
 
@@ -188,7 +199,9 @@ func (q *queuedListing) run(j *Job) error {
 	if err != nil {
 		return err
 	}
-	if refusal != "" { // The permission depends on the selected database, so it could not be checked during MULTI.
+	// If the command is not allowed, abort the EXEC. The permission depends on the selected database, so it could not
+	// be checked when the command was queued.
+	if refusal != "" {
 		return script.Error(AbortedBecause + refusal)
 	}
 	q.output = w.Buf

@@ -12,6 +12,9 @@ import (
 
 // startAtomic sends the requests of a command such as MSET as one Txn. Each request gets its part of the Txn's
 // response.
+//
+// The Txn has the flag NonAtomic, but still runs as one indivisible step. The flag only turns off rollback: if one
+// write does not apply, the others still do.
 func (e *Executor) startAtomic(c *Client, requests []Request) {
 	txn := &kvpb.TxnRequest{NonAtomic: true, ThenOps: make([]*kvpb.TxnOp, 0, len(requests))}
 	for _, r := range requests {
@@ -19,25 +22,28 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 			txn.ThenOps = append(txn.ThenOps, write.ToTxn(r.Request))
 		}
 	}
-	// At most one key remains after dropping duplicates and invalid keys, so no transaction is needed.
+	// If at most one request needs a store, no transaction is needed. That happens if the command's other keys were
+	// duplicates or invalid.
 	if len(txn.ThenOps) < 2 {
 		e.startPerKey(c, requests)
 		return
 	}
 	x := e.newExecution(c, Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}})
 	x.atomic = requests
-	// A Txn with this many keys gets the same longer timeout as a job with this many keys (X30).
+	// Give a Txn with very many keys a longer timeout. A job with that many keys gets the same extension (X30).
 	if len(txn.ThenOps) > optimistic.MaxKeys {
 		x.deadline = time.Now().Add(optimistic.WideTimes * e.config.Store.Timeout())
 	}
-	// A shard stores a Txn's result to answer retries, but only if the result is small (T4). A large MSET therefore
-	// asks for no per-key answers. It needs none, because all its puts apply if the Txn succeeds.
+	// For a large MSET, ask for no per-key answers. The shard saves each result in case the request is retried (T4),
+	// and this result would be too large to save. The answers are not needed, because all puts apply if the Txn
+	// succeeds.
 	x.quiet = len(txn.ThenOps) > command.MaxBatch && requests[0].Request.GetPut() != nil
 	x.start(false)
 }
 
-// respondToEach gives each request its answer from the response to the Txn that combined them. If the Txn has failed,
-// every request gets the error. The argument quiet says that the Txn consists of puts and has returned no answers.
+// respondToEach splits the response to a Txn among the requests from which the Txn was built. If the Txn has failed,
+// every request gets the error. "quiet" means that all requests are puts, and that the Txn was told to return no
+// per-key answers.
 func respondToEach(requests []Request, response *kvpb.Response, quiet bool) {
 	answers := response.GetTxn().GetAnswers()
 	if quiet && response.GetError() == nil {
@@ -56,9 +62,10 @@ func respondToEach(requests []Request, response *kvpb.Response, quiet bool) {
 	}
 }
 
-// noteNotAtomic records why a command that was meant to be atomic runs per key. A command that was too large is only
-// counted. Any other refusal means that the cluster's feature level allows no transactions over shards. The runner
-// remembers that for a while, so that the next commands run per key without trying a transaction first.
+// noteNotAtomic records why a command such as MSET falls back to one request per key.
+//   - If the command was too large, it is counted in e.Oversized.
+//   - Otherwise the cluster's feature level allows no cross-shard transactions. Runner.Confine then keeps later
+//     commands from trying one for a while.
 func (e *Executor) noteNotAtomic(why transact.Refusal) {
 	if why == transact.TooLarge {
 		e.Oversized.Add(1)
@@ -83,18 +90,18 @@ func (e *Executor) startPerKey(c *Client, requests []Request) {
 	}
 }
 
-// startSharedRead sends a read-only Txn that joins the reads of several commands. It uses StartTxn even for one hash,
-// because Start would send the Txn through the Raft log.
+// startSharedRead sends the reads of several commands as one read-only Txn. It always uses Store.StartTxn.
+// Store.Start would work for keys with one partition hash, but would write a Raft log entry even for a read-only Txn.
 func (e *Executor) startSharedRead(c *Client, r Request) {
 	e.config.Store.StartTxn(c.Context, r.Request, transact.Options{}, func(result transact.Result) { r.Respond(result.Response) })
 }
 
-// NthRead returns the response to the op with index n of a Command.SharedRead, given that command's Txn and the
-// response to the whole Txn.
+// NthRead returns one command's response after several reads were combined into one Txn (Command.SharedRead). "ops"
+// is the Txn, "all" is its response, and n is the index of the command's read.
 //
-// If the replies did not fit into one response, or the shard's feature level is too low, NthRead runs the op alone
-// and waits for it. Call it in the order of the ops, when each reply is due, so that only one such reply is in memory
-// at a time.
+// The shard may have refused the Txn, because the response was too large or the feature level too low. NthRead then
+// sends this one read again, and waits for it. Call NthRead just before writing each reply, in order, so that only
+// one large response is in memory at a time.
 func (e *Executor) NthRead(c *Client, ops *kvpb.TxnRequest, all *kvpb.Response, n int) (response *kvpb.Response, ranAlone bool) {
 	if all.GetError() == nil {
 		return write.FromTxn(all.GetTxn().Answers[n]), false

@@ -19,17 +19,24 @@ import (
 // A chain is a sequence of pipelined commands that run as jobs and share commits (see RunChain). A request that
 // exceeds one of these limits leaves its chain, and runs by itself.
 const (
-	// maxChainedRuns bounds how often a request runs as a job in RunChain. The value allows two attempts under a
-	// claim. After that the request is sent directly to its shard, where it cannot conflict.
+	// A chain is a sequence of pipelined commands that run as jobs. maxChainedRuns is how often a request in a chain
+	// is tried if it keeps conflicting. The value allows two ordinary attempts, and two more under a claim. After
+	// that the request is sent directly to its shard, where it cannot conflict.
 	maxChainedRuns = 4
-	// maxChainedBytes bounds the responses to one command, which are kept until the chain has ended.
+	// maxChainedBytes limits the size of one command's responses when pipelined commands run as a sequence of jobs
+	// (RunChain). The responses stay in memory until the whole sequence has ended.
 	maxChainedBytes = 256 << 10
-	// maxEditedBytes bounds a string that a command such as APPEND changes, because a job commits the whole value.
+	// maxEditedBytes applies to a pipelined command such as APPEND that runs as a job. If the string is longer than
+	// this, the command is sent directly to its shard instead. A direct request carries only the edit, whereas a
+	// job's commit carries the whole string.
 	maxEditedBytes = 4 << 10
 )
 
-// Link is one command in the sequence that RunChain runs. At most one of the fields Function and Requests is set. The
-// requests of one link take effect together.
+// Link is one command of a chain. A chain is a sequence of pipelined commands that RunChain runs as jobs, so that
+// they share commits.
+//
+// For a script, or another command that is already a job, set Link.Function. For an ordinary command, set
+// Link.Requests, which take effect together. Never set both.
 type Link struct {
 	Function *optimistic.Job
 	Requests []Request
@@ -37,16 +44,16 @@ type Link struct {
 	// Ran is true if RunChain has delivered the command's outcome, by calling Function.Done or each request's
 	// Respond. Otherwise the command has had no effect, and the caller must still start it.
 	Ran bool
-	// HeldBytes is the memory that RunChain has charged for the responses, to the budget that it was given. The
-	// caller must release that memory.
+	// HeldBytes is the memory that the command's responses take. RunChain has acquired it from the caller's memory
+	// budget, and the caller must release it.
 	HeldBytes int
 }
 
-// errLeftChain ends the job of a command that cannot share the commits of RunChain, and must run by itself. No client
-// sees this error.
+// errLeftChain takes a command out of its chain, a sequence of pipelined commands that share commits. The command has
+// had no effect, and must then run by itself. No client sees this error.
 var errLeftChain = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the command cannot share the commit of its pipeline")
 
-// chain is the state that the jobs of one call of RunChain share.
+// chain is the shared state of a sequence of pipelined commands that RunChain runs in order as jobs.
 type chain struct {
 	executor *Executor
 	client   *Client
@@ -54,14 +61,16 @@ type chain struct {
 	pending  sync.WaitGroup
 
 	mu sync.Mutex
-	// brokenAt is the index of the first link that was refused or has an unknown outcome.
+	// brokenAt is the index of the first command that was refused or has an unknown outcome. No later command may
+	// run.
 	brokenAt int
 }
 
-// RunChain runs commands in order as jobs of one queue, so that they share commits, and waits for all of them (X28).
+// RunChain runs commands in order as jobs of one queue, so that they share commits. It waits for all of them (X28).
 //
-// Once a command is refused or has an unknown outcome, no later command runs. The runner finishes a job before it
-// commits a later job of the same client, so the caller can start the remaining commands in their order.
+// If a command is refused or has an unknown outcome, no later command takes effect. The caller can then start the
+// remaining commands itself, still in order. This relies on the runner, which finishes each job before it commits a
+// later job of the same client.
 func (e *Executor) RunChain(c *Client, b *budget.Budget, links []Link) {
 	ch := &chain{executor: e, client: c, budget: b, brokenAt: len(links)}
 	var jobs []*optimistic.Job
@@ -81,7 +90,9 @@ func (e *Executor) RunChain(c *Client, b *budget.Budget, links []Link) {
 	anyKey := jobs[first].Keys[:1]
 	ch.pending.Add(len(jobs))
 	for i, j := range jobs {
-		if len(j.Keys) == 0 { // A job needs a key to wait in a queue, even if the job never reads that key.
+		// Only a job with a key can join a queue. So if this job has none, borrow a key from another job. Also set
+		// j.Overwrites, so that the borrowed key is not prefetched.
+		if len(j.Keys) == 0 {
 			j.Keys, j.Overwrites = anyKey, true
 		}
 		if i > 0 {
@@ -92,21 +103,24 @@ func (e *Executor) RunChain(c *Client, b *budget.Budget, links []Link) {
 	ch.pending.Wait()
 }
 
-// wrap returns a copy of the job of a link, so that the original can still be submitted after a refusal. The copy
-// calls the given callback when it ends, whatever the outcome is.
+// wrap prepares a command's job to run in the chain, a sequence of pipelined commands. It returns a copy of the job.
+// The copy refuses to run if an earlier command was refused or has an unknown outcome. The caller can then still
+// submit the original job by itself. ended() is called when the copy finishes, with any outcome.
 func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()) *optimistic.Job {
 	j := new(*original)
 	j.Run = func(ctx context.Context, tx *optimistic.Tx) error {
 		if ch.brokenBefore(index) {
 			return errLeftChain
 		}
-		original.Deadline = j.Deadline // The runner may have extended the deadline.
+		original.Deadline = j.Deadline // Pass the deadline on to the original job, because the runner may have extended it.
 		return original.Run(ctx, tx)
 	}
 	j.Done = func(err error) {
 		defer ch.pending.Done()
 		ended()
-		d := kvpb.DetailOf(err) // The result is nil for the error of a script, which is an ordinary reply.
+		// If this command has failed, keep the later commands from running. An error raised by a script does not
+		// count as a failure here, because it is an ordinary reply. d is nil for such an error.
+		d := kvpb.DetailOf(err)
 		if d != nil || err != nil && l.Function == nil {
 			ch.breakAt(index)
 		}
@@ -132,8 +146,9 @@ func (ch *chain) breakAt(index int) {
 	ch.brokenAt = min(ch.brokenAt, index)
 }
 
-// chainedRequests runs the requests of one command of RunChain as a job. The runner commits under the router's
-// identity and not the user's, so the job itself must charge the user's quotas.
+// chainedRequests runs an ordinary pipelined command as a job, so that it can share a commit with its neighbours. The
+// commit is sent under the router's identity, and is not charged to the user. So this type must charge the user's
+// quotas.
 type chainedRequests struct {
 	chain    *chain
 	link     *Link
@@ -141,7 +156,8 @@ type chainedRequests struct {
 	// read holds the keys that the job must read: all keys of the requests, except those that are only overwritten.
 	read [][]byte
 	runs int
-	// responses holds the results of the job's last run. The next field holds the quota that this run has reserved.
+	// responses holds the results of the job's last run, and reservation holds the quota that was reserved for its
+	// writes.
 	responses   []*kvpb.Response
 	reservation *guard.Reservation
 }
@@ -203,7 +219,9 @@ func (r *chainedRequests) run(ctx context.Context, tx *optimistic.Tx) error {
 	return nil
 }
 
-// checkEdits returns errLeftChain if a request has edited a long string.
+// checkEdits keeps edits of long strings out of jobs, because a job's commit would have to send the whole string. It
+// returns errLeftChain if a command such as APPEND has produced a string longer than maxEditedBytes. That error makes
+// the command run as an ordinary request instead.
 func checkEdits(tx *optimistic.Tx, r *kvpb.Request) error {
 	for _, op := range asTxn(r).GetTxn().ThenOps {
 		if !EditsString(op) {
@@ -220,7 +238,7 @@ func checkEdits(tx *optimistic.Tx, r *kvpb.Request) error {
 	return nil
 }
 
-// EditsString reports whether an operation derives a string from its previous value, as INCR and APPEND do.
+// EditsString reports whether a write computes a string's new value from its old value, as INCR and APPEND do.
 func EditsString(op *kvpb.TxnOp) bool {
 	if op.GetWrite() == nil {
 		return false
@@ -229,8 +247,8 @@ func EditsString(op *kvpb.TxnOp) bool {
 	return kind != command.Put && kind != command.Delete && kind != command.Expire && kind != command.Collection
 }
 
-// hold raises the memory that is charged for the command's responses to at least the given size. It returns false if
-// the size exceeds maxChainedBytes or the memory is not available.
+// hold ensures that at least "size" bytes are reserved in the memory budget for the command's responses. It returns
+// false if the size exceeds maxChainedBytes or the memory is not available.
 func (r *chainedRequests) hold(size int) bool {
 	missing := max(0, size-r.link.HeldBytes)
 	if size > maxChainedBytes || !r.chain.budget.TryAcquire(missing) {

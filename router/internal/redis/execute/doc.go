@@ -1,19 +1,19 @@
 // Package execute chooses the strategy with which a Redis command commits, and the next strategy after a refusal.
 //
-// A connection describes what it wants as one Command: a request, several requests that must take effect
-// together, or a function. Executor.Start picks the first strategy, and the table nextStrategies each further one.
+// A connection describes what it wants as one Command: a request, several requests that must take effect together, or
+// a job. Executor.Start picks the first strategy. After a refusal, the table nextStrategies gives the next one.
 //
 // Two other packages take part in that choice:
 //
-//   - Package resp decides when to join the commands of an ordered pipeline into one Txn. If RunsPerCommand says
-//     so after a refusal, resp runs them again one by one. It also tries an EXEC with APPEND as a Txn, and falls
-//     back to a function by itself.
-//   - Package optimistic decides how a job commits, and changes that after a refusal without this table. It may
-//     confine a round to one hash, commit its jobs separately, or copy a collection instead of renaming it. While
-//     it is confined, CanBeAtomic makes commands such as MSET run per key.
+//   - Package resp decides when to join the commands of an ordered pipeline into one Txn. If that Txn is refused,
+//     resp asks RunsPerCommand whether to run them one by one. Package resp also tries an EXEC with APPEND as a Txn
+//     first, and as a job if that is refused.
+//   - Package optimistic decides how a job commits, and has its own fallbacks. It may restrict a round to one
+//     partition hash, commit its jobs separately, or copy a collection instead of renaming it. While rounds are
+//     restricted to one hash, commands such as MSET send one request per key.
 //
-// Below all strategies, package dispatch retries a request and package transact picks the phases of a
-// transaction, for all protocols alike.
+// Below all strategies, package dispatch retries a request and package transact picks the phases of a transaction,
+// for all protocols alike.
 //
 // The Executor holds no state of any command. That state belongs to the goroutine on which the command's latest
 // response has arrived. The package checks no permissions, and must not import resp.

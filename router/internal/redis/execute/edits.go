@@ -7,13 +7,16 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A store copies a string for each SETBIT, SETRANGE or APPEND, and refuses a request whose copies are too large in
-// total. A job copies the string only once, but has two drawbacks: the job must read and send the whole string, and
-// watches see all its edits as one change. So a request with many such edits becomes a job only if the strings are
-// known to be large, from the offsets or from a store's refusal.
+// This file decides how to run a request that edits one string many times, with SETBIT, SETRANGE or APPEND.
+//
+// A store copies the string for each edit, and refuses the request if the copies are too large in total. A job copies
+// the string only once. But a job must read and send the whole string, and clients that watch the key for changes see
+// all its edits as one change. So the request becomes a job only if the string is known to be large: either the edits
+// have large offsets, or a store has already refused the request.
 
-// repeatedEdits reports whether a batch or a Txn edits a string several times. If so, it also estimates, from the
-// offsets of the edits, how many bytes a store would copy for the repeated edits.
+// repeatedEdits reports whether a batch or a Txn edits the same string several times, as with SETBIT. A store copies
+// the whole string for each edit. copiedBytes estimates the total size of those copies, guessing the string's length
+// from the edits' offsets.
 func repeatedEdits(r *kvpb.Request) (copiedBytes int, repeats bool) {
 	batch, ops := r.GetBatchWrite().GetWrites(), r.GetTxn().GetThenOps()
 	if len(batch)+len(ops) < minEditsForJob {
@@ -40,8 +43,8 @@ func repeatedEdits(r *kvpb.Request) (copiedBytes int, repeats bool) {
 	return copiedBytes, repeats
 }
 
-// startEdits runs a request that edits a string many times, either as a job or as an ordinary request. If the first
-// choice is refused for a limit, it tries the other.
+// startEdits runs a request that edits a string many times. It prefers a job if a store would have to copy too many
+// bytes, and otherwise an ordinary request. If the preferred form is refused as too large, it tries the other form.
 func (e *Executor) startEdits(c *Client, cmd Command, copiedBytes int) {
 	first, second := e.startOrdinary, e.startAsJob
 	if copiedBytes > maxCopiedBytes && !cmd.NeedsVersions {
@@ -50,7 +53,7 @@ func (e *Executor) startEdits(c *Client, cmd Command, copiedBytes int) {
 	attempt := cmd
 	attempt.Respond = func(response *kvpb.Response) {
 		if isTooLarge(response) {
-			go second(c, cmd) // Starting a request may block.
+			go second(c, cmd) // Use a new goroutine, because starting a request may block and this callback must not.
 			return
 		}
 		cmd.Respond(response)

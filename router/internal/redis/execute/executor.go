@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// Store sends requests to the shards.
+// Store is the Executor's access to the cluster. It sends each request to the shards that hold the request's keys.
 type Store interface {
 	// Start executes a request and calls the callback exactly once, possibly before returning. The callback must not
 	// block, and the request must not be modified afterwards.
@@ -19,7 +19,7 @@ type Store interface {
 	// Timeout returns how long Start retries a request. If a command needs several requests, they share one such
 	// timeout.
 	Timeout() time.Duration
-	// StartUntil is like Start, but gives up at an earlier deadline.
+	// StartUntil is like Start, but gives up at the given deadline instead of waiting for the whole timeout.
 	StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response))
 	// StartTxn is like Start, but for a Txn or an atomic batch whose keys may lie in any shards. Rules X16 and X30
 	// limit its size.
@@ -34,16 +34,18 @@ type Config struct {
 	// Sample reports a request to the router's load statistics. It is called for requests that have run as jobs,
 	// because such requests do not pass through Config.Store.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
-	// RetryTime bounds how long a transaction that keeps conflicting may alternate between running as a job and taking
-	// locks.
+	// RetryTime limits how long a transaction is retried after conflicts. During that time it may switch back and
+	// forth between two strategies: running as a job, and taking locks.
 	RetryTime time.Duration
 	// PerKey is true if commands with several keys, such as MSET, send each key by itself and so are not atomic.
 	PerKey bool
-	// SplitMulti is true if an EXEC without WATCH may run as one transaction for each hash.
+	// SplitMulti allows an EXEC without WATCH to be split into one transaction per partition hash. The EXEC is then
+	// not atomic as a whole.
 	SplitMulti bool
 }
 
-// Executor chooses the first strategy of each command and starts it. It is safe for concurrent use.
+// Executor starts Redis commands, and chooses the strategy that each command tries first. It is safe for concurrent
+// use.
 type Executor struct {
 	// Queued counts the requests that have run as jobs.
 	Queued atomic.Int64
@@ -51,7 +53,8 @@ type Executor struct {
 	Oversized atomic.Int64
 
 	config Config
-	// hasCollections is true once an op on a collection has succeeded.
+	// hasCollections is true once an op on a collection has succeeded, which proves that the cluster's feature level
+	// supports collections.
 	hasCollections atomic.Bool
 }
 
@@ -72,8 +75,9 @@ type Client struct {
 // Command describes what a client wants done. Exactly one of the fields Request, Atomic and Function is set.
 type Command struct {
 	Request
-	// Atomic holds requests of one key each that should take effect together. They are all reads, or all the same kind
-	// of write. They run separately only if they are too large or the cluster's feature level is too low (X15).
+	// Atomic holds the single-key requests of a command such as MSET or MGET, which should take effect together. They
+	// are all reads, or all the same kind of write. They run separately only if they are too large or the cluster's
+	// feature level is too low (X15).
 	Atomic []Request
 	// Function is a job whose writes depend on what it reads, such as a script (T8). Executor.Start sets the job's
 	// fields Context, Client, Namespace, Payer and Abandoned.
@@ -83,29 +87,33 @@ type Command struct {
 	AnyKeys bool
 	// WritesOps is true if the request writes and contains an op on a collection.
 	WritesOps bool
-	// NeedsVersions is true if the response should include the versions of the keys, which WATCH needs. It matters
-	// for a request that could run as a job, such as one with the field WritesOps.
+	// NeedsVersions is true if the response should include the versions of the keys, which WATCH needs. A job's
+	// response has no versions, so the Executor then avoids running the request as a job.
 	NeedsVersions bool
-	// KeepsEachWrite is true if the request writes one key several times for different commands, and watches and
-	// keyspace events must see each write (X25). Such a request must not become a job, which would commit only the
-	// last write. The exception is a request with many edits of a large string (edits.go).
+	// KeepsEachWrite is true if the request combines several commands that write the same key. Watch streams and
+	// keyspace events must show each of those writes (X25). A job would commit only the last one, so the request does
+	// not run as a job.
+	//
+	// This does not hold for a request that edits a large string many times. Such a request is too expensive for a
+	// store, and runs as a job anyway (edits.go).
 	KeepsEachWrite bool
-	// SharedRead is true if the request is a Txn that joins the reads of several commands. If the reads are ops on
-	// one key, use NthRead to get their responses.
+	// SharedRead is true if the request is a Txn that combines the reads of several commands. If they all read the
+	// same collection, use Executor.NthRead to get each command's response.
 	SharedRead bool
 }
 
-// Request is a request whose permissions have been checked, together with the receiver of its response.
+// Request pairs a request with the callback for its response. The request's permissions have already been checked.
 type Request struct {
 	Request *kvpb.Request
-	// Known, if set, is the response. The request is then not sent to any store.
+	// Known holds the response if no store needs to be asked. For example, a read of an invalid key always finds
+	// nothing. The request is then not sent.
 	Known *kvpb.Response
 	// Respond receives the response. It is called once, on any goroutine, and must not block.
 	Respond func(*kvpb.Response)
 }
 
-// Start chooses the first strategy of a command and starts the command. The outcome goes to the callback Respond of
-// each request, or to the job's callback Done.
+// Start chooses the first strategy for a command, and starts the command. The outcome is passed to Request.Respond
+// for each request, or to Job.Done if the command is a job.
 func (e *Executor) Start(c *Client, cmd Command) {
 	if copiedBytes, repeats := repeatedEdits(cmd.Request.Request); repeats && cmd.Known == nil {
 		e.startEdits(c, cmd, copiedBytes)
@@ -130,8 +138,8 @@ func (e *Executor) startOrdinary(c *Client, cmd Command) {
 		x := e.newExecution(c, cmd.Request)
 		x.ops, x.needsVersions = true, cmd.NeedsVersions
 		x.start(cmd.KeepsEachWrite)
-	// A plain request has no fallback strategy, so no execution struct is allocated for it. That keeps GET and SET
-	// cheap.
+	// Any other request, such as GET or SET, has no fallback strategy. Send it directly, which saves allocating the
+	// state that tracks strategies.
 	default:
 		e.config.Store.Start(c.Context, cmd.Request.Request, cmd.Respond)
 	}

@@ -3,18 +3,22 @@ package execute
 import "github.com/miruvor/miruvor/shard/command"
 
 const (
-	// maxQueuedRuns is how often a transaction may run as a job and conflict before it falls back to locks. A job
-	// needs far fewer runs if the competing writers respect its claim (X18).
+	// maxQueuedRuns is how many times a transaction is tried as a job. If every run conflicts, the transaction takes
+	// locks instead. A job normally needs far fewer runs, because its claim holds back the competing writers (X18).
 	maxQueuedRuns = 8
-	// minTimeLeftShare lets a transaction fall back from a job to locks only while more than 1/minTimeLeftShare of its
-	// time is left. A later attempt would often end with an unknown outcome.
+	// A transaction that was refused as a job may be sent directly to the stores instead. That retry needs more than
+	// 1/minTimeLeftShare of the request timeout to be left. With less time, it would often time out and leave the
+	// outcome unknown.
 	minTimeLeftShare = 10
-	// maxInFlight bounds the concurrent requests of a command that runs per key.
+	// maxInFlight limits the concurrent requests of a command, such as a non-atomic MSET, that sends one request for
+	// each key.
 	maxInFlight = 256
-	// maxCopiedBytes is how much a store may have to copy for the repeated edits of one request before a job is
-	// preferred. A job reads, sends and replicates the string, which costs as much as many copies.
+	// A store copies a whole string for each edit, such as a SETBIT. If one request would copy more than
+	// maxCopiedBytes in total, it should run as a job instead. The threshold is high because a job is expensive too:
+	// it reads, sends and replicates the whole string.
 	maxCopiedBytes = command.MaxOutput / 4
-	// minEditsForJob is the smallest number of edits for which a store could have to copy maxCopiedBytes, even with
-	// strings of the maximum size.
+	// minEditsForJob is the fewest string edits, such as SETRANGE, for which running a request as a job can pay off.
+	// A store copies the string for each edit. With fewer edits the copies stay below maxCopiedBytes, even for the
+	// largest strings.
 	minEditsForJob = maxCopiedBytes / command.MaxValue
 )

@@ -5,12 +5,13 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// A connection calls the functions in this file before it plans a command. Their results decide which kind of Command
-// the connection builds.
+// The functions in this file decide whether a command such as MSET is atomic, and how an EXEC runs. A connection
+// calls them before it builds the Command.
 
-// CanBeAtomic reports whether the requests of a command with several keys, such as MSET, belong in Command.Atomic.
-// Otherwise each key must be a Command of its own. The argument fits says whether the router's memory can hold all
-// the requests. The argument oneShard says whether the command works in a one-shard namespace.
+// CanBeAtomic reports whether a command with several keys, such as MSET, can run as one transaction. If so, the
+// caller puts its requests in Command.Atomic. Otherwise the caller starts one Command for each key. "fits" says
+// whether the router's memory can hold all the requests. "oneShard" says whether the command works in a one-shard
+// namespace.
 func (e *Executor) CanBeAtomic(keys int, fits, oneShard bool) bool {
 	maxKeys := optimistic.MaxKeys
 	if oneShard {
@@ -26,16 +27,18 @@ func (e *Executor) CanBeAtomic(keys int, fits, oneShard bool) bool {
 	return true
 }
 
-// ExecForm is the form in which the queued commands of an EXEC run.
+// ExecForm says how the commands between MULTI and EXEC run: as one Txn per partition hash, as one Txn over any
+// shards, or as a job.
 type ExecForm uint8
 
 const (
-	// TxnPerHash runs one Txn for each partition hash. Unless Config.SplitMulti is set, this form is chosen only if
-	// all keys have the same hash.
+	// TxnPerHash groups the EXEC's commands by partition hash, and sends one Txn for each group. Several Txns are not
+	// atomic together. So an EXEC with several hashes takes this form only if Config.SplitMulti allows it.
 	TxnPerHash ExecForm = iota
 	// TxnOverAnyKeys runs one Txn whose keys may lie in several shards (Command.AnyKeys).
 	TxnOverAnyKeys
-	// Function runs the commands as a job (Command.Function). Unlike a Txn, a job can conflict and then runs again.
+	// Function means that the commands of the EXEC run as a job. Unlike a Txn, a job can conflict with other writes,
+	// and must then run again.
 	Function
 )
 
@@ -45,17 +48,22 @@ type Exec struct {
 	Keys [][]byte
 	// Watches is true if the connection watches any key.
 	Watches bool
-	// NeedsFunction is true if one of the commands, such as a script, cannot be part of a Txn.
+	// NeedsFunction is true if the EXEC must run as a job, because it has a command that a Txn cannot express, such
+	// as a script.
 	NeedsFunction bool
-	// MayPartlyFail is true if, in a Txn, a store could refuse one command for a limit while another takes effect
-	// (X31).
+	// MayPartlyFail is true if a Txn could leave the EXEC half done: one command could exceed a limit and be refused,
+	// while another takes effect (X31).
 	MayPartlyFail bool
 }
 
-// FormOfExec chooses the cheapest form that keeps the guarantees of an EXEC.
+// FormOfExec decides whether an EXEC runs as one or more Txns or as a job. It picks the cheapest choice that keeps
+// the guarantees of EXEC.
 func (e *Executor) FormOfExec(x Exec) ExecForm {
 	switch _, oneHash := optimistic.HashOf(x.Keys); {
-	// A job can hold more commands than a Txn of one hash, because a job writes each key only once.
+	// Return Function, which runs the EXEC as a job, in two cases:
+	//   - A command needs a job, as a script does.
+	//   - The keys share one partition hash, but are too many for one Txn. A job can take more, because its commit
+	//     merges all writes to the same key.
 	case x.NeedsFunction, oneHash && len(x.Keys) > command.MaxBatch:
 		return Function
 	case !oneHash && e.config.SplitMulti && !x.Watches:

@@ -11,17 +11,21 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Once a transaction has become a job, its partition hashes are assigned to that job's queue. Until the queue has
-// drained, further transactions that write to those hashes join the queue as jobs at once. A transaction also becomes
-// a job if a round of any router has claimed one of its hashes. The same rules apply to a write to a collection,
-// which would otherwise make the scripts in the queue conflict (C17).
+// This file runs contended requests as jobs, so that they share commits instead of competing for their keys.
+//
+// A transaction that writes, or a write to a collection, starts as a job in two cases:
+//   - Queued jobs use one of its partition hashes. The request then joins their queue. Sent directly, it would change
+//     what those jobs have read, and make their commit fail (C17).
+//   - A router has claimed one of its partition hashes.
 
-// errTooManyConflicts ends the job of a transaction that has run maxQueuedRuns times without committing.
+// errTooManyConflicts is returned when a transaction has run as a job maxQueuedRuns times without committing.
 var errTooManyConflicts = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kept changing the command's keys; nothing was written: try again")
 
-// writesQueuedKeys reports whether the request should become a job at once. That is so if the request writes, and
-// uses a hash that queued jobs have declared or that a claim covers. The result is false for a request on strings of
-// one hash, because such a request takes no locks.
+// writesQueuedKeys reports whether the request should start as a job, so that it does not compete with other jobs.
+// All of these must hold:
+//   - The request writes.
+//   - One of its partition hashes is claimed, or is in use by the same user's queued jobs.
+//   - It changes collections, or has keys with several hashes.
 func (x *execution) writesQueuedKeys() bool {
 	runner, txn := x.executor.config.Runner, x.request.GetTxn()
 	if runner.Jobs() == 0 && !runner.HasClaims() || txn != nil && !write.TxnWrites(txn) {
@@ -32,8 +36,8 @@ func (x *execution) writesQueuedKeys() bool {
 	return (x.ops || !oneHash) && runner.Queued(x.user, keys)
 }
 
-// keysOf returns all keys of a request, and the subset that a job must read. That subset lacks the keys that a plain
-// put only overwrites.
+// keysOf returns all keys of a request, and those of them that a job must read. A key need not be read if a Txn
+// simply overwrites it with an unconditional put.
 func keysOf(r *kvpb.Request) (all, read [][]byte) {
 	add := func(key []byte, overwritten bool) {
 		all = append(all, key)
@@ -61,8 +65,8 @@ func keysOf(r *kvpb.Request) (all, read [][]byte) {
 	return all, read
 }
 
-// enqueue runs the request as a job. The runner commits under the router's identity and not the user's, so this
-// method must itself charge the user's quotas for the storage and the response.
+// enqueue runs the request as a job. The job's commit is sent under the router's identity, and is not charged to the
+// user. So enqueue charges the user's quotas for the stored data and for the size of the response.
 func (x *execution) enqueue() {
 	e, caller := x.executor, x.client.Caller
 	if x.queuedAt.IsZero() {
@@ -106,8 +110,11 @@ func (x *execution) enqueue() {
 	})
 }
 
-// handleJobError passes the error of a job on to x.handle. The command may become a job again only if this job failed
-// because of too many conflicts, and Config.RetryTime has not passed.
+// handleJobError is called when a command has failed as a job. It passes the error on, so that the next strategy can
+// be chosen.
+//
+// The command may become a job again only if it failed from too many conflicts. Even that ends once Config.RetryTime
+// has passed since its first job was queued.
 func (x *execution) handleJobError(err error) {
 	d := kvpb.DetailOf(err)
 	if d == nil {

@@ -14,41 +14,47 @@ type strategy uint8
 const (
 	// noStrategy means that no further strategy is tried, so the command's current result is final.
 	noStrategy strategy = iota
-	// direct sends the request to the stores. A transaction over several shards gives up the first time that another
-	// transaction's lock aborts it.
+	// direct is the strategy that sends the request straight to the stores. A transaction over several shards is not
+	// retried if a lock conflict aborts it.
 	direct
-	// queued runs the request as a job, which shares its commit with other jobs on the same keys (queue.go).
+	// queued is the strategy that runs the request as a job. The job shares its commit with other jobs on the same
+	// keys (queue.go).
 	queued
-	// onlyQueued runs the request as a job, with no fallback. It is for a request whose result is too large for a
-	// shard to keep for retries. Such a request must never be sent to the stores directly (C12).
+	// onlyQueued is the strategy that runs the request as a job, with no fallback. It is for a write with a very
+	// large result. Such a write must never be sent to a shard directly, because the shard could not save the result
+	// to answer a retry (C12).
 	onlyQueued
-	// persistent sends the request to the stores. Unlike under the strategy direct, a transaction retries after lock
-	// conflicts until its deadline.
+	// persistent is like the strategy "direct", which sends the request straight to the stores. The difference is
+	// that a transaction is retried after lock conflicts, until its deadline.
 	persistent
 	// sharedRead runs the reads of several commands as one read-only Txn (atomic.go).
 	sharedRead
 	// perKey sends each request of the command by itself, which is not atomic (atomic.go).
 	perKey
-	// joined runs several commands of an ordered pipeline as one Txn (X28). Package resp chooses it. The Txn itself
-	// goes through the strategies above, and nextStrategies[joined] applies to its final result.
+	// joined is the strategy that combines consecutive commands of a pipeline into one Txn, so that they take effect
+	// in order (X28). Package resp builds the Txn. This package tries the usual strategies on it. If they all end in
+	// a refusal, nextStrategies[joined] says whether to run the commands one by one.
 	joined
 	// perCommand runs the commands of a pipeline one after the other, after the Txn that joined them was refused.
 	// Package resp implements this strategy.
 	perCommand
 )
 
-// nextStrategies maps a strategy and the refusal that has ended it to the next strategy (X15). It has no entry for
-// transact.NotRefused, because nothing may run again after a success or an unknown outcome (X10).
+// nextStrategies says which strategy to try next, given the current strategy and the reason why it was refused (X15).
+// There is no entry for transact.NotRefused, because a command must not run again after a success or an unknown
+// outcome (X10).
 var nextStrategies = map[strategy]map[transact.Refusal]strategy{
-	// Cross-shard transactions that need the same keys abort each other, and under heavy contention hardly any of
-	// them succeeds. Jobs avoid that by sharing a commit. A job also computes its result in the router, so no shard
-	// needs to keep the result for retries (C12).
+	// A request that was sent directly is retried as a job after two kinds of refusal:
+	//   - LockedOut: cross-shard transactions on the same keys abort each other, so under heavy contention hardly any
+	//     succeeds. Jobs share one commit instead.
+	//   - ResultNotKept: a shard saves each result to answer retries, and this result is too large for that. A job
+	//     computes its result in the router instead (C12).
 	direct: {
 		transact.LockedOut: queued, transact.ResultNotKept: queued,
 		transact.Unavailable: perKey, transact.Unimplemented: perKey, transact.TooLarge: perKey,
 	},
-	// A job can fail where a transaction with locks would not: each of its runs can conflict, it needs memory for
-	// the values that it reads, and its size limits are lower.
+	// After most refusals of a job, send the request directly to the stores, as a transaction with locks. That avoids
+	// three causes of a job's refusal: repeated conflicts, lack of memory for its reads, and its lower size limits.
 	queued: {
 		transact.Busy:       direct,
 		transact.CrossShard: persistent, transact.TooLarge: persistent, transact.ResultNotKept: persistent,
@@ -57,8 +63,8 @@ var nextStrategies = map[strategy]map[transact.Refusal]strategy{
 	onlyQueued: {transact.Busy: onlyQueued},
 	persistent: {transact.Unavailable: perKey, transact.Unimplemented: perKey, transact.TooLarge: perKey},
 	sharedRead: {transact.Unimplemented: perKey, transact.TooLarge: perKey},
-	// The refusal may be due to the size of the joined Txn, to the cluster's feature level, or to just one of the
-	// commands.
+	// If a Txn that combines several pipelined commands is refused, run the commands one by one. They may succeed
+	// that way, because the refusal may be due to the Txn's size, the feature level, or a single command.
 	joined: {
 		transact.TooLarge: perCommand, transact.ResultNotKept: perCommand,
 		transact.Unimplemented: perCommand, transact.CrossShard: perCommand, transact.NotAllowed: perCommand,
@@ -68,17 +74,17 @@ var nextStrategies = map[strategy]map[transact.Refusal]strategy{
 // after returns the strategy that follows s after the given result, or noStrategy if the result is final.
 func (s strategy) after(result transact.Result) strategy { return nextStrategies[s][result.Refusal()] }
 
-// RunsPerCommand takes the response to a Txn that joins several commands of a connection. It reports whether the
-// connection must run those commands again, one after the other. If so, the Txn has had no effect.
+// RunsPerCommand reports whether pipelined commands that were combined into one Txn must be retried one by one. The
+// argument is the response to that Txn. If the result is true, the Txn was refused and had no effect.
 func RunsPerCommand(response *kvpb.Response) bool {
 	return joined.after(transact.Result{Response: response}) == perCommand
 }
 
-// execution is a command that may change its strategy: a transaction over any keys, or a write with ops on
-// collections.
+// execution is the state of a command that may try several strategies. Such a command is a transaction that may span
+// shards, or a write with ops on collections.
 //
-// The method start chooses the first strategy, and the method run carries it out. The result goes to the method
-// handle, which either responds to the client or runs the next strategy from nextStrategies.
+// execution.start chooses the first strategy, and execution.run carries it out. The result goes to execution.handle,
+// which either responds to the client or runs the next strategy from nextStrategies.
 //
 // Invariants:
 //
@@ -86,7 +92,7 @@ func RunsPerCommand(response *kvpb.Response) bool {
 //     result, so it needs no lock.
 //   - A further strategy starts only after a refusal, so the command takes effect at most once (X10).
 //   - All strategies share one deadline.
-//   - There are only two cycles: the strategies direct and queued can alternate, and onlyQueued can repeat.
+//   - There are only two cycles: the strategies "direct" and "queued" can alternate, and "onlyQueued" can repeat.
 //     Config.RetryTime bounds both cycles.
 type execution struct {
 	executor *Executor
@@ -97,21 +103,23 @@ type execution struct {
 	respond  func(*kvpb.Response)
 	deadline time.Time
 
-	// atomic holds the original requests if the field request is a Txn that was built from Command.Atomic.
+	// atomic holds the single-key requests of a command such as MSET, which were combined into one Txn. It is nil for
+	// other commands.
 	atomic []Request
-	// quiet is true if the stores need not return the results of the writes; see transact.Options.
+	// quiet is true if the stores need not return a result for each write. It is set for a large MSET.
 	quiet bool
-	// ops is true for a write with ops on collections. Such a write has one hash and takes no locks.
+	// ops is true if the request changes collections, all within one partition hash. It can then go to one shard as
+	// an ordinary request. Otherwise the request is a transaction that may span shards.
 	ops bool
-	// needsVersions is true if the response should have versions. A job's response has none, so the command avoids
-	// starting as a job.
+	// needsVersions is true if the response should include the keys' versions, which WATCH needs. The command then
+	// does not start as a job unless it has to, because a job's response has no versions.
 	needsVersions bool
 
 	// strategy is the strategy in progress.
 	strategy strategy
 	// queuedAt is when the command first became a job, or zero if it never has.
 	queuedAt time.Time
-	// noMoreJobs is true if the command may not become a job again.
+	// noMoreJobs is true if the command has failed as a job, and any further try must use another strategy.
 	noMoreJobs bool
 }
 
@@ -151,7 +159,8 @@ func (x *execution) run() {
 	}
 }
 
-// send passes the request to the stores. A transaction does not ask for versions, because no Redis reply shows them.
+// send sends the request directly to the stores. For a transaction it sets NoVersions, because no Redis reply
+// includes the versions of keys.
 func (x *execution) send() {
 	store, ctx := x.executor.config.Store, x.client.Context
 	switch {
@@ -190,7 +199,7 @@ func (x *execution) handle(result transact.Result) {
 	go x.run()
 }
 
-// mayUse reports whether this command may use the strategy that nextStrategies proposes.
+// mayUse reports whether this command may be retried with the given strategy.
 func (x *execution) mayUse(next strategy) bool {
 	switch next {
 	case direct:

@@ -28,18 +28,19 @@ const (
 	longEmptyRun, rankRun        = 0x40, 0x80
 	maxShortEmptyRun, maxRankRun = 64, 4
 	maxSparseRank                = 32
-	// maxSparseBytes is the default of hll-sparse-max-bytes in Redis.
+	// maxSparseBytes is the largest size of a value in the sparse encoding. It equals Redis's default for
+	// hll-sparse-max-bytes.
 	maxSparseBytes = 3000
 )
 
 var (
-	// ErrNotSketch is returned for a value without the header or the length of a sketch.
+	// ErrNotSketch is returned if a value has the wrong header or the wrong length for a HyperLogLog.
 	ErrNotSketch = errors.New("the value is not a HyperLogLog")
-	// ErrCorrupt is returned for a sparse value whose runs do not cover the registers exactly.
+	// ErrCorrupt is returned if a value in the sparse (run-length) encoding describes too many or too few registers.
 	ErrCorrupt = errors.New("the HyperLogLog is corrupt")
 )
 
-// Merge adds the elements of an encoded sketch to s. After an error, s is unusable.
+// Merge merges an encoded HyperLogLog into s. After an error, s is unusable.
 func (s *Sketch) Merge(value []byte) error {
 	if !isSketch(value) {
 		return ErrNotSketch
@@ -104,8 +105,8 @@ func (s *Sketch) mergeDense(packed []byte) {
 	}
 }
 
-// CachedCount returns the count that Redis has cached in the header of an encoded sketch. The second result is false
-// if the count is stale, or the value is not a sketch.
+// CachedCount returns the count that Redis has cached in the header of a HyperLogLog value. The second result is
+// false if the count is marked as stale, or the value is not a HyperLogLog.
 func CachedCount(value []byte) (count int64, ok bool) {
 	if !isSketch(value) {
 		return 0, false
@@ -114,8 +115,8 @@ func CachedCount(value []byte) (count int64, ok bool) {
 	return count, count >= 0
 }
 
-// Encode returns the sketch in Redis's format, without a cached count. It uses the sparse encoding if the sketch fits
-// into that and has never been dense.
+// Encode returns the HyperLogLog in Redis's format, without a cached count. It uses the sparse encoding, unless the
+// registers do not fit that encoding or a dense value was merged into s.
 func (s *Sketch) Encode() []byte {
 	if !s.dense {
 		if value, fits := s.encodeSparse(); fits {

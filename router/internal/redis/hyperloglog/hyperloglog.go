@@ -1,6 +1,6 @@
-// Package hyperloglog estimates the number of distinct elements of a stream. It reads and writes
-// the string format of Redis, and uses the same hash and estimator, so a value can move between the
-// two and gives the same count in both.
+// Package hyperloglog estimates the number of distinct elements in a sequence. It reads and writes the string format
+// of Redis, and uses the same hash and estimator, so a value can move between Redis and Miruvor and gives the same
+// count in both.
 //
 // The package has no state of its own, and imports nothing from this module.
 package hyperloglog
@@ -20,14 +20,15 @@ const (
 
 // Sketch is a HyperLogLog. The zero value is empty.
 //
-// The hash of an element selects a register, and has a rank: the position of its lowest set bit.
-// A register holds the highest rank that it has seen.
+// The low bits of an element's hash select a register. The element's rank is the position of the lowest set bit in
+// the rest of the hash. Each register holds the highest rank that it has seen.
 type Sketch struct {
 	ranks [registers]uint8
-	dense bool // a dense value was merged in, so Encode uses the dense encoding too
+	// dense is true once a value in Redis's dense encoding has been merged in. Encode then uses that encoding too.
+	dense bool
 }
 
-// Add adds an element, and reports whether the sketch has changed.
+// Add adds an element to the HyperLogLog, and reports whether a register has changed.
 func (s *Sketch) Add(element []byte) bool {
 	hash := murmur64A(element)
 	index := hash % registers
@@ -39,14 +40,15 @@ func (s *Sketch) Add(element []byte) bool {
 	return true
 }
 
-// Count is the improved estimator of Otmar Ertl, "New cardinality estimation algorithms for
-// HyperLogLog sketches". Its standard error is 0.81%.
+// Count estimates the number of distinct elements. It uses the improved estimator of Otmar Ertl, "New cardinality
+// estimation algorithms for HyperLogLog sketches". Its standard error is 0.81%.
 func (s *Sketch) Count() int64 {
 	var histogram [1 << denseBits]float64
 	for _, rank := range s.ranks {
 		histogram[rank]++
 	}
-	// The conversions forbid a fused multiply-add, which would round differently on some processors.
+	// The float64 conversions below keep the compiler from fusing a multiplication with an addition. Fusing would
+	// change the rounding on some processors.
 	z := float64(registers * tau(1-histogram[rankBits+1]/registers))
 	for rank := rankBits; rank > 0; rank-- {
 		z = (z + histogram[rank]) / 2
@@ -75,8 +77,8 @@ func sigma(x float64) float64 {
 	return sum
 }
 
-// tau is the estimator's correction for registers that have the highest rank. The argument is the fraction of all
-// other registers.
+// tau corrects the estimate for registers that have reached the maximum value. The argument is the fraction of the
+// registers that have not reached it.
 func tau(x float64) float64 {
 	if x == 0 || x == 1 {
 		return 0

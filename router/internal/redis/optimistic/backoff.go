@@ -2,23 +2,28 @@ package optimistic
 
 import "time"
 
-// A round backs off if it keeps conflicting even under a claim (X32). Its keys then change in ways that no claim
-// stops: they expire, or a router that has not heard of the claim writes them. Further attempts would only block the
-// round's queue and all writers that respect its claim. In a one-shard namespace, that could be every other client.
+// A round backs off if it keeps conflicting although it holds a claim (X32). That happens if its keys expire, or if a
+// router that has not heard of the claim writes them. Further attempts would only block the round's queue and all
+// writers that respect the claim. In a one-shard namespace, that could be all other clients.
 //
-// The round therefore ends, and releases its claim. The jobs that read the changing keys are called contested. They
-// are parked for as long as their attempts took (parked.go). All other jobs continue in the next round. They share
-// that commit with no new job, because a new job could be contested too. No attempt has had an effect, so no job
-// takes effect twice or out of order.
+// So the round ends, releases its claim, and divides its jobs:
+//
+//   - Jobs that read the changing keys are called contested. They are parked for as long as the failed attempts took
+//     (parked.go).
+//   - The other jobs continue in the next round. No new job shares their commit, because a new job could be contested
+//     too.
+//
+// The failed attempts wrote nothing, so no job takes effect twice or out of order.
 
-// contention finds the jobs of a round that cause its conflicts. A failed commit names only a partition hash, and not
-// the key that changed. The changed keys are found by comparing the versions that consecutive attempts have read.
+// contention finds out which jobs make a round conflict again and again. These are the jobs that read keys which
+// other writers keep changing. A failed commit does not say which key has changed. So contention compares the key
+// versions that consecutive attempts have read.
 type contention struct {
-	// versions holds the version of each key that the previous attempt has read and used.
+	// versions holds the versions of the keys that the jobs read in the round's previous attempt to commit.
 	versions map[string]uint64
 	// keys holds the keys whose version has changed between two attempts.
 	keys map[string]bool
-	// jobs holds the jobs that have read a key after that key was found to change between attempts.
+	// jobs holds the jobs that cause the conflicts. Each has read a key whose version changed between two attempts.
 	jobs map[*Job]bool
 }
 
@@ -41,17 +46,19 @@ func (c *contention) compareReads(tx *Tx) {
 	c.versions = versions
 }
 
-// noteRead records a job as a cause of conflicts if the key that the job reads has changed between two attempts.
+// noteRead is called when a job reads a key. If the key has changed between two attempts of the round, the job is
+// marked as a cause of conflicts.
 func (c *contention) noteRead(j *Job, key []byte) {
 	if c.keys[string(key)] {
 		c.jobs[j] = true
 	}
 }
 
-// backOff removes all jobs from a round that has had too many conflicts. The argument c is the last conflict. A job
-// is contested if it reads a key that keeps changing. Contested jobs are parked, or fail if their time for retries is
-// over. The other jobs move to the next round. If no job is known to be contested, as after conflicts with locks, all
-// jobs that use c.hash count as contested.
+// backOff ends a round that has had too many conflicts. c is the last conflict. The jobs that read frequently
+// changing keys are parked, or fail if they have no time left. The other jobs move to the next round.
+//
+// The round may not know which jobs read such keys, for example if locks caused the conflicts. Then all jobs that use
+// the partition hash c.hash are parked or failed.
 func (r *round) backOff(contention *contention, c *conflict, conflicts int) {
 	usesHash := func(j *Job) bool { return j.usesHash(c.hash) }
 	for _, j := range r.jobs {

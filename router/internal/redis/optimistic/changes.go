@@ -9,18 +9,19 @@ import (
 )
 
 // The commit holds the writes of every job, in the order of the jobs (X25). A shard gives each write a version and
-// records it as a change, so a watch sees the same events as if each job had committed alone.
+// records it as a change, so a client that watches the keys sees the same events as if each job had committed alone.
 
 // change is the net effect of the current job on one key.
 type change struct {
-	// newValue is true if the job has deleted or overwritten the key's previous value.
+	// newValue is true if the job has replaced the key's value. Deleting the key counts as replacing its value.
 	newValue bool
-	// ownsValue is true if nothing else refers to the entry's value, so that the job may edit the value in place
-	// (strings.go).
+	// ownsValue is true if nothing else refers to the bytes of the key's value, so that the job may edit them in
+	// place (strings.go).
 	ownsValue bool
 	// expiry is the expiry that the job has set, or nil if the job has not changed the key's expiry.
 	expiry *kvpb.Expiry
-	// ops are the job's ops on the key's collection, since the job last deleted or overwrote the key.
+	// ops lists the ops with which the job has changed the key's collection. Deleting or overwriting the key clears
+	// the list.
 	ops []sentOp
 	// opBytes is the size that the job's ops on this key take in the commit.
 	opBytes int
@@ -34,12 +35,13 @@ type changes struct {
 	writes []*kvpb.TxnOp
 	// ops is true if a write changes a collection.
 	ops bool
-	// renames is true if a write renames a collection.
+	// renames is true if the commit includes the rename of a collection.
 	renames bool
-	// opWork is the work (C11) that the ops on collections will cause in the stores.
+	// opWork estimates how many bytes the stores will process to execute the ops on collections (C11).
 	opWork int
-	// conditional is true if a write has the condition that its key exists. The function conditionAfter adds that
-	// condition.
+	// conditional is true if any write in the commit has the condition "the key exists". One job may give a key an
+	// expiry time that passes before the commit. The condition keeps a later job's write from creating that key again
+	// (conditionAfter).
 	conditional bool
 }
 
@@ -48,7 +50,8 @@ var (
 	ifPresent  = &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}}
 )
 
-// accept adds the changes of the current job, which has succeeded, to the commit. The changes still count in tx.size.
+// accept adds the current job's changes to the commit, after the job has succeeded. The changes still count towards
+// the size limits while later jobs run.
 func (tx *Tx) accept() {
 	tx.acceptRenames()
 	for key, before := range tx.undo {
@@ -66,10 +69,12 @@ func (tx *Tx) accept() {
 	tx.job.commitCost = tx.commitCost
 }
 
-// conditionAfter returns the condition "the key exists" if a change needs it, and otherwise nil. A change needs it if
-// the change builds on the key's previous state, and an earlier job of the round has set an absolute expiry. That
-// time can pass before the commit. The earlier write then deletes the key, and this write must fail instead of
-// creating the key again.
+// conditionAfter returns the condition for committing the current job's write of a key. The result is either "the key
+// exists" or nil.
+//
+// Suppose that one job runs EXPIREAT on a key, and a later job of the round runs INCR on it. If the expiry time
+// passes before the commit, the first write deletes the key. The second write must then fail, instead of bringing the
+// key back. A write that replaces both the value and the expiry needs no condition.
 func conditionAfter(before *entry, c *change) *kvpb.Condition {
 	if replacesAll := c.newValue && (c.expiry != nil || len(c.ops) > 0); replacesAll || before.newExpiry.GetAtMs() == 0 {
 		return nil
@@ -77,7 +82,8 @@ func conditionAfter(before *entry, c *change) *kvpb.Condition {
 	return ifPresent
 }
 
-// add appends the writes for the current job's change of an entry. The condition may be nil.
+// add appends the writes that commit the current job's change to one key. "condition" is nil, or requires that the
+// key still exists when the shard applies the change (see conditionAfter).
 func (all *changes) add(e *entry, condition *kvpb.Condition) {
 	all.conditional = all.conditional || condition != nil
 	if len(e.ops) > 0 {
@@ -92,12 +98,14 @@ func (all *changes) add(e *entry, condition *kvpb.Condition) {
 	all.writes = append(all.writes, write.ToTxn(w.Request()))
 }
 
-// write returns the single write that has the effect of the entry's change. The change must have no ops.
+// write returns the Put, Delete or Expire that commits the job's change to this key. The change must include no ops
+// on a collection.
 func (e *entry) write(condition *kvpb.Condition) write.Write {
 	switch {
 	case !e.exists:
 		return write.Write{Op: command.Delete, Key: e.key}
-	// An Expire needs no condition, because it fails on an absent key anyway.
+	// If only the expiry has changed, send an Expire. Leave out the argument "condition". It only requires that the
+	// key exists, and an Expire fails on an absent key anyway.
 	case !e.newValue:
 		return write.Write{Op: command.Expire, Key: e.key, Expiry: e.expiry}
 	}

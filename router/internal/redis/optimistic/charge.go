@@ -8,34 +8,37 @@ import (
 )
 
 // A round sends its requests under the router's identity, because its jobs may belong to several users. So the round
-// itself charges each job for its work in the stores (docs/operations/quotas.md):
+// itself must charge each user's quota for the work that the user's jobs cause in the stores. Work is an estimate of
+// the bytes that a store processes (docs/operations/quotas.md).
 //
-//   - A read costs its bytes and the work that the store reports. The job that first requests it pays, even if that job
-//     fails.
-//   - A commit costs the bytes of the job's writes and the work of its ops. The round has run those ops with the
-//     store's own code, so it knows their work in advance.
+//   - A read costs its size plus the work that the store reports. The first job that requests the read pays, even if
+//     that job fails.
+//   - A commit costs the size of the job's writes plus the work of its ops. The round has already run those ops with
+//     the same code as a store, so it knows their work in advance.
 //
-// The round therefore also knows which jobs are costly. Such a job commits alone, and its commit is throttled like any
-// other costly write of its user.
+// Some ops, such as LREM, take more work the larger the collection is. A job is called costly if such ops add up to
+// transact.CostlyWork. Costly writes are throttled per user, so a costly job commits alone.
 
 // Payer is charged for the resources that a job uses. Its methods must not block.
 type Payer interface {
-	// Payer is charged for the time that the job computes in the router.
+	// Payer, embedded from package scheduler, is charged for the time that the job computes in the router.
 	scheduler.Payer
-	// ChargeWork is called with the work (C11) that the job causes in the stores.
+	// ChargeWork charges for the job's work in the stores, which is measured in bytes processed (C11).
 	ChargeWork(work int)
 }
 
-// commitCost is the work (C11) that the writes of one run will cause in the stores.
+// commitCost estimates the work that the stores will do to commit one job's writes. Work is measured in bytes
+// processed (C11).
 type commitCost struct {
-	// work is the total work.
+	// work estimates how many bytes the stores will process for all of the job's writes.
 	work int
-	// openEnded is the work of those ops whose cost grows with the size of a collection.
+	// openEnded is the part of commitCost.work that comes from ops whose cost grows with the size of the collection,
+	// such as LREM.
 	openEnded int
 }
 
-// add adds the work of one command to the cost. A command that has changed no collection adds nothing, because the
-// commit does not send that command's ops to the stores.
+// add adds the cost of one command's ops. "work" is the number of bytes that the stores will process for them. If the
+// command has changed no collection (noOps), nothing is added, because the commit does not include its ops.
 func (c *commitCost) add(work int, ops changedBy) {
 	if ops != noOps {
 		c.work += work
@@ -45,22 +48,25 @@ func (c *commitCost) add(work int, ops changedBy) {
 	}
 }
 
-// costly reports whether the job must commit alone and be throttled.
+// costly reports whether the job's ops are so expensive for the stores that the job must commit alone and be
+// throttled.
 func (c commitCost) costly() bool { return c.openEnded >= transact.CostlyWork }
 
-// changedBy classifies the most expensive op with which a command has changed a collection.
+// changedBy says whether a command has changed a collection, and if so, whether the cost of the change can grow with
+// the collection's size.
 type changedBy uint8
 
 const (
 	// noOps means that the command has changed no collection.
 	noOps changedBy = iota
-	// boundedOps means that the arguments of each op bound its work.
+	// boundedOps means that the cost of each op is limited by its arguments, however large the collection is.
 	boundedOps
 	// openEndedOps means that the work of an op may grow with the size of its collection.
 	openEndedOps
 )
 
-// with returns the classification of a command that has also run the given encoded op. The most expensive op decides.
+// with returns c updated for one more op of the command. The result is openEndedOps once any op has a cost that grows
+// with the collection's size, as LREM does. Otherwise it is boundedOps.
 func (c changedBy) with(op []byte) changedBy {
 	if collection.IsOpenEnded(op) {
 		return openEndedOps
@@ -68,17 +74,19 @@ func (c changedBy) with(op []byte) changedBy {
 	return max(c, boundedOps)
 }
 
-// OpWork returns the work (C11) that the current job's ops will cause in the stores.
+// OpWork estimates how many bytes the stores will process to commit the current job's ops (C11).
 func (tx *Tx) OpWork() int { return tx.commitCost.work }
 
-// chargeRead charges the job for a read that has returned the given response.
+// chargeRead charges the cost of one read to the quota of the job's user. The cost is computed from the read's
+// response.
 func (j *Job) chargeRead(response *kvpb.Response) {
 	if j.Payer != nil {
 		j.chargeWork(readWork + response.SizeVT() + int(response.Work))
 	}
 }
 
-// chargeCommit charges each job for its part of a commit that the stores may have executed.
+// chargeCommit charges each job's user for the work that the job's writes cause in the stores. It is called after a
+// commit that has succeeded or has an unknown outcome.
 func (r *round) chargeCommit() {
 	for _, j := range r.jobs {
 		if j.Payer != nil {
@@ -87,8 +95,8 @@ func (r *round) chargeCommit() {
 	}
 }
 
-// chargeWork passes work to the job's Payer in whole multiples of chargedWork. It carries the remainder over, so that
-// many small reads add up.
+// chargeWork charges the job's user for bytes that the stores have processed. It charges only whole multiples of the
+// constant chargedWork, and keeps the remainder for the next call, so that many small reads add up.
 func (j *Job) chargeWork(work int) {
 	j.unchargedWork += work
 	if due := j.unchargedWork - j.unchargedWork%chargedWork; due > 0 {
@@ -97,8 +105,8 @@ func (j *Job) chargeWork(work int) {
 	}
 }
 
-// commitOptions returns the options for the round's commit. A job with expensive ops commits alone. For such a job,
-// the options name the user whose throttle on expensive writes applies.
+// commitOptions returns the options for the round's commit. Expensive writes are throttled per user. So if the round
+// consists of one job with expensive ops, the options name that job's user.
 func (r *round) commitOptions(tx *Tx) transact.Options {
 	o := tx.options()
 	if len(r.jobs) == 1 && r.jobs[0].commitCost.costly() {

@@ -18,29 +18,30 @@ import (
 )
 
 const (
-	// ticketMark is the first character of a claim's ID. It makes the ID sort after the purely random IDs that
-	// routers of release 0.2 use.
+	// ticketMark is the first character of a claim's ID. Routers of release 0.2 use purely random IDs, which sort
+	// before this character. A lower ID has priority, so the claims of those routers are served first.
 	ticketMark = "~"
-	// ticketDigits is the number of hexadecimal digits of the ticket, a counter that orders claims. In a claim's ID
-	// the ticket follows ticketMark.
+	// ticketDigits is the width, in hexadecimal digits, of the sequence number (ticket) in a claim's ID. An ID
+	// consists of ticketMark, that number and a random suffix.
 	ticketDigits = 12
 )
 
 // Claim asks all routers to delay their writes to some keys and hashes, so that one round can commit (X18).
 //
-// Without claims, a round with slow scripts or a slow link would lose every conflict. They work like this:
+// Without claims, a round with slow scripts or a slow link would lose every conflict. Claims work like this:
 //
 //  1. After repeated conflicts, a round announces a claim to all routers.
-//  2. Before any round commits, it waits for the earlier claims on the hashes that it writes. A plain write of any
-//     protocol waits in the dispatcher for the claims on its keys.
+//  2. Before any round commits, it waits for the earlier claims on the hashes that it writes. A write outside a job,
+//     from any client protocol, waits for the claims on its keys (package dispatch).
 //  3. The round refreshes its claim while it runs, and then ends it. If its router crashes, the claim expires.
 //
-// Claims are ordered by their IDs, and a round waits only for lower ones, so two rounds never wait for each other. Only
-// progress depends on claims. Safety does not, because every commit still compares all that it has read.
+// Claims are ordered by their IDs, and a round waits only for lower ones, so two rounds never wait for each other.
+// Only progress depends on claims. Safety does not, because every commit still checks that its reads are unchanged.
 type Claim struct {
-	// Hashes are added to the hashes that the claim already covers. There is at least one.
+	// Hashes lists at least one partition hash to claim. If a claim with the same ID was announced before, its
+	// earlier hashes stay claimed too.
 	Hashes []partition.Hash
-	// Keys are the fingerprints of the keys that the round has read.
+	// Keys lists the keys to claim, which are those that the round has read. Each key is given as a 64-bit digest.
 	Keys []Fingerprint
 	// ID identifies the claim. Of several claims on one hash, the one with the lowest ID goes first.
 	ID string
@@ -48,19 +49,21 @@ type Claim struct {
 	For time.Duration
 }
 
-// Fingerprint stands for one key in a claim, or for all keys of a one-shard namespace. It is a truncated
-// cryptographic hash. With a mere checksum, a collision could let a claim stop writes to another tenant's key.
+// Fingerprint is a 64-bit digest by which a claim names one key, or all keys of a one-shard namespace. It is a
+// truncated cryptographic hash, so that collisions are hard to produce. A collision would let one tenant's claim
+// block writes to another tenant's key.
 type Fingerprint uint64
 
-// fingerprint returns the fingerprint of a key. To get the fingerprint of a whole one-shard namespace, pass the
-// namespace's hash tag.
+// fingerprint returns the 64-bit digest that stands for a key in a claim. To get the digest that stands for all keys
+// of a one-shard namespace, pass the namespace's hash tag.
 func fingerprint(key []byte) Fingerprint {
 	sum := sha256.Sum256(key)
 	return Fingerprint(binary.LittleEndian.Uint64(sum[:]))
 }
 
-// fingerprintsOver returns the fingerprints by which a claim can cover a key: the key's own fingerprint, and that of
-// its namespace if the namespace has one shard.
+// fingerprintsOver returns the fingerprints to look up when checking whether a key is claimed. A claim lists its keys
+// as fingerprints (64-bit digests). The result always has the key's own fingerprint. A one-shard namespace can also
+// be claimed as a whole, so for a key there, the namespace's fingerprint follows.
 func fingerprintsOver(key []byte) []Fingerprint {
 	if !keyspace.InOneShard(key) {
 		return []Fingerprint{fingerprint(key)}
@@ -71,12 +74,13 @@ func fingerprintsOver(key []byte) []Fingerprint {
 // Claims holds the current claims of all routers, as far as this router has heard of them. The zero value is empty. It
 // is safe for concurrent use.
 type Claims struct {
-	// mu guards all fields, except for the sizes of the indexes.
+	// mu guards all fields. Only the atomic counters byHash.size and byKey.size may be read without it.
 	mu     sync.Mutex
 	byID   map[string]*heldClaim
 	byHash claimIndex[partition.Hash]
 	byKey  claimIndex[Fingerprint]
-	// ticket is the counter that orders claims. It has the highest value that this router has seen or issued.
+	// ticket is the highest sequence number in any claim ID that this router has seen or issued. A new claim gets the
+	// next number, and so waits behind all known claims.
 	ticket uint64
 }
 
@@ -113,13 +117,14 @@ func (all *Claims) Accept(c Claim) {
 	}
 }
 
-// extend adds the hashes and keys of a new announcement to a claim that is already recorded. The caller holds all.mu.
+// extend is called when a router announces a known claim again. It adds any new hashes and keys of c to the recorded
+// claim. The caller holds all.mu.
 func (all *Claims) extend(held *heldClaim, c Claim) {
 	held.hashes = append(held.hashes, all.byHash.add(held, c.Hashes)...)
 	held.keys = append(held.keys, all.byKey.add(held, c.Keys)...)
 }
 
-// remove ends a claim, which wakes the writers that wait for it. The caller holds all.mu.
+// remove ends a claim, and wakes the writers that wait for it. The caller holds Claims.mu.
 func (all *Claims) remove(held *heldClaim) {
 	held.expiry.Stop()
 	close(held.ended)
@@ -134,8 +139,9 @@ func (all *Claims) HasKeys() bool { return all.byKey.size.Load() > 0 }
 // OnKey returns a channel for each claim that covers a key. The channel is closed when that claim ends.
 func (all *Claims) OnKey(key []byte) []chan struct{} { return all.earlierOnKey("", key) }
 
-// earlierOnKey returns a channel for each claim that covers a key and goes before the claim with the given ID. The
-// channel is closed when its claim ends. An empty ID selects all claims on the key.
+// earlierOnKey finds the claims that cover the key and have priority over the claim "id". A lower ID has priority. If
+// "id" is empty, all claims on the key count. The result has one channel per claim, which is closed when that claim
+// ends.
 func (all *Claims) earlierOnKey(id string, key []byte) []chan struct{} {
 	if !all.HasKeys() {
 		return nil
@@ -146,8 +152,9 @@ func (all *Claims) earlierOnKey(id string, key []byte) []chan struct{} {
 	return all.byKey.earlierThan(id, fingerprints)
 }
 
-// earlierThan returns a channel for each claim that covers one of the hashes and goes before the claim with the given
-// ID. The channel is closed when its claim ends. An empty ID selects all claims on the hashes.
+// earlierThan finds the claims that cover one of the partition hashes and have priority over the claim "id". A lower
+// ID has priority. If "id" is empty, all claims on the hashes count. Each returned channel is closed when its claim
+// ends.
 func (all *Claims) earlierThan(id string, hashes ...partition.Hash) []chan struct{} {
 	if all.byHash.size.Load() == 0 {
 		return nil
@@ -157,7 +164,7 @@ func (all *Claims) earlierThan(id string, hashes ...partition.Hash) []chan struc
 	return all.byHash.earlierThan(id, hashes)
 }
 
-// coverAny reports whether a claim covers a hash that one of the jobs declares.
+// coverAny reports whether any of the jobs has declared a key whose partition hash is claimed.
 func (all *Claims) coverAny(jobs []*Job) bool {
 	if all.byHash.size.Load() == 0 {
 		return false
@@ -174,8 +181,8 @@ func (all *Claims) coverAny(jobs []*Job) bool {
 	return false
 }
 
-// newID returns a claim ID that sorts after every ID that this router has seen. IDs are ordered by a counter and not
-// by time, so that a router with a slow clock cannot always go first.
+// newID returns a claim ID that sorts after every ID that this router has seen. The ID contains a counter and not a
+// timestamp. Lower IDs have priority, so timestamps would always favour a router with a slow clock.
 func (all *Claims) newID() string {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -190,17 +197,17 @@ func ticketOf(id string) uint64 {
 	if !marked || len(digits) < ticketDigits {
 		return 0
 	}
-	ticket, _ := strconv.ParseUint(digits[:ticketDigits], 16, 64) // An invalid ticket counts as zero.
+	ticket, _ := strconv.ParseUint(digits[:ticketDigits], 16, 64) // Invalid digits give zero.
 	return ticket
 }
 
-// HasClaims reports whether any router holds a claim. It costs one atomic load. While it is false, Runner.Yield
-// returns at once.
+// HasClaims reports whether any router holds a claim. It costs only one atomic load, so a writer can call it before
+// looking for claims on its own keys.
 func (r *Runner) HasClaims() bool { return r.claims.byHash.size.Load() > 0 }
 
-// Yield briefly delays plain writes of some keys while their hashes are claimed. The delay lets a quick round commit
-// even if its claim does not list the keys that its next attempt reads. If a claim lists the written key itself, the
-// dispatcher makes the write wait longer.
+// Yield briefly waits if a round has claimed the partition hash of one of the keys. Call it before a write that is
+// not part of a job, to give that round time to commit. Claims on individual keys are enforced separately, by a
+// longer wait in package dispatch.
 func (r *Runner) Yield(keys ...[]byte) {
 	var hashes []partition.Hash
 	for _, key := range keys {
@@ -221,16 +228,16 @@ func awaitAll(ends []chan struct{}, deadline time.Time) bool {
 	return true
 }
 
-// claimIndex finds the claims that cover an item, which is a hash or a fingerprint.
+// claimIndex maps a partition hash, or the digest of a key, to the claims that cover it.
 type claimIndex[T comparable] struct {
-	// size counts the hashes or fingerprints of all claims. Writers read it to skip the lock while the index is
-	// empty.
+	// size is the number of entries in the index, summed over all claims. It is atomic, so that a lookup can skip the
+	// mutex while the index is empty.
 	size   atomic.Int64
 	claims map[T][]*heldClaim
 }
 
-// add records that a claim covers some items, and returns the items that were new. The index holds at most maxClaimed
-// items for all claims together.
+// add records that a claim covers some items, which are partition hashes or digests of keys. It returns the items
+// that it has added. Once the index holds maxClaimed items in total, further items are ignored.
 func (x *claimIndex[T]) add(held *heldClaim, items []T) (added []T) {
 	if x.claims == nil {
 		x.claims = map[T][]*heldClaim{}
@@ -245,7 +252,7 @@ func (x *claimIndex[T]) add(held *heldClaim, items []T) (added []T) {
 	return added
 }
 
-// remove records that a claim no longer covers the items. They must be the items that x.add has returned for that
+// remove removes a claim from the index. Pass all the hashes or keys that calls of x.add have returned for that
 // claim.
 func (x *claimIndex[T]) remove(held *heldClaim, items []T) {
 	x.size.Add(-int64(len(items)))

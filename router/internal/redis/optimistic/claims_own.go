@@ -8,29 +8,32 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// ownClaim is the claim that one round announces for itself.
+// ownClaim manages the claim of one round on this router: it announces the claim to all routers, renews it and ends
+// it.
 type ownClaim struct {
 	runner *Runner
 	// id is empty until the round has begun a claim.
 	id string
 	// hashes is the set of hashes that the claim covers.
 	hashes map[partition.Hash]bool
-	// first is the hash that comes first in every announcement. It never changes, because routers of release 0.2 read
-	// only the first hash.
+	// first is the partition hash that is listed first whenever the claim is sent to the routers. It never changes,
+	// because routers of release 0.2 read only the first hash of a claim.
 	first partition.Hash
-	// keys is the set of fingerprints that the claim covers. It is nil until a conflict makes the round claim keys.
+	// keys holds the fingerprints (64-bit digests) of the claimed keys. It is nil until a conflict makes the round
+	// claim keys.
 	keys map[Fingerprint]bool
-	// stopRefreshing stops the goroutine that keeps announcing the claim. Once the function has returned, that
-	// goroutine sends no more announcements. The field is nil until the first call of ownClaim.renew.
+	// A goroutine keeps the claim alive by announcing it repeatedly. stopRefreshing stops that goroutine, and waits
+	// for any announcement in progress. It is nil until the first call of ownClaim.renew.
 	stopRefreshing func()
 }
 
-// waitBeforeReading makes a new round wait if another round has claimed one of its hashes. Anything that the new
-// round read now would be stale by the time it may commit. The new round announces a claim of its own, and waits for
-// the earlier claims. It then calls withWaiting to add the jobs that have arrived meanwhile, and returns all jobs.
+// waitBeforeReading delays a new round if another round has claimed one of its partition hashes. The other round
+// commits first, so anything read now would become stale. The method announces a claim for the new round, and waits
+// for the earlier claims to end. More jobs may arrive during the wait. The method adds them by calling withWaiting,
+// and returns all jobs.
 //
-// The next round of the competing queue finds this claim and does the same. So two queues that keep using the same
-// keys alternate without conflicts, and the claims stop as soon as one queue pauses.
+// Two queues that keep using the same keys thus take turns without conflicts. Each new round finds the other queue's
+// claim and waits for it.
 func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Job) []*Job {
 	if !c.runner.claims.coverAny(jobs) {
 		return jobs
@@ -52,8 +55,9 @@ func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Jo
 	return jobs
 }
 
-// addKeys extends the claim to the keys that an attempt has read. It returns true if the claim already listed keys,
-// but lacked some that the attempt has read.
+// addKeys extends the claim to all keys that the attempt has read. wasIncomplete is true if the claim already had
+// keys, but lacked some of these. The missing keys may have caused the conflict, so the round then gets more
+// attempts.
 func (c *ownClaim) addKeys(tx *Tx) (wasIncomplete bool) {
 	if c.keys == nil {
 		c.keys = map[Fingerprint]bool{}
@@ -67,8 +71,11 @@ func (c *ownClaim) addKeys(tx *Tx) (wasIncomplete bool) {
 	return before > 0 && len(c.keys) > before
 }
 
-// readsOutside returns the fingerprints that a claim lacks to cover all reads of the attempt. The commit of a wide
-// job (one with very many keys) compares key ranges, so its claim must cover the whole namespace.
+// readsOutside returns what the round must add to its claim: the fingerprints (64-bit digests) of the keys that it
+// has read but not claimed.
+//
+// A job with very many keys (tx.wide) must claim its whole namespace, because its commit checks whole key ranges. The
+// result is then the namespace's fingerprint, or empty if the namespace is already claimed.
 func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint) {
 	isClaimed := func(f Fingerprint) bool { return claimed[f] }
 	if tx.wide {
@@ -82,9 +89,12 @@ func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint)
 	return missing
 }
 
-// renew is called after a conflict. It claims the hash of that conflict and the hashes of the jobs, until the round
-// ends (X18). The argument attemptTime is only a first estimate of how long the claim is needed, because the conflict
-// may have cut the last attempt short.
+// renew starts or extends the round's claim after a conflict (X18). The claim covers the jobs' partition hashes and
+// "contested", the hash on which the conflict occurred.
+//
+// The claim's duration is based on attemptTime, the round's longest attempt so far. The next attempt may take longer,
+// because conflicts may have cut the earlier ones short. So a goroutine keeps extending the claim until the round
+// ends.
 func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
 	if c.id == "" {
 		c.begin(contested)
@@ -100,9 +110,9 @@ func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time
 	go c.runner.refresh(claim, stop)
 }
 
-// refresh keeps announcing a claim before it expires, until the stop channel is signalled. The announced duration
-// grows with the claim's age, so a long run needs few announcements. The duration is capped, so the claim of a
-// crashed router soon expires.
+// refresh keeps a claim alive by announcing it repeatedly, until the stop channel is signalled. The announced
+// duration grows with the claim's age, so a slow round needs few announcements. The duration is capped, so the claim
+// of a crashed router soon expires.
 func (r *Runner) refresh(c Claim, stop <-chan struct{}) {
 	began, least := time.Now(), c.For
 	for {
@@ -133,8 +143,8 @@ func (c *ownClaim) add(jobs []*Job) {
 	}
 }
 
-// announce sends the claim to all routers, and returns the announcement. The claim lasts for the minimum duration
-// plus the given extra time, up to the maximum duration of an announcement.
+// announce sends the claim to all routers, and returns what it has sent. The claim lasts for a minimum lifetime plus
+// "extra", up to a maximum. The minimum and the maximum are fractions of Config.RetryTime.
 func (c *ownClaim) announce(extra time.Duration) Claim {
 	config := &c.runner.config
 	hashes := slices.AppendSeq([]partition.Hash{c.first}, maps.Keys(c.hashes))
@@ -144,7 +154,8 @@ func (c *ownClaim) announce(extra time.Duration) Claim {
 	return claim
 }
 
-// awaitAll waits until the earlier claims on this claim's hashes have ended, or until the deadline.
+// awaitAll waits for the claims that are ahead of this one: those that have a lower ID and cover one of the same
+// partition hashes. It returns when they have ended, or at the deadline.
 func (c *ownClaim) awaitAll(deadline time.Time) {
 	awaitAll(c.runner.claims.earlierThan(c.id, slices.Collect(maps.Keys(c.hashes))...), deadline)
 }
@@ -159,9 +170,11 @@ func (c *ownClaim) end() {
 	}
 }
 
-// awaitClaims waits for the earlier claims on everything that the round writes. If a claim lasts too long, it returns
-// the hash that is still claimed, and false. The round holds no lock while it waits, and the deadlines of its jobs
-// are extended by the wait.
+// awaitClaims waits until no earlier claim covers a key that this round writes, or that key's partition hash. If the
+// round has no claim of its own, every claim counts as earlier. After a timeout, ok is false, and "claimed" is the
+// hash of the blocked key.
+//
+// The round holds no lock while it waits. The deadlines of its jobs are extended by the length of the wait.
 func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 	if !r.runner.HasClaims() || len(r.jobs) == 0 {
 		return 0, true
@@ -179,7 +192,7 @@ func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 	return 0, true
 }
 
-// waitUntil returns the deadline for a wait for other rounds' claims, if the wait begins now.
+// waitUntil returns the time at which the round must stop waiting for other rounds' claims, if it starts waiting now.
 func (r *round) waitUntil() time.Time {
 	now, wait := time.Now(), r.runner.defaultTimeout()/100*claimWaitPercent
 	if len(r.jobs) == 1 && r.jobs[0].extended {

@@ -10,32 +10,34 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// clock is the time of one attempt. It does not advance, so the TTLs of all keys of a hash count from the same moment.
-// Each hash has its own time, because the clocks of two shards differ.
+// clock holds the time that jobs see during one attempt of a round. That time does not advance, so all TTLs count
+// from the same moment. Each partition hash has its own time, because the clocks of shards differ.
 //
-// A new TTL normally stays relative, and starts at the commit. But a job that has read a TTL may write it back, which
-// would extend the key's life by the time from read to commit at every call. The new TTLs of such a job therefore count
-// from the shard's time at the read.
+// A new TTL normally starts at the commit. But a job may read a TTL and write it back. Each such job would extend the
+// key's life by the delay between the read and the commit. So once a job has read a TTL, its new TTLs count from the
+// shard's time at that read.
 //
-// A lock with such a TTL still lasts as long as its client may assume, namely from the moment at which the client sent
-// the call. The shard's leader read its clock after every job of the round had arrived. Neither the router's clock nor
-// that of another shard gives such a bound, so no stored expiry is derived from them.
+// Counting from the read is safe even if the key is a lock that must not expire early. A client may only assume that
+// the TTL starts after it sent the command, and the read happens after that. The time must come from the key's own
+// shard, though. Any other clock could lag, and would then shorten the TTL.
 type clock struct {
 	// routerMs is the router's Unix time at the start of the attempt.
 	routerMs uint64
-	// firstHash is the first hash whose shard's time has become known. Most rounds see only one, and so need no map.
+	// firstHash is the first partition hash for which a shard has reported its time. Most rounds use only one hash,
+	// so storing it here avoids allocating a map.
 	firstHash partition.Hash
-	// firstMs is the Unix time of the shard that holds the hash in the field firstHash. It is zero if no shard's time
-	// is known.
+	// firstMs is the Unix time on the first shard that has reported its time in this attempt. It applies to keys with
+	// the partition hash firstHash. It is zero if no shard has reported yet.
 	firstMs uint64
-	// othersMs holds the shard's time for each further hash.
+	// othersMs maps each partition hash other than firstHash to the Unix time on the shard that owns it.
 	othersMs map[partition.Hash]uint64
 }
 
 func newClock() clock { return clock{routerMs: uint64(time.Now().UnixMilli())} }
 
-// learn derives the time of a hash's shard from a record's expiry time and remaining TTL. It does nothing if the
-// record has no expiry, or if the shard's time is known already.
+// learn records the time on the shard that owns a partition hash. It computes that time from a key that was read
+// there, as the expiry time minus the remaining TTL. It does nothing if the key has no expiry, or if the time is
+// known already.
 func (c *clock) learn(hash partition.Hash, r *kvpb.GetResponse) {
 	if r.ExpiryMs != 0 && c.shardMs(hash) == 0 {
 		c.set(hash, r.ExpiryMs-r.TtlMs)
@@ -53,7 +55,7 @@ func (c *clock) set(hash partition.Hash, ms uint64) {
 	}
 }
 
-// shardMs returns the time of a hash's shard, or zero if it is not known.
+// shardMs returns the Unix time on the shard that owns a partition hash, or zero if that time is not known.
 func (c *clock) shardMs(hash partition.Hash) uint64 {
 	if hash == c.firstHash {
 		return c.firstMs
@@ -61,10 +63,11 @@ func (c *clock) shardMs(hash partition.Hash) uint64 {
 	return c.othersMs[hash]
 }
 
-// nowMs returns the time of a hash's shard if it is known, and otherwise the router's time.
+// nowMs returns the Unix time on the shard that owns a partition hash. If that time is not known, it returns the
+// router's time.
 func (c *clock) nowMs(hash partition.Hash) uint64 { return cmp.Or(c.shardMs(hash), c.routerMs) }
 
-// expiryOf returns the Unix time at which an entry expires, or zero if it never does.
+// expiryOf returns the Unix time at which the key e.key expires, or zero if it never does.
 func (c *clock) expiryOf(e entry) uint64 {
 	if ttl := e.newExpiry.GetTtlMs(); ttl != 0 {
 		return c.nowMs(e.hash) + ttl
@@ -72,8 +75,8 @@ func (c *clock) expiryOf(e entry) uint64 {
 	return e.expiryMs
 }
 
-// SawTTL records that the current job has read the TTL of a key. The TTLs that the job sets afterwards count from the
-// moment of that read.
+// SawTTL records that the current job has read the TTL of a key. The TTLs that the job sets afterwards count from
+// that read instead of from the commit. Otherwise writing the same TTL back would extend the key's life.
 func (tx *Tx) SawTTL(key []byte) {
 	e := tx.entries[string(key)]
 	startsAtCommit := e.newExpiry.GetTtlMs() != 0
@@ -82,7 +85,11 @@ func (tx *Tx) SawTTL(key []byte) {
 	}
 }
 
-// ttlStartsAtCommit reports whether a TTL that the current job sets on a key of this hash is sent as a relative time.
+// ttlStartsAtCommit reports whether a TTL that the job sets counts from the commit, which is the normal case. "hash"
+// is the partition hash of the key.
+//
+// The result is false if the job has read a TTL and has learned the time on the key's shard. The router then adds the
+// new TTL to the shard's time, and commits an absolute expiry.
 func (tx *Tx) ttlStartsAtCommit(hash partition.Hash) bool {
 	return !tx.ttlFromRead || tx.clock.shardMs(hash) == 0
 }
@@ -91,15 +98,16 @@ func expiryAt(ms uint64) *kvpb.Expiry {
 	return &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: min(ms, command.MaxTime)}}
 }
 
-// needsTime reports whether the result of a command can depend on a key's remaining TTL. A get that returns the value
-// does not count, because callers ask for a TTL with a get that omits the value.
+// needsTime reports whether a command needs the shard's current time to compute or compare TTLs. Commands such as TTL
+// read a key without its value, so every read of that form is assumed to need the time. Other reads do not need it.
 func needsTime(c *command.Command) bool {
 	return c.Kind == command.Read && !c.ReturnPrevious || c.When != command.Always || c.Expiry.Lifetime == command.Until ||
 		slices.ContainsFunc(c.Writes, func(part command.Command) bool { return needsTime(&part) })
 }
 
-// ensureShardTime fetches the time of an entry's shard if the entry has an expiry that may come from a speculative
-// read. A real read shows the shard's time, but a cached record does not.
+// ensureShardTime asks a key's shard for its current time, which is needed to compute the key's remaining TTL. It
+// asks only if the key has an expiry and the attempt has made speculative reads. A real read returns the shard's
+// time, but a speculative one does not.
 func (tx *Tx) ensureShardTime(e *entry) error {
 	if !tx.speculative || e.expiryMs == 0 || e.newExpiry.GetTtlMs() != 0 || tx.clock.shardMs(e.hash) != 0 {
 		return nil
@@ -107,13 +115,15 @@ func (tx *Tx) ensureShardTime(e *entry) error {
 	return tx.fetchShardTime(e)
 }
 
-// fetchShardTime reads an entry's key only to learn the time of its shard.
+// fetchShardTime learns the current time on the shard that holds e.key. It reads the key, and uses only the
+// response's timestamp.
 func (tx *Tx) fetchShardTime(e *entry) error {
 	var response *kvpb.Response
 	tx.Blocked(func() { response = tx.runner.call(lookup{key: e.key}.request(tx.unconfirmed), tx.options()) })
 	tx.job.chargeRead(response)
 	nowMs := response.GetGet().GetNowMs()
-	// If the read has failed, the next attempt reads the key in the ordinary manner, and handles any failure there.
+	// If the read has failed, report a conflict. The next attempt then reads the key in the ordinary manner, which
+	// handles failures.
 	if nowMs == 0 {
 		return &conflict{hash: e.hash}
 	}

@@ -10,9 +10,11 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// isCacheable reports whether a record may be used for speculative reads. A Redis hash with expiring fields may not.
-// Only a real read makes the shard remove expired fields (C29). Without such a read the key's version stays the same,
-// so a job that saw a long-expired field in the cache could still commit.
+// isCacheable reports whether a record may be used for speculative reads. It returns false for a Redis hash with
+// expiring fields.
+//
+// A shard removes expired fields only when the hash is really read (C29), and the key's version stays the same until
+// then. So the commit would not notice that a job had seen an expired field in the cache.
 func isCacheable(r *kvpb.GetResponse) bool {
 	return firstFieldExpiry(r) == 0
 }
@@ -26,16 +28,16 @@ func usesFieldTTL(c *command.Command) bool {
 	return slices.ContainsFunc(c.Writes, func(part command.Command) bool { return usesFieldTTL(&part) })
 }
 
-// ensureShardTimeForFields makes sure that the time of an entry's shard is known before an op uses the TTL of a
-// field. The commit sends each op with the timestamp that it had in the router, and a field's TTL counts from that
-// timestamp. The timestamp must therefore come from the shard's clock, and not from the router's.
+// ensureShardTimeForFields makes sure that tx.clock has the time of the key's shard. It is called before an op uses
+// the TTL of a hash field. The shard counts that TTL from a timestamp that the router puts into the op, so the
+// timestamp must come from the shard's clock.
 func (tx *Tx) ensureShardTimeForFields(e *entry) error {
 	if tx.clock.shardMs(e.hash) != 0 {
 		return nil
 	}
 	nowMs := tx.reads[string(e.key)].GetNowMs()
-	// The record lacks the shard's time unless it came from a get of this key. For example, it lacks the time after a
-	// speculative read, or if the key was overwritten without a read.
+	// If no read of this key has returned the shard's time, ask the shard. That happens if the key came from the
+	// router's cache, or was overwritten without a read.
 	if nowMs == 0 {
 		return tx.fetchShardTime(e)
 	}
@@ -43,14 +45,14 @@ func (tx *Tx) ensureShardTimeForFields(e *entry) error {
 	return nil
 }
 
-// checkFieldExpiry returns a conflict if the attempt may have seen a field alive, and then read another key after
-// that field had expired. The commit would not notice this, because it ignores expired fields (C29). If there is no
-// such field, all reads that the commit confirms were valid together at the time of the last read.
+// checkFieldExpiry returns a conflict if a field of a Redis hash may have expired before the transaction's last read.
+// The reads might then be inconsistent: a job reads the field, the field expires, another client writes a second key,
+// and the job reads that key. The commit would not notice, because it does not check for expired fields (C29).
 //
-// The next attempt reads only the Redis hashes with expiring fields again, and reuses all other reads. No other key
-// is then read after them, so the attempt succeeds even if fields expire all the time.
+// After such a conflict, the next attempt reads only the hashes with expiring fields again, and reuses all other
+// reads. Those hashes are then the last keys to be read, so the attempt succeeds even if fields expire all the time.
 func (tx *Tx) checkFieldExpiry() error {
-	// first is the Redis hash with the field that expires soonest, and expiryMs is that field's expiry time.
+	// Find the field that expires soonest. expiryMs is its expiry time, and "first" is the Redis hash that holds it.
 	var first entry
 	var expiryMs uint64
 	for key, r := range tx.reads {
@@ -70,8 +72,8 @@ func (tx *Tx) checkFieldExpiry() error {
 	return c
 }
 
-// firstFieldExpiry returns the Unix time at which the first field of a hash expires. It returns zero if no field
-// expires, or if the record is not a hash.
+// firstFieldExpiry returns the earliest expiry among the fields of a Redis hash, as a Unix time. It returns zero if
+// no field expires, or if the record is not a hash.
 func firstFieldExpiry(r *kvpb.GetResponse) uint64 {
 	if r.GetType() != kvpb.ValueType_VALUE_TYPE_HASH {
 		return 0
@@ -79,16 +81,18 @@ func firstFieldExpiry(r *kvpb.GetResponse) uint64 {
 	return collection.FirstFieldExpiry(r.Value)
 }
 
-// compares reports whether the commit checks that a key is unchanged. It does so if a job has read the key before any
-// job overwrote the key.
+// compares reports whether the commit will check the key's version. That is true for every key that a job has used,
+// unless the key was overwritten without being read.
 func (tx *Tx) compares(key string) bool {
 	e, used := tx.entries[key]
 	return used && !e.blind
 }
 
-// lastReadMs returns an upper bound for the shard's time at the attempt's last read. Scans and speculative reads do
-// not report the shard's time. For such reads, the bound is the time at which the given entry was read, plus the time
-// that has passed on the router.
+// lastReadMs returns the latest time at which any of the transaction's reads may have happened. The result is by the
+// clock of the shard that holds e.key.
+//
+// The response to a get includes the shard's time. Scans and speculative reads have no such timestamp. For them, the
+// method takes the time at which e.key was read, and adds the duration of the attempt so far.
 func (tx *Tx) lastReadMs(e *entry) (lastMs uint64) {
 	readMs := cmp.Or(tx.reads[string(e.key)].GetNowMs(), tx.clock.nowMs(e.hash))
 	boundAt := func(t time.Time) uint64 { return readMs + uint64(t.UnixMilli()) + 1 - tx.clock.routerMs }
@@ -99,7 +103,9 @@ func (tx *Tx) lastReadMs(e *entry) (lastMs uint64) {
 	for key, r := range tx.reads {
 		switch {
 		case r.reused, !tx.compares(key):
-		// A key that was assumed absent may exist, and expire just before the commit.
+		// A speculative read may have assumed that the key is absent. The key might really exist now, and expire just
+		// before the commit checks it. So the read is known to be true only at the commit. Use the deadline, because
+		// the commit cannot be later than that.
 		case r.speculative && !r.Found:
 			lastMs = max(lastMs, boundAt(tx.deadline))
 		case r.speculative:

@@ -11,8 +11,8 @@ import (
 
 // nodes holds the tree nodes of the collections that an attempt has used (C14).
 //
-// A collection is a head, which is read like a string, and a tree of numbered nodes. A small collection has only the
-// head. A node is fetched when an op first needs it.
+// A collection is stored as a head, which is the record under its key, and a B+tree of numbered nodes. A small
+// collection has only the head. A node is fetched when an op first needs it.
 //
 // Invariants:
 //
@@ -20,30 +20,35 @@ import (
 //     trees.
 //   - Changed nodes are stored separately and take precedence, so a later fetch cannot overwrite one.
 type nodes struct {
-	// fetched holds the nodes as the shards have returned them.
+	// fetched holds the B+tree nodes in which collections are stored, exactly as the shards have returned them.
 	fetched map[nodeID][]byte
-	// changed holds the nodes that jobs have written.
+	// changed holds the nodes that jobs have created or modified in the B+trees that store collections.
 	changed map[nodeID][]byte
-	// undo holds the previous content of each node that the current job has changed.
+	// undo is for rolling back the current job. It holds the previous content of each node that the job has changed
+	// in the B+trees that store collections.
 	undo nodeUndo
-	// sweeps holds the read-ahead state of each collection for which the current job has had to fetch a node.
+	// sweeps helps a job that loops over a large collection. For each collection's key, it tracks what the current
+	// job has fetched from the shard. After many fetches, the job starts to read ahead in that collection.
 	sweeps map[string]*readahead.Sweep
-	// bytes is the memory that all fetched and changed nodes take.
+	// bytes is the total memory of the data in nodes.fetched and nodes.changed.
 	bytes int
-	// created counts the collections that the attempt has created.
+	// created counts the collections that the attempt has created. The count gives each new collection a unique
+	// treeID.
 	created int
 }
 
-// treeID identifies a collection throughout an attempt, even if it is renamed. Exactly one of its fields is set.
+// treeID identifies the B+tree that stores a collection. The ID is valid within one transaction, and stays the same
+// if a job renames the collection. Exactly one of its fields is set.
 type treeID struct {
-	// storedAt is the key under which the shard stores the collection.
+	// storedAt is the key that the collection has in its shard, before any rename in this transaction.
 	storedAt string
-	// created is the serial number of a collection that the attempt has created. All nodes of such a collection are
-	// in the Tx.
+	// created is a serial number if this transaction has created the collection, and otherwise zero. Until the
+	// commit, a new collection exists only in the router's memory. It is never fetched from a shard.
 	created int
 }
 
-// treeID identifies the collection that the entry holds now.
+// treeID returns the ID of the collection that e.key holds now. A job may have created that collection, or moved it
+// here from another key.
 func (e *entry) treeID() treeID {
 	if e.tree == (treeID{}) {
 		return treeID{storedAt: string(e.key)}
@@ -61,11 +66,12 @@ type nodeID struct {
 	number uint64
 }
 
-// nodeUndo maps each changed node to its previous content in nodes.changed. That is nil if the node had not been
-// changed before.
+// nodeUndo is for rolling back changes to the B+trees that store collections. It maps each changed node to its
+// earlier uncommitted content. Nil means that the transaction had not changed the node before.
 type nodeUndo map[nodeID][]byte
 
-// find returns the current content of a node, or nil if the attempt does not have it.
+// find returns the current content of a node in the B+tree that stores a collection. It returns nil if the node has
+// been neither fetched nor written.
 func (n *nodes) find(id nodeID) []byte {
 	if data := n.changed[id]; data != nil {
 		return data
@@ -73,8 +79,9 @@ func (n *nodes) find(id nodeID) []byte {
 	return n.fetched[id]
 }
 
-// apply stores the nodes that an op has written, and drops the nodes that the op has freed. It records their previous
-// contents for the job's rollback, and also in the given savepoint, which may be nil.
+// apply records an op's changes to the B+tree that stores a collection. It keeps the written nodes, and drops the
+// freed ones. It saves their previous contents in n.undo, for rolling back the job. If "savepoint" is not nil, it
+// saves them there too, for rolling back only the current command.
 func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
 	if len(c.Written)+len(c.Freed) == 0 {
 		return
@@ -97,14 +104,16 @@ func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
 	}
 }
 
-// save records the previous content of a node. It does nothing if the map already has that node, or is nil.
+// save records the content of a collection's B+tree node before a change, for a rollback. It does nothing if u is nil
+// or already has that node.
 func (u nodeUndo) save(id nodeID, data []byte) {
 	if _, saved := u[id]; !saved && u != nil {
 		u[id] = data
 	}
 }
 
-// set stores the new content of a node in n.changed. Nil data removes the node from that map.
+// set stores the uncommitted content of one node of a collection's B+tree. If data is nil, the node's uncommitted
+// content is dropped.
 func (n *nodes) set(id nodeID, data []byte) {
 	if old := n.changed[id]; old != nil {
 		n.bytes -= nodeOverhead + len(old)
@@ -122,13 +131,15 @@ func (n *nodes) restore(u nodeUndo) {
 	}
 }
 
-// nodeReader supplies the tree nodes of one key to one op, and fetches those that are missing.
+// nodeReader lets one op read the nodes of the B+tree in which a collection is stored. It fetches missing nodes from
+// the shard.
 type nodeReader struct {
 	tx      *Tx
 	key, op []byte
 }
 
-// Nodes returns the source of tree nodes for the op that is about to run on a key.
+// Nodes returns the reader through which the given op accesses the collection at this key. A collection is stored as
+// a B+tree, and the reader supplies the tree's nodes.
 func (s *records) Nodes(key []byte, _ *keys.Record, op []byte) collection.Nodes {
 	s.reader = nodeReader{s.tx, key, op}
 	return &s.reader
@@ -151,8 +162,8 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_FAULT, "the collection %.64q lacks its node %d", r.key, number)
 }
 
-// addNodes stores fetched nodes. It returns a conflict if they belong to another version of the key than the one that
-// the attempt has read.
+// addNodes stores fetched parts of a collection (B+tree nodes) in the Tx. It returns a conflict if the collection's
+// version has changed since the transaction read the key.
 func (tx *Tx) addNodes(key []byte, got *kvpb.FetchNodesResponse) error {
 	if got.GetHead().GetVersion() != tx.reads[string(key)].GetVersion() {
 		return &conflict{hash: partition.Of(key)}

@@ -10,20 +10,21 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A commit sends the ops that have changed a collection, and not the changed nodes (C15). The shard starts from the
-// version that the round has read and runs the same code, so it gets the same replies. A checksum of each reply
-// confirms that.
+// To change a collection, a commit sends the ops that the jobs have run, and not the resulting data (C15). The shard
+// runs those ops again, with the same code and on the same version of the collection. So it gets the same replies as
+// the router did, which it verifies with a checksum of each reply.
 
 // sentOp is an op on a collection in the form in which the commit sends it.
 type sentOp struct {
 	encoded []byte
-	// checksum is the checksum of the reply that the op has given in the router.
+	// checksum is the checksum of the reply that the router got when it ran the op. The shard runs the op again at
+	// the commit, and verifies that it gets the same reply.
 	checksum uint64
-	// work is the work (C11) that the op will cause in the shard.
+	// work estimates how many bytes the shard will process to execute the op (C11).
 	work int
 }
 
-// afterOp returns the entry that results from an op, and records the op for the commit.
+// afterOp returns the state of a key after an op has changed its collection. It also records the op for the commit.
 func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	if c.Op.From != nil {
 		return s.afterRename(e, c)
@@ -32,14 +33,14 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	if err != nil {
 		return e, err
 	}
-	// The commit sends the op with the time at which it ran in the router. With the time of the commit, the shard
-	// would generate other stream IDs than the job has seen.
+	// Give the op its timestamp now, instead of leaving that to the shard. XADD derives stream IDs from the
+	// timestamp, and at the commit the shard must generate the same IDs that the job has already seen.
 	if op.Time == 0 {
 		op.Time = s.Now()
 	}
 	sent := sentOp{collection.AppendOp(nil, &op), c.Op.Reply.Checksum(), c.Op.Work}
-	// Appending in place is safe. A copy of the entry that was saved for a rollback may share the array, but its
-	// slice ends before the new element.
+	// e.ops need not be cloned before this append. An entry that was saved for a rollback may share the backing
+	// array, but its slice is shorter and does not see the new op.
 	e.ops = append(e.ops, sent)
 	e.opBytes += len(e.key) + len(sent.encoded)
 	e.exists = !c.Deleted
@@ -56,8 +57,11 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	return e, nil
 }
 
-// appendOps appends the writes for a change that has ops. The first op gets the condition. The expiry goes last,
-// because an absolute time that passes before the commit would otherwise delete the key between the ops.
+// appendOps appends the writes that commit a job's ops on this key's collection. The given condition, if any, is
+// attached to the first op.
+//
+// A new expiry is written last. Otherwise an expiry time in the past would delete the collection before the ops had
+// run on it.
 func (e *entry) appendOps(writes []*kvpb.TxnOp, condition *kvpb.Condition) []*kvpb.TxnOp {
 	if e.newValue {
 		remove := write.Write{Op: command.Delete, Key: e.key}
@@ -76,23 +80,28 @@ func (e *entry) appendOps(writes []*kvpb.TxnOp, condition *kvpb.Condition) []*kv
 	return writes
 }
 
-// opsRefused is the error of a commit that was refused or rolled back because of its ops or conditions. Any single job
-// of the round may be the cause.
+// opsRefused is the error of a commit that had no effect because an op on a collection was refused, or a write's
+// condition failed. The cause may lie in just one of the round's jobs.
 type opsRefused struct{ cause error }
 
 func (e opsRefused) Error() string { return e.cause.Error() }
 
 func (e opsRefused) Unwrap() error { return e.cause }
 
-// errRolledBack is the error of a commit whose reads were still valid, but in which a write's condition or the
-// checksum of an op's reply failed. A client sees this error only after its job has run alone. The writes of a lone
-// job have no conditions, so the message assumes a checksum mismatch.
+// errRolledBack means that a shard has rolled back a commit although all version checks passed. There are two causes:
+//   - An op gave a different reply in the shard than in the router.
+//   - One job set an expiry time that has passed, and a later job's write needed that key to exist.
+//
+// After this error each job is retried alone. The second cause takes two jobs, so it never reaches a client. That is
+// why the message names only the first.
 var errRolledBack = opsRefused{kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
 	"a store got another result than this router for a command on a collection; nothing was written: run one release on all routers and stores")}
 
-// checkWork refuses a commit whose ops exceed a shard's limit on work (C11). Every replica would execute such a
-// commit only to roll it back. The limit is per shard, so a commit with several hashes is not checked: its work may
-// be spread over several shards.
+// checkWork refuses a commit whose ops would process more bytes than a shard allows (C11). Without this early check,
+// every replica would execute the commit only to roll it back.
+//
+// A commit with several partition hashes is not checked. Its ops may be spread over several shards, each with its own
+// limit.
 func (c *commit) checkWork() error {
 	limit := command.MaxOutput
 	if c.wide {
@@ -105,8 +114,8 @@ func (c *commit) checkWork() error {
 		"the command would work on more than %d bytes of collections; nothing was written: change fewer elements at once", limit)}
 }
 
-// refusesOps reports whether an error is a refusal that the ops of a single job may have caused. The other jobs of
-// the round could then succeed without that job.
+// refusesOps reports whether a commit may have been refused because of one job's ops on collections. The round's
+// other jobs could then succeed without that job.
 func refusesOps(d *kvpb.ErrorDetail) bool {
 	switch d.GetReason() {
 	case kvpb.Reason_REASON_TOO_LARGE, kvpb.Reason_REASON_UNIMPLEMENTED, kvpb.Reason_REASON_CROSS_SHARD, kvpb.Reason_REASON_INVALID_ARGUMENT:
@@ -115,9 +124,10 @@ func refusesOps(d *kvpb.ErrorDetail) bool {
 	return false
 }
 
-// separateJobs handles a shared commit that was refused for its ops. It marks each job to commit alone, so that only
-// the job at fault fails, and reports whether it did. It does the same if the disks are full, because a job that only
-// deletes can still commit by itself.
+// separateJobs is called after a shared commit has failed. If some jobs could succeed without the others, it marks
+// every job to commit alone, and returns true. That applies in two cases:
+//   - The shard has refused an op or a condition (opsRefused), which may belong to just one job.
+//   - The disks are full. A job that only deletes can then still commit.
 func (r *round) separateJobs(err error) (separated bool) {
 	if err == nil || len(r.jobs) < 2 {
 		return false

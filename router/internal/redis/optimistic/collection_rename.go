@@ -6,9 +6,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// The order of one job's writes to different keys matters only around the rename of a collection (C28). The job's
-// earlier ops on the source key must precede the rename, so they are stored together with it. The commit lists all
-// renames of a job before the job's other writes.
+// This file commits renames of collections (C28). Normally a commit may list one job's writes to different keys in
+// any order. But a rename must come after the job's earlier ops on the source key. So each rename is stored together
+// with those ops, and the commit lists these groups before the job's other writes.
 
 // rename is the part of a commit that moves a collection to another key.
 type rename struct {
@@ -18,8 +18,8 @@ type rename struct {
 	bytes int
 }
 
-// afterRename returns the entry of the target key of a rename, and records the rename for the commit. The evaluator
-// deletes the source key afterwards.
+// afterRename returns the state of the target key after a collection was renamed to it, and records the rename for
+// the commit. It does not delete the source key, because effect.Evaluator does that next.
 func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	tx := s.tx
 	source, before := tx.entries[string(c.Op.From)], tx.undo[string(c.Op.From)]
@@ -28,8 +28,8 @@ func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	}
 	e.exists, e.typ, e.value, e.tree = true, source.typ, source.value, source.treeID()
 	e.expiryMs, e.newExpiry = source.expiryMs, source.newExpiry
-	// If the job has given the source a new expiry, the commit sets that expiry on the target instead. Set on the
-	// source, the expiry could delete the key before the rename.
+	// Move any new expiry from the source key to the target key, so that the commit sets it after the rename.
+	// Otherwise an expiry time that has already passed would delete the source key before it is renamed.
 	e.change = change{expiry: source.expiry}
 
 	r := rename{bytes: source.opBytes + len(source.key) + len(e.key) + len(c.Op.Encoded)}
@@ -49,8 +49,8 @@ func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	return e, nil
 }
 
-// acceptRenames adds the renames of the current job, which has succeeded, to the commit. They continue to count in
-// tx.size.
+// acceptRenames adds the current job's renames to the commit, after the job has succeeded. The renames still count
+// towards the size limits while later jobs run.
 func (tx *Tx) acceptRenames() {
 	for _, r := range tx.renames {
 		tx.accepted.writes = append(tx.accepted.writes, r.writes...)

@@ -9,35 +9,37 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// commit is the request that ends an attempt. It compares the version of each key that the jobs have read, and applies
-// their writes only if all versions are unchanged. Without writes it only validates the reads.
+// commit is the request that ends one attempt of a round. It compares the version of each key that the jobs have
+// read, and applies their writes only if all versions are unchanged. Without writes it only validates the reads.
 //
-// It is sent in one of four forms: a conditional put, an ordinary Txn of one hash, a transaction over any keys, or the
-// LargeTxn of a wide job.
+// It is sent in one of four forms: a conditional put, an ordinary Txn of one partition hash, a transaction that may
+// span shards, or a LargeTxn for a job with very many keys.
 type commit struct {
 	txn *kvpb.TxnRequest
 	// put, if set, is a conditional put that is sent instead of the Txn. commitAsPut builds it.
 	put *kvpb.Request
-	// hash is the partition hash of one of the keys. A conflict is attributed to this hash, unless the response names
-	// another.
+	// hash is the partition hash of one of the commit's keys. After a conflict, the round needs a hash to claim. It
+	// uses this one if the response does not say where the conflict was.
 	hash partition.Hash
 	// oneHash is true if all keys of the commit have the same hash.
 	oneHash bool
-	// small is true if the commit has one hash and so few keys that it is sent as one ordinary request (T1).
+	// small is true if the commit is sent to one shard as an ordinary Txn (T1). That requires few keys, a single
+	// partition hash, and no speculative reads.
 	small bool
 	// ops is true if the commit changes collections.
 	ops bool
-	// opWork is the work (C11) that the commit's ops on collections will cause in the stores.
+	// opWork estimates how many bytes the stores will process to execute the commit's ops on collections (C11).
 	opWork int
 	// renames is true if the commit renames collections.
 	renames bool
-	// versionKeys are the keys whose new versions the commit returns, so that the router can cache those keys.
-	// requestVersions chooses them.
+	// versionKeys lists the written keys that the router wants to cache. The commit's response includes their new
+	// versions, which the cache needs.
 	versionKeys [][]byte
-	// wide is true for the commit of a wide job, which has too many keys to compare one by one (wide.go).
+	// wide is true if the job has too many keys to check each for changes. The commit then checks whole key ranges
+	// (wide.go).
 	wide bool
-	// ranges are the key ranges that the commit of a wide job (one with very many keys) compares. The field txn has
-	// the comparisons of single keys.
+	// ranges are the key ranges that the commit checks for changes. Only a job with very many keys has any. The
+	// checks of single keys are in commit.txn.
 	ranges []*kvpb.RangeCompare
 }
 
@@ -61,9 +63,11 @@ func (tx *Tx) commitRequest() commit {
 	return c
 }
 
-// commitAsPut builds the commit as a conditional put, if the attempt has only read and replaced one small string, as a
-// rate limiter does. A put costs the stores less than a Txn. But a failed put does not return the shard's time, so the
-// next attempt must read the key again.
+// commitAsPut builds the commit as a conditional put, which costs the stores less than a Txn. That works if the
+// transaction only reads and replaces one small string, as a rate limiter does.
+//
+// The drawback shows after a conflict. The next attempt needs the key's record, and the shard's time for TTLs. A
+// failed Txn returns both. A failed put lacks the time, so the key must be read again.
 func (tx *Tx) commitAsPut() (c commit, ok bool) {
 	if len(tx.entries) != 1 || tx.compared != 1 || tx.readBytes > maxRereadBytes || len(tx.accepted.writes) != 1 {
 		return c, false
@@ -80,7 +84,8 @@ func (tx *Tx) commitAsPut() (c commit, ok bool) {
 	return c, true
 }
 
-// comparison returns a commit without writes that succeeds if no key that was read has changed.
+// comparison returns a commit that writes nothing, and only checks that all keys which the jobs have read are
+// unchanged.
 func (tx *Tx) comparison() commit {
 	if tx.wide {
 		return tx.wideComparison()
@@ -96,9 +101,10 @@ func (tx *Tx) comparison() commit {
 		}
 	}
 	c.oneHash = !several
-	// Speculative reads are not validated with an ordinary Txn, because that would need a log entry (X12). Their
-	// validation also does not return the new records, because the cache learns only from the real reads of the next
-	// attempt.
+	// Choose between a single-shard Txn (c.small) and a transaction that may span shards. The single-shard Txn can
+	// return the keys' current values after a conflict. Avoid it after speculative reads, for two reasons:
+	//   - It needs a Raft log entry even if it only validates reads (X12).
+	//   - Its returned values would not refresh the cache, whereas new reads in the next attempt do.
 	c.small = c.oneHash && len(tx.entries) <= smallTx.keys && !tx.speculative
 	if c.small && !heads && tx.compared <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
 		for _, compare := range c.txn.Compare {
@@ -108,8 +114,8 @@ func (tx *Tx) comparison() commit {
 	return c
 }
 
-// Unchanged returns a comparison that holds while a key still has the given record. A nil record means that the key
-// was absent.
+// Unchanged returns a comparison which checks that a key has not changed since the read "was". If that read found the
+// key, the version must be the same. If it found nothing or is nil, the key must be absent.
 func Unchanged(key []byte, was *kvpb.GetResponse) *kvpb.Compare {
 	return &kvpb.Compare{Key: key, Condition: conditionOf(was)}
 }
@@ -149,7 +155,8 @@ func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 func (c *commit) errorOfTxn(response *kvpb.Response) error {
 	reads := c.txn.ElseOps
 	switch d := response.GetError(); {
-	// A comparison has failed, and the new values did not fit into the response.
+	// Treat TOO_LARGE as a conflict if the Txn has ElseOps. Those reads run only after a version check has failed,
+	// and the error means that their values did not fit into the response.
 	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
 		return &conflict{hash: c.hash}
 	case d != nil:
@@ -173,15 +180,15 @@ func (c *commit) errorOfPut(response *kvpb.Response) error {
 	return nil
 }
 
-// call sends a request of one hash and waits for its response.
+// call sends a request whose keys share one partition hash, and waits for its response.
 func (r *Runner) call(request *kvpb.Request, o transact.Options) *kvpb.Response {
 	responses := make(chan *kvpb.Response, 1)
 	r.config.Start(request, o, func(response *kvpb.Response) { responses <- response })
 	return <-responses
 }
 
-// callOverAnyKeys sends a transaction over any keys and waits for its result. It gives up soon at a locked key, because
-// the holder of the lock is probably going to change that key.
+// callOverAnyKeys sends a transaction whose keys may lie in several shards, and waits for its result. It gives up
+// soon if a key is locked. The lock's holder will probably change that key, and this commit would then fail anyway.
 func (r *Runner) callOverAnyKeys(request *kvpb.Request, o transact.Options) transact.Result {
 	results := make(chan transact.Result, 1)
 	o.Quiet, o.NoVersions, o.Validate = true, true, true
@@ -190,8 +197,9 @@ func (r *Runner) callOverAnyKeys(request *kvpb.Request, o transact.Options) tran
 	return <-results
 }
 
-// errorOverAnyKeys interprets the result of callOverAnyKeys. If the cluster cannot run such a transaction, it
-// restricts new rounds to one hash (see Confine) and returns a conflict, so that the jobs run again.
+// errorOverAnyKeys converts the result of a commit that may span shards to an error, or to nil after success. If the
+// cluster cannot run cross-shard transactions, it calls Confine to restrict rounds to one partition hash. It then
+// returns a conflict, so that the jobs run again under that restriction.
 func (r *Runner) errorOverAnyKeys(request *kvpb.Request, result transact.Result, hash partition.Hash, hasOps bool) error {
 	if result.Conflict != nil {
 		hash = *result.Conflict

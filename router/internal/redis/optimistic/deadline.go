@@ -9,14 +9,14 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// Every job is answered by its deadline (X26). Everything that a round does ends by the earliest deadline of its
-// jobs. That also protects the jobs behind it in the queue, which were submitted later. A round that runs out of time
-// without an effect fails only the jobs whose own time is over. Only a wide job (one with very many keys) can delay
-// other jobs beyond their deadlines (wide.go).
+// Every job gets its answer no later than its deadline (X26). To ensure that, a round stops at the earliest deadline
+// among its jobs. If it has committed nothing by then, it fails only the jobs that are out of time. Jobs that wait in
+// the queue were submitted later, so they still have time too. Only a job with very many keys can delay other jobs
+// beyond their deadlines (wide.go).
 //
-// A long job whose first run ends in a conflict needs time for another run. So a round extends its jobs' deadlines by
-// the time lost to conflicts and claims, up to a limit. This is called a refund. The jobs behind the round get the
-// same refund, because they have waited as long.
+// A slow job needs extra time to run again after a conflict. So a round measures the time that it loses to conflicts
+// and to waiting for claims. It adds that time to its jobs' deadlines, up to a limit. This is called a refund. The
+// jobs in the queue get the same refund, because they were delayed just as long.
 
 // errLate ends an attempt when one of its jobs has too little time left to run or commit (see Job.lastStart).
 var errLate = errors.New("a job of the round has no time left")
@@ -44,7 +44,8 @@ func (j *Job) extendDeadline() {
 	j.margin *= WideTimes
 }
 
-// refund postpones the deadlines of all jobs in the round and its queue by the time that the round has just lost.
+// refund extends the deadlines of all jobs in the round and in its queue. The argument is the time that the round has
+// just lost to a conflict or to waiting for claims.
 func (r *round) refund(lost time.Duration) {
 	if lost < minRefund {
 		return
@@ -60,8 +61,8 @@ func (r *round) refund(lost time.Duration) {
 	}
 }
 
-// latestDeadline returns the limit up to which the job's deadline can be extended for time lost to conflicts and
-// claims.
+// A job's deadline is extended when the job loses time to conflicts or claims. latestDeadline returns the time beyond
+// which it is never extended.
 func (j *Job) latestDeadline() time.Time { return j.submitted.Add(contestedTimes * j.allowed) }
 
 // lastStart returns the latest time at which the job may run or its commit may be sent.
@@ -80,8 +81,11 @@ func (tx *Tx) late() bool { return !time.Now().Before(tx.lastStart) }
 // shard has no leader.
 func (tx *Tx) options() transact.Options { return transact.Options{Until: tx.deadline, FailFast: true} }
 
-// dropOverdue fails the jobs whose time is over. It also fails a job that has waited longer than abandonAfter if its
-// client has left. The argument is the error of the previous attempt, or nil.
+// dropOverdue fails the jobs that are out of time, and removes them from the round. It does the same to jobs older
+// than abandonAfter whose clients have disconnected.
+//
+// "cause" is the error of the previous attempt, if any. An overdue job normally fails with that error. Conflicts and
+// errLate are internal, so j.errOverdue() replaces them.
 func (r *round) dropOverdue(cause error) {
 	now, all := time.Now(), r.jobs
 	r.jobs = r.jobs[:0]
@@ -110,8 +114,8 @@ func hadNoEffect(err error) bool {
 	return errors.Is(err, errLate) || isConflict(err) || kvpb.DetailOf(err).GetKind() == kvpb.Kind_KIND_REFUSED
 }
 
-// asRefusal turns an error with an unknown outcome into a refusal, and returns any other error unchanged. It is for a
-// failed read or comparison: whatever became of that request, the job has written nothing.
+// asRefusal turns an error with an unknown outcome into a refusal, and returns any other error unchanged. It is for
+// requests that only read keys or check their versions. Even if such a request was executed, it has written nothing.
 func asRefusal(err error) error {
 	d := kvpb.DetailOf(err)
 	if d.GetKind() != kvpb.Kind_KIND_UNKNOWN {

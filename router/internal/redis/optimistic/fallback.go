@@ -10,26 +10,26 @@ import (
 )
 
 // A shard may lack a feature that a commit needs, because the cluster's feature level is too low or a store runs an
-// older release. The router learns that from a refusal, which has no effect. It then does without the feature for
-// confineTime:
+// older release. The router finds out when the shard refuses a commit. It then avoids the feature for confineTime:
 //
-//   - Below level.Transactions, a commit can hold only a few keys of one hash (X13). Rounds are then confined: each
-//     takes jobs of one hash, and a job that uses another hash fails with CROSS_SHARD.
+//   - Below level.Transactions, a commit can hold only a few keys, which must share one partition hash (X13). Each
+//     round then takes only jobs with the same hash, and is called confined. A job that uses a key with another hash
+//     fails with CROSS_SHARD.
 //   - If a shard cannot rename a collection, jobs copy its elements instead.
 
-// Confine records that a shard has refused a transaction over several hashes because its feature level is too low.
-// For the next confineTime, each new round is restricted to one hash.
+// Confine restricts each round that starts within the next confineTime to keys with one partition hash. Call it when
+// a shard has refused a transaction over several hashes because its feature level is too low.
 func (r *Runner) Confine() { r.confinedUntil.Store(new(time.Now().Add(confineTime))) }
 
-// Confined reports whether new rounds are restricted to one hash, because a shard has refused a transaction over
-// several hashes within the last confineTime.
+// Confined reports whether each new round may use only keys with one partition hash. That is the case for confineTime
+// after a shard has refused a transaction over several hashes.
 func (r *Runner) Confined() bool {
 	until := r.confinedUntil.Load()
 	return until != nil && time.Now().Before(*until)
 }
 
-// postponeOtherHashes keeps the round's first job, and the jobs directly after it that declare the same single hash. It
-// postpones all others.
+// postponeOtherHashes reduces the round to jobs with one partition hash. It keeps the first job, and the jobs
+// directly after it whose declared keys all have that job's hash. The others move to the next round.
 func (r *round) postponeOtherHashes() {
 	first, n := r.jobs[0], 1
 	for first.oneHash && n < len(r.jobs) && r.jobs[n].oneHash && r.jobs[n].hashes[0] == first.hashes[0] {
@@ -39,8 +39,9 @@ func (r *round) postponeOtherHashes() {
 	r.jobs = r.jobs[:n]
 }
 
-// checkConfined refuses a key outside the current job's hash, while jobs are restricted to one hash. If the job
-// declares several hashes, the first key that the job uses decides its hash.
+// checkConfined returns an error if the key has another partition hash than the job's first key (tx.first). It is
+// called only while the cluster's feature level is too low for jobs with several hashes. If tx.first is not set yet,
+// this key becomes the first.
 func (tx *Tx) checkConfined(key []byte, hash partition.Hash) error {
 	if tx.first == nil {
 		tx.first = key
@@ -52,8 +53,8 @@ func (tx *Tx) checkConfined(key []byte, hash partition.Hash) error {
 		"the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}, or raise the cluster's feature level", tx.first, key)
 }
 
-// CanRename reports whether a job may use the op collection.Rename. A job may unless a shard has recently refused
-// that op.
+// CanRename reports whether a job may use the op collection.Rename. It returns false for a while after a shard has
+// refused that op as unsupported.
 func (tx *Tx) CanRename() bool {
 	if tx.runner == nil {
 		return false
@@ -62,9 +63,10 @@ func (tx *Tx) CanRename() bool {
 	return until == nil || time.Now().After(*until)
 }
 
-// fallBackToCopy turns the refusal of a commit with renames into a conflict, and makes the next attempt copy the
-// collections instead. It returns any other error unchanged. Such a refusal can occur at the newest feature level too,
-// because a shard adopts a new level some time after its cluster.
+// fallBackToCopy handles a commit that a shard has refused because it cannot rename collections. It returns a
+// conflict, so that the jobs run again and copy the collections instead. Any other error is returned unchanged. The
+// refusal can occur even if the cluster is at the newest feature level, because shards adopt a new level with some
+// delay.
 func (r *Runner) fallBackToCopy(c commit, err error) error {
 	refused, ok := errors.AsType[opsRefused](err)
 	if !ok || !c.renames || refused == errRolledBack || kvpb.DetailOf(refused.cause).GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED {

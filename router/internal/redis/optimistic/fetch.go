@@ -15,25 +15,30 @@ type fetch struct {
 	unsent []lookup
 	// inFlight counts the reads that have been started and not completed.
 	inFlight int
-	// results receives the responses. Its buffer holds all reads in flight, so a fetch can be abandoned.
+	// results receives the responses. It has room for all reads in flight, so no sender blocks if the round stops
+	// waiting.
 	results chan fetched
-	// needed is true if the current job cannot continue without the results. Otherwise the fetch is a prefetch, and
-	// drops the results that do not fit into memory. Tx.load reads such a key again when a job uses it.
+	// needed is true if the current job cannot continue without the results, and false for a prefetch. A prefetch
+	// drops the results that do not fit into memory. Tx.load reads a dropped key again if a job uses it.
 	needed bool
-	// maxBytes is the size of the attempt's records and nodes at which a prefetch stops. The default is MaxCommitBytes.
+	// maxBytes stops a prefetch once the attempt holds this many bytes of values and collection data. The default is
+	// MaxCommitBytes.
 	maxBytes int
 }
 
-// lookup is one read: of a key's record, or of a tree node that an op on the key needs.
+// lookup is one read from a shard. It reads either a key's record, or some nodes of the B+tree that stores the key's
+// collection.
 type lookup struct {
 	key []byte
-	// node is the number of the missing tree node. It is used only if the field op is set.
+	// node says which part of a collection to read. A collection is stored as a B+tree with numbered nodes. The field
+	// is used only if lookup.op is set.
 	node uint64
-	// op is the encoded op that needs the node. It is nil for a read of the record.
+	// op, if set, is an encoded op on a collection. Instead of the key's record, the read then returns the parts of
+	// the collection (B+tree nodes) that this op needs.
 	op []byte
-	// maxBytes, if not zero, bounds the size of the nodes that the read returns.
+	// maxBytes, if not zero, limits how many bytes of a collection the read returns.
 	maxBytes uint32
-	// job is the job that pays for the read.
+	// job is the job whose user's quota is charged for the read.
 	job *Job
 }
 
@@ -44,10 +49,10 @@ type fetched struct {
 	response *kvpb.Response
 }
 
-// prefetch reads the declared keys of the jobs in one step, so that most jobs never wait while they run.
+// prefetch reads the declared keys of all jobs concurrently, so that most jobs never wait for a read while they run.
 //
-// Without this, a lone BullMQ worker outside a namespace takes 14 % more CPU, and 24 round trips per job instead of 12
-// (medians of seven pairs).
+// Without this prefetch, serving a single BullMQ worker outside a namespace takes 14 % more CPU, and 24 round trips
+// per BullMQ job instead of 12. These are the medians of seven pairs of benchmark runs.
 func (tx *Tx) prefetch(jobs []*Job) {
 	var f fetch
 	for _, j := range jobs {
@@ -61,7 +66,7 @@ func (tx *Tx) prefetch(jobs []*Job) {
 			break
 		}
 	}
-	// tx.await cannot fail here, because this is only a prefetch and no job is running.
+	// Ignore the error. tx.await returns one only for reads that a running job needs, and no job is running yet.
 	_ = tx.await(&f, false)
 }
 
@@ -81,8 +86,9 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 	return tx.await(f, true)
 }
 
-// addMissing adds a read to the fetch for each of the keys that the attempt has not used or requested yet. It skips
-// invalid keys, keys of a hash whose read has failed, and keys that a speculative read supplies.
+// addMissing adds a read to f for each key that the attempt has not used or requested yet. It skips invalid keys, and
+// keys that can be taken from the cache. It also skips a key if a read with the same partition hash has already
+// failed.
 func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
 	for _, key := range keys {
 		_, asked := tx.reads[string(key)]
@@ -97,8 +103,8 @@ func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
 	}
 }
 
-// fetchOne reads a key or node that the current job needs and that was not prefetched. It fails at once if a read of
-// the same hash has failed, so that the jobs of a round do not each wait for an unavailable shard.
+// fetchOne makes a read that the current job needs and that was not prefetched. It fails at once if a read with the
+// same partition hash has already failed, so that the jobs of a round do not each wait for an unavailable shard.
 func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 	tx.example.NoteMiss(l.key, l.op)
 	if tx.failed[hash] == nil {
@@ -113,9 +119,10 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 	return nil
 }
 
-// await sends the reads of a fetch and waits for them. The argument inRun says that a running job is waiting. In that
-// case, if a read is slow and the scheduler is short of slots for running jobs, the method may return an error of the
-// type suspended. That error aborts the run, and the job runs again later.
+// await sends the reads in f and waits for them. inRun is true if the caller is a running job.
+//
+// The scheduler limits the number of running jobs, and a job still counts while it waits here. If a read is slow and
+// that limit is near, await may return the error "suspended". The job is then aborted, and runs again later.
 func (tx *Tx) await(f *fetch, inRun bool) error {
 	if inRun && len(f.unsent) > 0 {
 		tx.pacer.Pause()
@@ -141,8 +148,8 @@ func (tx *Tx) await(f *fetch, inRun bool) error {
 	return nil
 }
 
-// fetchBestEffort reads keys and nodes that the jobs might not need. It gives up at the first failure, or once
-// slowRead has passed. It does not record the failure.
+// fetchBestEffort prefetches data that the jobs might not need. It gives up at the first failed read, or once
+// slowRead has passed. The failure is not recorded, and so fails no job.
 func (tx *Tx) fetchBestEffort(f *fetch) {
 	slow := time.NewTimer(slowRead)
 	defer slow.Stop()
@@ -152,7 +159,7 @@ func (tx *Tx) fetchBestEffort(f *fetch) {
 			if result.response.GetError() != nil {
 				return
 			}
-			// completeRead cannot fail here, because f.needed is false.
+			// Ignore the error, because completeRead never returns one for a prefetch.
 			_ = tx.completeRead(f, result)
 		case <-slow.C:
 			return
@@ -160,14 +167,14 @@ func (tx *Tx) fetchBestEffort(f *fetch) {
 	}
 }
 
-// countWait records that a job has waited for reads since the given time.
+// countWait is called when a job has finished waiting for reads. It adds the wait to tx.waits and tx.waited.
 func (tx *Tx) countWait(began time.Time) {
 	tx.waits++
 	tx.waited += time.Since(began)
 }
 
-// clone copies a fetch to the heap. That is needed only if a job's run is aborted while the fetch goes on, so all
-// other fetches can stay on the stack.
+// clone copies f, so that a job's reads in flight can be awaited after the job was aborted. A fetch normally lives on
+// the stack. Keeping a pointer to f itself would force every fetch onto the heap, and not only this rare one.
 func (f *fetch) clone() *fetch {
 	c := *f
 	return &c
@@ -185,8 +192,8 @@ func (tx *Tx) sendReads(f *fetch) {
 	}
 }
 
-// completeRead stores the result of a read, or records its failure. A failed read fails only the jobs that use its hash
-// (X20).
+// completeRead stores the result of a read, or records its failure. A failure affects only the jobs that use keys
+// with the same partition hash as the failed read (X20).
 func (tx *Tx) completeRead(f *fetch, result fetched) error {
 	f.inFlight--
 	result.job.chargeRead(result.response)
@@ -195,8 +202,8 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 			tx.failed = map[partition.Hash]*kvpb.ErrorDetail{}
 		}
 		tx.failed[partition.Of(result.key)] = d
-		// The unsent reads are dropped, because each further group of fetchWindow reads might take just as long to
-		// fail.
+		// After a failure, drop the reads that have not been sent. Only a limited number of reads are in flight at
+		// once. With an unavailable shard, each further group of reads would wait for another timeout.
 		f.unsent = nil
 		return nil
 	}
@@ -209,8 +216,8 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 	return nil
 }
 
-// addFetched stores a fetched record or nodes in the Tx. For a record it also tells the cache whether a speculative
-// read would have been right.
+// addFetched stores the result of a read in the Tx. The result is a key's record, or parts of a collection (B+tree
+// nodes). A record is also passed to Cache.Score, which tracks how often a speculative read would have been right.
 func (tx *Tx) addFetched(result fetched) error {
 	if got := result.response.GetFetchNodes(); got != nil {
 		return tx.addNodes(result.key, got)

@@ -23,7 +23,8 @@ import (
 type Job struct {
 	// Context is the parent of the context of each run. Once it has ended, the job does not run again.
 	Context context.Context
-	// User is the name of the caller's user. Queues and the scheduler's limits are per user.
+	// User is the name of the user who runs the job. The scheduler's limits apply per user, and the user affects
+	// which queue the job joins (queues.go).
 	User string
 	// Namespace is the ID of the caller's namespace. It keeps the job from seeing cached records of an earlier
 	// namespace with the same name (X29).
@@ -36,34 +37,37 @@ type Job struct {
 	// submission. The Runner extends the deadline if the job uses very many keys, or loses time to conflicts
 	// (deadline.go).
 	Deadline time.Time
-	// Keys are the declared keys, which the job is expected to use. The job may use any other keys too. Jobs of the
-	// same user and client take effect in the order of their submission if all their declared keys have the same
-	// hash.
+	// Keys are the job's declared keys: those that it is expected to use. The job may use other keys too.
+	//
+	// The declared keys also decide the order of jobs. Two jobs of the same user and client take effect in submission
+	// order if all their declared keys share one partition hash.
 	Keys [][]byte
 	// Overwrites is true if the job reads none of its declared keys, so that the round need not prefetch them.
 	Overwrites bool
-	// Writes is true if the job will probably write. The round then uses cheaper reads, for which a leader does not
-	// confirm its leadership (X23). A wrong value affects only the cost.
+	// Writes is a hint that the job will probably write. Such a job needs a commit, which verifies all its reads. So
+	// leaders may answer those reads without confirming their leadership (X23). A wrong hint affects only
+	// performance.
 	Writes bool
-	// JoinsOnly is true if the job joins the queue to which its hashes are assigned, but does not keep them assigned
-	// there. A stream of such jobs then does not keep a queue alive (C17). Such jobs have no guaranteed order.
+	// JoinsOnly lets the job join a queue without drawing more jobs into it. Normally, while a job is unfinished,
+	// later jobs with the same partition hash follow it into its queue. No job follows a JoinsOnly job. So the queue
+	// can drain even if JoinsOnly jobs keep arriving (C17). These jobs have no guaranteed order.
 	JoinsOnly bool
 	// After, if set, is a job that was submitted earlier and must take effect first. Both jobs must declare keys.
 	After *Job
-	// Run is the function of the job. If it returns an error, its writes are discarded. It must return any error from
-	// the Tx unchanged, and likewise the cause with which its context was canceled.
+	// Run does the job's work. If it returns an error, its writes are discarded. If a method of the Tx fails, Run
+	// must return that error unchanged. If its context is canceled, it must return context.Cause.
 	Run func(context.Context, *Tx) error
-	// Call, if set, describes the job as a call of a script. The round can then predict the job's undeclared keys from
-	// another call of that script (C25).
+	// Call is set if the job is one call of a script. It lets the round guess and prefetch the job's undeclared keys
+	// (C25). The guess is based on what an earlier call of the same script has read.
 	Call Call
-	// Enter, if set, is called during a run before the job first uses a hash that it has not declared. If Enter
-	// returns an error, the job may not use that hash. Enter must not block. A job that sets Enter must declare keys
-	// of only one hash.
+	// Enter, if set, is called before the job first uses a partition hash that it has not declared. It returns an
+	// error to forbid the use of that hash. It must not block. If Enter is set, all of Job.Keys must have the same
+	// hash.
 	Enter func(partition.Hash) error
-	// Held, if set, returns how many bytes of the memory budget the job holds outside its Tx. It is never called
-	// concurrently with Job.Run.
+	// Held, if set, returns how many bytes the job has reserved in Config.Budget outside its Tx. When memory runs
+	// out, the Runner uses it to tell whether the job could ever fit. It is never called concurrently with Job.Run.
 	Held func() int
-	// Payer, if set, is charged for the job's time in the router and its work in the stores.
+	// Payer, if set, counts the job's time in the router and its work in the stores against the user's quota.
 	Payer Payer
 	// Abandoned reports whether the client has left. It must not block.
 	Abandoned func() bool
@@ -74,8 +78,8 @@ type Job struct {
 	user *scheduler.User
 	// submitted is the time at which Submit was called.
 	submitted time.Time
-	// allowed is the time from the job's submission to its deadline, without the extensions for time lost to
-	// conflicts and claims.
+	// allowed is the job's timeout, counted from its submission. It excludes the extra time that the job gets to make
+	// up for conflicts and claims.
 	allowed time.Duration
 	// margin is the time before the job's deadline that is reserved for the commit.
 	margin time.Duration
@@ -83,33 +87,37 @@ type Job struct {
 	extended bool
 	// queue is the queue to which the job is assigned.
 	queue queueRef
-	// serial numbers the jobs of a Runner in the order in which they were queued.
+	// serial is the job's sequence number. A job that was queued later has a higher number.
 	serial uint64
-	// timesParked counts how often the job has been parked for a shard without a leader.
+	// timesParked counts how often the job has been parked because one of its shards had no leader.
 	timesParked int
 	// alone is true if the job must not share a commit with other jobs.
 	alone bool
-	// uncontested is true if the job's round gave up after repeated conflicts that other jobs had caused. A round
-	// that begins with an uncontested job commits only uncontested jobs (backoff.go).
+	// uncontested is true if the job's previous round gave up because of conflicts that other jobs caused. A round
+	// that starts with an uncontested job commits only uncontested jobs. That protects them from another job that
+	// might cause conflicts (backoff.go).
 	uncontested bool
-	// hashes are the distinct hashes of the job's first maxLeadingKeys declared keys.
+	// hashes are the distinct partition hashes of the first maxLeadingKeys keys in Job.Keys.
 	hashes []partition.Hash
-	// hashSpace is the backing array of the field hashes if the job has only one hash. That saves most jobs an
-	// allocation.
+	// hashSpace is the backing array of Job.hashes if the job has only one hash. That saves most jobs an allocation.
 	hashSpace [1]partition.Hash
-	// oneHash is true if all declared keys have the same hash.
+	// oneHash is true if all keys in Job.Keys have the same partition hash.
 	oneHash bool
-	// entered maps each undeclared hash that a run has used to one key with that hash.
+	// entered holds the partition hashes that the job has used in addition to its declared ones (Job.hashes). For
+	// each hash it keeps one key, by which Job.keyIn can look up the shard.
 	entered map[partition.Hash][]byte
 
-	// conflicts is the total number of conflicts in the earlier rounds that gave up and parked this job (backoff.go).
+	// conflicts is the total number of conflicts in the job's earlier rounds that gave up (backoff.go). It appears in
+	// the error message if the job fails in the end.
 	conflicts int
-	// retryUntil is the time after which the job fails instead of backing off. It is zero before the first backoff.
+	// After repeated conflicts, a job pauses and then tries again in a later round. retryUntil is the time after
+	// which it fails instead. It is zero before the first such pause.
 	retryUntil time.Time
 
 	// commitCost is the work that the job's writes will cause in the stores.
 	commitCost commitCost
-	// unchargedWork is the job's work in the stores that has not been charged to Job.Payer yet.
+	// unchargedWork is the job's work in the stores, in bytes processed, that has yet to be charged to the user's
+	// quota.
 	unchargedWork int
 }
 
@@ -139,10 +147,12 @@ func (j *Job) declare() {
 	}
 }
 
-// leadingKeys returns the first maxLeadingKeys declared keys. They choose the job's queue and are prefetched.
+// leadingKeys returns the first maxLeadingKeys declared keys. Only these keys are prefetched, and used to choose the
+// job's queue.
 func (j *Job) leadingKeys() [][]byte { return j.Keys[:min(len(j.Keys), maxLeadingKeys)] }
 
-// HashOf returns the common hash of the keys. It returns false if there are no keys or if their hashes differ.
+// HashOf returns the partition hash that all the keys share. It returns false if there are no keys or if their hashes
+// differ.
 func HashOf(keys [][]byte) (partition.Hash, bool) {
 	if len(keys) == 0 {
 		return 0, false
@@ -156,8 +166,8 @@ func HashOf(keys [][]byte) (partition.Hash, bool) {
 	return hash, true
 }
 
-// enter records that the job is about to use a key. If the key's hash is new to the job, the callback j.Enter may
-// refuse that hash.
+// enter records that the job is about to use a key. If the key's partition hash is new to the job, it first calls
+// j.Enter. That callback may forbid the hash, for example to keep a client's pipeline in order.
 func (j *Job) enter(key []byte, hash partition.Hash) error {
 	if j.usesHash(hash) {
 		return nil
@@ -174,8 +184,8 @@ func (j *Job) enter(key []byte, hash partition.Hash) error {
 	return nil
 }
 
-// usesHash reports whether the hash belongs to one of the job's first maxLeadingKeys declared keys, or to a key that
-// one of its runs has used.
+// usesHash reports whether the job has declared or used a key with this partition hash. Only the first maxLeadingKeys
+// declared keys are considered.
 func (j *Job) usesHash(hash partition.Hash) bool {
 	return slices.Contains(j.hashes, hash) || j.entered[hash] != nil
 }

@@ -10,12 +10,13 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// A round never waits for a shard without a leader, because its whole queue would wait too (X26). Its requests fail
-// early instead. The round parks the jobs that need that shard, and continues with the others. A parked job waits
-// outside its queue until a read from the shard succeeds, and then rejoins the queue. A job that backs off after
-// conflicts is parked too, for a fixed time (backoff.go).
+// A round never waits for a shard without a leader, because all jobs in its queue would wait too (X26). Requests to
+// such a shard fail at once. The round parks the jobs that need the shard, and continues with the others. A parked
+// job rejoins its queue when a read from the shard succeeds. A job is also parked after repeated conflicts, but then
+// for a fixed time (backoff.go).
 //
-// Later jobs of the same client in that queue are parked behind it, so that a pipeline keeps its order.
+// When a job is parked, the same client's later jobs in that queue are parked too. That keeps the client's pipeline
+// in order.
 
 // pipeline identifies the jobs of one client in one queue. They are parked and unparked together.
 type pipeline struct {
@@ -28,9 +29,11 @@ func (j *Job) pipeline() pipeline { return pipeline{j.queue.id, j.Client} }
 // parkedJob is a job that must wait outside its queue, either for a shard or for a fixed time.
 type parkedJob struct {
 	job *Job
-	// key is a key of the job in the shard without a leader. It is nil if the job backs off.
+	// key is set if the job waits for a shard to get a leader. It is one of the job's keys in that shard. It is nil
+	// if the job only pauses after conflicts.
 	key []byte
-	// pause is how long the job backs off after conflicts. It is used only if the field key is nil.
+	// pause is how long the job waits if it was parked after conflicts. It is unused if the job waits for a shard to
+	// get a leader.
 	pause time.Duration
 }
 
@@ -43,8 +46,8 @@ func leaderlessShard(err error) ident.ShardID {
 	return 0
 }
 
-// parkOrFail handles a job whose run or commit has failed without an effect. It parks the job if one of the job's
-// shards has no leader and the job has time to wait. Otherwise it finishes the job with the error.
+// parkOrFail handles a job that has failed and is known to have written nothing. If the cause is a shard without a
+// leader, it parks the job, provided that the job has time to wait. Otherwise it finishes the job with the error.
 func (r *round) parkOrFail(j *Job, err error) {
 	var key []byte
 	if shard := leaderlessShard(err); shard != 0 {
@@ -59,8 +62,8 @@ func (r *round) parkOrFail(j *Job, err error) {
 	}
 }
 
-// parkedUntil returns when the job stops waiting outside its queue. That is early enough for the jobs behind it to run
-// before their deadlines.
+// parkedUntil returns the latest time until which the job may stay parked. It leaves enough time for the client's
+// later jobs, which wait behind this one, to run before their deadlines.
 func (j *Job) parkedUntil() time.Time { return j.lastStart().Add(-j.margin) }
 
 // parkBehindEarlierJob parks a job if the round has parked an earlier job of the same client, and reports whether it
@@ -73,9 +76,12 @@ func (r *round) parkBehindEarlierJob(j *Job) bool {
 	return true
 }
 
-// moveParkedJobs hands the parked jobs of a round that has ended to the Runner. It also parks the later jobs of the
-// same clients, whether they were postponed or are still in the queue. For each client it starts the read or the
-// timer that will unpark that client's jobs.
+// moveParkedJobs hands the round's parked jobs to the Runner when the round ends. To keep each client's jobs in
+// order, it also parks the later jobs of the same clients.
+//
+// It then arranges for the jobs to resume. For a job that was parked after conflicts, it starts a timer. For a job
+// whose shard has no leader, it sends a test read. That read returns when the shard has a leader again, or when the
+// job's time is up.
 func (r *round) moveParkedJobs() {
 	if len(r.parked) == 0 {
 		return
@@ -84,7 +90,8 @@ func (r *round) moveParkedJobs() {
 	r.postponed = slices.DeleteFunc(r.postponed, r.parkBehindEarlierJob)
 	runner.mu.Lock()
 	runner.queues[r.queue] = slices.DeleteFunc(runner.queues[r.queue], r.parkBehindEarlierJob)
-	// first collects the first parked job of each pipeline.
+	// Collect the earliest parked job of each client's pipeline. That job decides when the pipeline's other jobs
+	// resume.
 	var first []parkedJob
 	for _, a := range r.parked {
 		if runner.parked[a.job.pipeline()] == nil {
@@ -108,9 +115,11 @@ func (r *round) moveParkedJobs() {
 	}
 }
 
-// unpark returns all parked jobs of a pipeline to their queue, in their original order. The first argument is the job
-// that caused the pipeline to be parked. If the read that probed that job's shard has failed, that job ends with the
-// given failure instead of being queued.
+// unpark ends the wait of the parked job "waiter". It returns that job and the client's other parked jobs to their
+// queue, in their original order.
+//
+// "failure" is set if the job was waiting for a shard that is still unavailable. The job then fails with that error,
+// and only the others are queued.
 func (r *Runner) unpark(waiter *Job, failure *kvpb.ErrorDetail) {
 	r.mu.Lock()
 	jobs := r.parked[waiter.pipeline()]

@@ -8,30 +8,32 @@ import (
 
 // assignments chooses the queue of each job (X17). Runner.mu guards it.
 //
-// Two needs pull in opposite directions. Unrelated keys such as shop/{42} and bank/{42} share a hash, and one user's
-// slow job must not delay the other user's. But the users of one hot key should share a queue, and thus commits, or
-// their jobs would conflict all the time. So the rules are:
+// The choice has two goals. Unrelated jobs of different users must not delay each other, even if their keys have the
+// same partition hash, as shop/{42} and bank/{42} do. But all users of one hot key should share a queue, or their
+// jobs would conflict all the time. So the rules are:
 //
-//  1. If the job's user has unfinished jobs that declare one of the job's hashes, the job joins their queue. That keeps
-//     a pipeline in order and avoids conflicts. The queue is said to hold those hashes.
-//  2. If those jobs wait in several queues, the job joins the oldest, which has the hottest keys. Its hashes move to
-//     that queue.
-//  3. Otherwise the job joins the queue of its first key, which all users share.
+//  1. If the same user has unfinished jobs that share a partition hash with the new job, the new job joins their
+//     queue. That keeps a pipeline in order and avoids conflicts. The queue is said to hold those hashes.
+//  2. If there are several such queues, the job joins the oldest. That queue has been busy the longest, so it has the
+//     hottest keys. Later jobs on this job's other hashes go there too, unless that could reorder them.
+//  3. Otherwise the job's first key selects a queue, which is the same for all users.
 //
-// Queues never merge. Two queues with common keys conflict as two routers would, until the younger one has drained.
+// Queues never merge. If two queues use the same keys, their commits can conflict until the younger queue is empty.
 type assignments struct {
 	// seed is the seed for hashing a key to a queueID.
 	seed maphash.Seed
-	// byUser records the queue for each pair of a user and a hash that the user's unfinished jobs have declared.
+	// byUser says which queue a user's next job on a partition hash should join. It has an entry while the user has
+	// unfinished jobs that declare a key with that hash.
 	byUser map[userHash]assignment
-	// created is the serial number of the latest queueRef.
+	// created counts the queues that have been started. Each new queue takes the count as its serial number, so an
+	// older queue has a lower number.
 	created uint64
 }
 
-// queueID identifies a queue. It is a hash of the first key of the job that started the queue.
+// queueID identifies a queue. When a job starts a new queue, the ID is computed by hashing that job's first key.
 type queueID uint64
 
-// queueRef names a queue together with its age.
+// queueRef holds a queue's ID, and a serial number that tells which of two queues is older.
 type queueRef struct {
 	id queueID
 	// serial is lower for an older queue. Zero means that no queue has been chosen.
@@ -43,18 +45,20 @@ type userHash struct {
 	hash partition.Hash
 }
 
-// assignment records the queue that one user's jobs on one hash join.
+// assignment records which queue runs one user's jobs on one partition hash. Sharing a queue keeps those jobs in
+// order, and keeps them from conflicting with each other.
 type assignment struct {
 	queue queueRef
-	// jobs counts the user's unfinished jobs that keep the hash assigned to a queue.
+	// jobs counts the user's unfinished jobs on this partition hash. The assignment is deleted when the count reaches
+	// zero.
 	jobs int
-	// ordered counts the unfinished jobs that declare only this hash. Those jobs must keep their order, so the hash
-	// cannot move to another queue while the count is above zero.
+	// ordered counts the unfinished jobs whose declared keys all have this partition hash. While there are any,
+	// assignment.queue must not change. Otherwise a later job could overtake them in another queue.
 	ordered int
 }
 
-// add chooses the queue of a job, unless Job.After has determined the queue. It also records the job's hashes, so
-// that the user's later jobs on those hashes find a queue to join.
+// add chooses a queue for the job, unless the job already has one because it must follow another job (Job.After). It
+// also records the job's partition hashes, so that the user's later jobs on those hashes can join the same queue.
 func (all *assignments) add(j *Job) {
 	if j.queue.serial == 0 {
 		j.queue = all.choose(j)
@@ -73,8 +77,8 @@ func (all *assignments) add(j *Job) {
 	}
 }
 
-// choose returns the oldest queue to which one of the job's hashes is assigned for the job's user. If there is no
-// such queue, it returns the queue of the job's first key.
+// choose picks a queue for the job. It prefers the oldest queue in which the same user has jobs on one of this job's
+// partition hashes. If there is none, the job's first key selects the queue.
 func (all *assignments) choose(j *Job) (oldest queueRef) {
 	for _, hash := range j.hashes {
 		a := all.byUser[userHash{j.User, hash}]
@@ -89,7 +93,8 @@ func (all *assignments) choose(j *Job) (oldest queueRef) {
 	return queueRef{queueID(maphash.Bytes(all.seed, j.Keys[0])), all.created}
 }
 
-// remove takes a finished job out of the assignments of its hashes. An assignment ends with its last job.
+// remove stops counting a finished job. When a user's last job on a partition hash has finished, that hash is no
+// longer tied to a queue.
 func (all *assignments) remove(j *Job) {
 	for _, hash := range j.heldHashes() {
 		id := userHash{j.User, hash}
@@ -106,7 +111,8 @@ func (all *assignments) remove(j *Job) {
 	}
 }
 
-// heldHashes returns the hashes that the job keeps assigned to a queue until it is finished.
+// heldHashes returns the partition hashes that the job ties to its queue. Until the job has finished, the user's
+// later jobs on these hashes join the same queue.
 func (j *Job) heldHashes() []partition.Hash {
 	if j.JoinsOnly {
 		return nil

@@ -11,33 +11,40 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// pageReader lets a job that uses many keys in a one-shard namespace read them by range scans (X30). The result of
-// one scan is called a page (readahead.Pages). The pageReader decides when to scan, sends the scans and accounts for
-// their memory. All pages of an attempt lie in one namespace.
+// pageReader saves round trips for a job that uses many keys in a one-shard namespace (X30). Instead of reading one
+// key, it scans the range around that key. The result of one scan is called a page.
+//
+// The pageReader decides when to scan, sends the scans and accounts for their memory. All pages of an attempt lie in
+// one namespace.
 type pageReader struct {
-	// prefix is the hash tag with which all keys of the namespace begin. It is nil until the method open has chosen a
-	// namespace.
+	// An attempt may scan only one namespace. prefix is the hash tag at the start of all keys in that namespace. It
+	// is nil until a job first wants to scan.
 	prefix []byte
-	// hash is the hash of all keys of the namespace.
+	// hash is the partition hash that all keys of the scanned namespace share.
 	hash partition.Hash
 	// usable is true if the shard's feature level lets jobs read by range scans, and no scan has failed.
 	usable bool
-	// used is true once a key has been looked up in a scanned page instead of being read by itself.
+	// used is true if the attempt relies on a range scan: a job has taken a key's record, or its absence, from a
+	// scan's result.
 	used bool
 
 	// loaded holds the results of the scans so far.
 	loaded readahead.Pages
-	// bytes is the part of the Tx's memory that the pages take.
+	// bytes is the memory that the scan results take. It counts toward the memory of the Tx.
 	bytes int
-	// reads counts the records in Tx.reads that came from scans. A job with very many keys compares them as ranges,
-	// and not one by one (wide.go).
+	// reads counts the records in Tx.reads that came from range scans. If a job has very many keys, its commit checks
+	// these records for changes by range instead of one by one (wide.go).
 	reads int
-	// readKeyBytes is the total length of the keys of the records that came from scans.
+	// readKeyBytes is the total length of the keys that jobs have read through range scans. A commit that checks
+	// whole ranges need not list these keys, so checkWide subtracts this amount from its size.
 	readKeyBytes int
 }
 
-// open reports whether a key can be read by range scans. The first call for a one-shard namespace asks the shard for
-// its feature level. It also asks for the shard's time, which scans do not return.
+// open prepares for range scans in the key's namespace, and reports whether they are possible. They need a one-shard
+// namespace, and a shard with the feature level WideTxns.
+//
+// The first call for such a namespace sends a get to learn the shard's level. It also records the shard's time for
+// computing TTLs, because scans do not return that time.
 func (p *pageReader) open(tx *Tx, key []byte) bool {
 	if p.prefix != nil {
 		return p.usable && bytes.HasPrefix(key, p.prefix)
@@ -58,24 +65,30 @@ func (p *pageReader) open(tx *Tx, key []byte) bool {
 	return p.usable
 }
 
-// shouldUse reports whether the current job should read a key by a range scan. Scanning is worthwhile only after the
-// job has used many keys.
+// shouldUse reports whether the current job should scan the range around a key, instead of reading only that key. The
+// scan saves round trips if the job needs nearby keys later. That is worthwhile only after the job has used many
+// keys.
 func (p *pageReader) shouldUse(tx *Tx, key []byte) bool {
 	many := tx.wide || len(tx.undo) >= min(pagesAfterKeys, tx.runner.config.WideAfterKeys/2)
 	return many && p.open(tx, key)
 }
 
-// replacePrefetch reports whether the keys of a command should come from range scans instead of a prefetch. For a
-// command with many keys a prefetch is faster. A wide job (one with more than MaxKeys keys) scans anyway, because its
-// commit must compare ranges instead of single keys.
+// replacePrefetch reports whether to read a command's keys by range scans instead of prefetching them. A prefetch
+// costs one round trip per command, whereas one scan may serve many commands. So scans are better for a long series
+// of commands with few keys each.
+//
+// A job with more than MaxKeys keys always scans, because its commit must check whole key ranges for changes.
 func (p *pageReader) replacePrefetch(tx *Tx, keys [][]byte) bool {
 	return len(keys) > 0 && p.shouldUse(tx, keys[0]) && (tx.wide || len(keys) < readahead.RecordsPerKey && p.nextLimit(tx) > 0)
 }
 
-// load adds the record of a key to tx.reads, if the job reads by range scans and the record is missing. It scans if
-// no earlier scan covers the key. If the scan fails, the key is left to an ordinary read, except in a wide job (one
-// with more than MaxKeys keys). The result noEntry is true if a wide job has found the key absent, so that the key
-// need not be added to tx.entries.
+// load tries to get a key's record from a range scan, and adds the record to tx.reads. It sends a new scan if no
+// earlier one covers the key. If the job does not use scans or the scan fails, load adds nothing, and the caller
+// reads the key individually.
+//
+// Two things differ for a job with more than MaxKeys keys (tx.wide):
+//   - A failed scan is returned as an error.
+//   - For an absent key, noEntry is true. The caller must then not add the key to tx.entries.
 func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 	if !p.shouldUse(tx, key) || tx.reads[string(key)].GetResponse != nil {
 		return false, nil
@@ -95,7 +108,7 @@ func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 	}
 	p.reads++
 	p.readKeyBytes += len(key)
-	// From now on the value counts in tx.readBytes.
+	// Stop counting the value in p.bytes, because addRead below counts it in tx.readBytes.
 	p.bytes -= len(record.Value)
 	if tx.job.Payer != nil {
 		tx.job.chargeWork(readWork)
@@ -103,8 +116,9 @@ func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 	return false, tx.addRead(key, read{GetResponse: record, paged: true})
 }
 
-// nextLimit returns how many records each of the next two scans may return, one scan on each side of a key. It
-// returns zero if the job may not scan any more.
+// A job with many keys reads ahead with two range scans, one forwards and one backwards from the key that it needs.
+// nextLimit returns the maximum number of records for each scan of the next pair. Zero means that the job may not
+// scan any more.
 func (p *pageReader) nextLimit(tx *Tx) int {
 	switch {
 	case tx.wide:
@@ -115,8 +129,8 @@ func (p *pageReader) nextLimit(tx *Tx) int {
 	return p.loaded.LimitAfter(len(tx.entries))
 }
 
-// fetch scans on both sides of a key that no earlier scan covers. After a failed scan, the attempt makes no more
-// scans.
+// fetch reads the records around a key with two range scans, one forwards and one backwards. If a scan fails,
+// scanning is turned off for the rest of the attempt.
 func (p *pageReader) fetch(tx *Tx, key []byte) error {
 	limit := p.nextLimit(tx)
 	if limit == 0 {
@@ -139,8 +153,8 @@ func (p *pageReader) fetch(tx *Tx, key []byte) error {
 	return nil
 }
 
-// add stores the response to a scan. It charges the current job for the read, and the memory budget for the
-// response's size.
+// add stores the response to a range scan, and reserves memory for it. The read is charged to the quota of the
+// current job's user.
 func (p *pageReader) add(tx *Tx, scan *kvpb.ScanPageRequest, response *kvpb.Response) error {
 	tx.job.chargeRead(response)
 	if d := response.GetError(); d != nil {

@@ -9,20 +9,21 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Call describes a job that is one call of a script. The round uses it to predict the job's undeclared keys from those
-// of another call (C25); readahead.Example explains how.
+// Call describes a job that is one call of a script. From the keys that one call has read, the round guesses and
+// prefetches the keys that later calls of that script will read (C25). See readahead.Example.
 type Call interface {
 	// Function returns a comparable value that is equal for all calls of one script.
 	Function() any
 	// Args returns the call's arguments other than its declared keys.
 	Args() [][]byte
-	// MayRead reports whether the caller has permission to read a key. The check must not be logged or audited.
+	// MayRead reports whether the script's user has permission to read a key. The key is only the router's guess, and
+	// the user has not asked for it. So the check must not be logged or audited.
 	MayRead(key []byte) bool
 }
 
-// predict prefetches the undeclared keys that the waiting jobs will probably read. It derives those keys from the job
-// in the first argument, which has just had to wait for a read. It considers only calls of the same script by the
-// same user, and each script once per attempt.
+// predict guesses which keys the waiting jobs will read besides their declared ones, and prefetches those keys. The
+// guess is based on "example", a job that has just run and had to wait for reads. Only calls of the same script by
+// the same user are considered, and each script only once per attempt.
 func (tx *Tx) predict(example *Job, waiting []*Job) {
 	if example.Call == nil || tx.confined || len(tx.predicted) == maxPredictions || slices.Contains(tx.predicted, example.Call.Function()) {
 		return
@@ -47,12 +48,15 @@ func (j *Job) arguments() readahead.Arguments {
 	return readahead.Arguments{Keys: j.leadingKeys(), Args: j.Call.Args()}
 }
 
-// prediction is the state of one call of Tx.predict. It implements readahead.Round.
+// prediction holds the state for guessing and prefetching the keys that the waiting jobs of a round will read. The
+// jobs all run the same script. Tx.predict creates it, and package readahead uses it through the interface
+// readahead.Round.
 type prediction struct {
 	tx *Tx
-	// calls are the waiting jobs whose keys are being predicted. They all call the same script.
+	// calls are the waiting jobs for which keys are guessed and prefetched. They all call the same script.
 	calls []*Job
-	// records collects the reads of the predicted keys.
+	// The field "records" holds the reads to send, one for each key that the round's remaining jobs will probably
+	// need.
 	records fetch
 }
 
@@ -62,16 +66,17 @@ func (p *prediction) Arguments(call int) readahead.Arguments { return p.calls[ca
 
 func (p *prediction) TypeOf(key []byte) collection.Type { return p.tx.entries[string(key)].typ }
 
-// Expect adds a predicted key to the keys that will be prefetched, if the user of the call with the given index may
-// read that key.
+// Expect schedules the prefetch of a key that the job p.calls[call] will probably read. It skips the key if that
+// job's user may not read it.
 func (p *prediction) Expect(call int, key []byte) {
 	if j := p.calls[call]; len(p.records.unsent) < maxPrefetchedReads && j.Call.MayRead(key) {
 		p.tx.addMissing(&p.records, j, [][]byte{key})
 	}
 }
 
-// Read runs a read-only op on a collection that the round has used. Running the op fetches the tree nodes that it
-// needs. The reply is empty after a failure.
+// Read lets package readahead look into a collection, to guess what the round's remaining jobs will read. It runs a
+// read-only op and returns the reply, which is empty after a failure. The round must already have used the key. Data
+// that the op fetches stays in the Tx, so those jobs need not fetch it again.
 func (p *prediction) Read(key []byte, op *collection.Op) collection.Reply {
 	e := p.tx.entries[string(key)]
 	nodes := &bestEffortNodes{tx: p.tx, tree: e.treeID(), op: op}
@@ -79,18 +84,20 @@ func (p *prediction) Read(key []byte, op *collection.Op) collection.Reply {
 	return result.Reply
 }
 
-// bestEffortNodes supplies the tree nodes for an op that runs only to predict keys. It fetches at most once. Unlike a
-// job's read, a fetch that fails has no consequence for the round.
+// To prefetch data for its remaining jobs, a round may run an extra read-only op on a collection. bestEffortNodes
+// supplies that op with the nodes of the collection's B+tree. It reads from the shard at most once. If the read
+// fails, no job is affected.
 type bestEffortNodes struct {
 	tx   *Tx
 	tree treeID
 	op   *collection.Op
-	// fetched is true once a fetch has been tried. No second fetch is allowed.
+	// fetched is true once the shard has been asked for missing parts of the collection. The op is only a prefetch,
+	// so it gives up instead of asking again.
 	fetched bool
 }
 
-// errNodeNotFetched stops an op that runs only to predict keys, if a tree node is still missing after the single
-// fetch that the op is allowed.
+// errNodeNotFetched ends a prefetch from a collection. The prefetch may ask the shard only once for nodes of the
+// collection's B+tree. The error means that a needed node is still missing after that.
 var errNodeNotFetched = errors.New("the prediction has not fetched the node")
 
 func (n *bestEffortNodes) Node(number uint64) ([]byte, error) {

@@ -10,21 +10,23 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// In a one-shard namespace, the first attempt of a round makes speculative reads (X29). It assumes that a key is as
-// readahead.Cache has it, or absent if the cache lacks it. The commit is then usually the round's only request.
-// Without speculative reads, BullMQ in such a namespace takes 37 % more CPU with one job at a time, and 17 % more with
-// 64 jobs at once (medians of five pairs).
+// In a one-shard namespace, the first attempt of a round makes speculative reads (X29). It assumes that a cached key
+// is unchanged, and that any other key is absent. The commit is then usually the round's only request.
 //
-// A speculative read is like a real read from some time ago. It is compared like any other before a result or an error
-// counts (validate.go). After a conflict, the round reads every key from the shard.
+// A speculative read is treated like a real read that may have become stale. The shard checks its version before the
+// job's result or error is reported (validate.go). After a conflict, the round reads every key from the shard.
+//
+// Without speculative reads, BullMQ in such a namespace takes 37 % more CPU at a concurrency of 1, and 17 % more at
+// 64. These are the medians of five pairs of benchmark runs.
 
-// usesCacheFor reports whether this round reads a key from the cache and stores it there.
+// usesCacheFor reports whether the round uses the router's cache for this key. If so, it may read the key
+// speculatively, and it updates the cached record after its commit.
 func (tx *Tx) usesCacheFor(key []byte) bool {
 	return tx.runner.cache.Covers(key) && !tx.confined
 }
 
-// speculate tries to supply the record of a key from the cache, in place of a read for the job. It reports whether it
-// did.
+// speculate tries a speculative read of a key for the job. It returns false if the key must be read from its shard
+// instead.
 func (tx *Tx) speculate(j *Job, key []byte) bool {
 	if !tx.usesCacheFor(key) {
 		return false
@@ -37,7 +39,8 @@ func (tx *Tx) speculate(j *Job, key []byte) bool {
 	return record != nil && tx.addRead(key, read{GetResponse: record, speculative: true}) == nil
 }
 
-// reader identifies the job's script or command to the cache.
+// reader returns a value that identifies the job's script or command to the cache. For each script or command, the
+// cache tracks how often speculative reads were right.
 func (j *Job) reader() readahead.Reader {
 	r := readahead.Reader{Namespace: j.Namespace, Command: j.Name}
 	if j.Call != nil {
@@ -57,7 +60,8 @@ func (tx *Tx) useSpeculativeRead() {
 	}
 }
 
-// findNode returns a tree node from the round or from the cache, or nil if it must be fetched.
+// findNode returns a node of the B+tree that stores a collection, if the round or the cache has it. It returns nil if
+// the node must be read from the shard.
 func (tx *Tx) findNode(id nodeID) []byte {
 	if data := tx.nodes.find(id); data != nil || !tx.usedCache || id.storedAt == "" {
 		return data
@@ -65,13 +69,14 @@ func (tx *Tx) findNode(id nodeID) []byte {
 	return tx.runner.cache.Node(id.storedAt, tx.reads[id.storedAt].GetVersion(), id.number)
 }
 
-// A round updates the cache only after it has succeeded. It knows the values that it has written, but only the shard
-// knows their versions and expiries. So the commit ends with a get, without the value, of each key that is to be
-// cached.
+// After a successful commit, a round caches its written keys for later speculative reads. The round knows their
+// values, but only the shard knows their new versions and expiries. So the commit ends with a read of each written
+// key's metadata.
 
-// requestVersions appends to a commit a get for each key that is to be cached, to learn the key's new version. It
-// does nothing if the gets could bring the commit near a size limit. It also skips a commit over several hashes,
-// whose versions become known too late (X5).
+// requestVersions makes the commit return the new versions of the written keys, so that the router can cache those
+// keys. It does so by appending one get per key. It appends nothing in two cases:
+//   - The gets could bring the commit near a size limit.
+//   - The commit has several partition hashes. Its gets would then run before the new versions are known (X5).
 func (tx *Tx) requestVersions(c *commit) {
 	if !c.oneHash || len(c.txn.ThenOps) == 0 || len(c.txn.Compare)+len(c.txn.ThenOps) > command.MaxTxnOps/4 || tx.commitBytes > MaxCommitBytes/4 {
 		return
@@ -89,7 +94,8 @@ func headRequest(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 }
 
-// versionsIn extracts the new version and expiry of each key in c.versionKeys from the response to the commit.
+// versionsIn reads the new versions and expiries of written keys from the commit's response. It covers the keys that
+// the router wants to cache (c.versionKeys).
 func (c *commit) versionsIn(response *kvpb.Response) map[string]*kvpb.GetResponse {
 	if len(c.versionKeys) == 0 {
 		return nil
@@ -108,9 +114,11 @@ func (c *commit) versionsIn(response *kvpb.Response) map[string]*kvpb.GetRespons
 	return versions
 }
 
-// fillCache stores in the cache what a successful attempt has read and written. A written key whose new version is
-// not in the given map is removed from the cache. All data is copied, because it may be part of a message or of a
-// connection's buffer.
+// fillCache updates the router's cache after a successful attempt. It stores the records that the attempt has read or
+// written. "versions" holds the new versions of the written keys. If a written key's version is unknown, the key is
+// removed from the cache.
+//
+// All data is copied, because it may point into a message or a connection's buffer.
 func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 	if !tx.usedCache {
 		return
@@ -121,7 +129,9 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 			cache.Remove(key)
 			return
 		}
-		// A collection that is still under its original key can keep the cached nodes that the round has not changed.
+		// Tell the cache which version of the key the round started from. The cache may hold B+tree nodes of that
+		// version of a collection, and can keep the unchanged ones. A new or renamed collection has no earlier
+		// version under this key, so "base" stays zero.
 		var base uint64
 		if of.storedAt == key {
 			base = tx.reads[key].GetVersion()
@@ -155,10 +165,12 @@ func recordOf(got *kvpb.GetResponse, t collection.Type, value []byte) *kvpb.GetR
 	return &kvpb.GetResponse{Found: true, Version: got.Version, ExpiryMs: got.ExpiryMs, Type: kvpb.ValueType(t), Value: bytes.Clone(value)}
 }
 
-// treeNodes holds a round's latest copy of the tree nodes of one collection, keyed by node number.
+// treeNodes holds nodes of the B+tree that stores one collection. It maps a node's number to the round's latest copy
+// of that node.
 type treeNodes map[uint64][]byte
 
-// byTree groups the round's nodes by collection. A changed node replaces the fetched one.
+// byTree returns, for each collection, the B+tree nodes that the round has read or changed. For a changed node it
+// returns the new content.
 func (n *nodes) byTree() map[treeID]treeNodes {
 	trees := map[treeID]treeNodes{}
 	for _, all := range []map[nodeID][]byte{n.fetched, n.changed} {

@@ -5,7 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// sweepOf returns the current job's read-ahead state for the collection that a shard stores under a key.
+// sweepOf returns a collection's Sweep, and creates it if needed. A Sweep detects that the current job loops over the
+// collection, and decides what to prefetch. If the round has renamed the collection, pass its original key.
 func (n *nodes) sweepOf(key string) *readahead.Sweep {
 	if n.sweeps == nil {
 		n.sweeps = map[string]*readahead.Sweep{}
@@ -16,9 +17,9 @@ func (n *nodes) sweepOf(key string) *readahead.Sweep {
 	return n.sweeps[key]
 }
 
-// sweep reads ahead in a collection. It is called after the current job has had to fetch a tree node for the given
-// encoded op. If the job keeps missing nodes, this method fetches many further nodes at once. readahead.Sweep decides
-// when.
+// sweep prefetches more of a collection if the current job seems to loop over it. It is called whenever an op has had
+// to fetch a part of the collection (a B+tree node) from the shard. "id" names that node, and "missed" is the encoded
+// op. readahead.Sweep decides what to prefetch, if anything.
 func (tx *Tx) sweep(id nodeID, missed []byte) {
 	s, stored := tx.nodes.sweepOf(id.storedAt), tx.reads[id.storedAt]
 	f := fetch{maxBytes: int(tx.runner.config.Budget.Max / sweepShare)}

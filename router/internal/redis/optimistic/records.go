@@ -10,30 +10,32 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// records adapts a Tx to the Store interface of the shards' evaluator, for one command. A job thus runs its commands
-// with the same code as a shard.
+// records is an adapter through which effect.Evaluator reads and writes a Tx. Shards execute commands with the same
+// Evaluator. A job's commands thus behave as they would on a shard. Each command gets a new adapter.
 type records struct {
 	tx *Tx
-	// hash is the hash of the key that records.Get was last called with. The method Now returns the time of that
-	// key's shard.
+	// hash is the partition hash of the key that was last passed to Get. The method Now uses it to return the time on
+	// that key's shard.
 	hash partition.Hash
-	// reader supplies the tree nodes for the current op. Keeping it here saves an allocation.
+	// reader gives the current op access to the B+tree that stores its collection. Keeping it here saves an
+	// allocation.
 	reader nodeReader
-	// changedBy says whether the command has changed a collection, and whether the cost of that can grow with the
-	// collection's size.
+	// changedBy says which kind of op the command has used to change collections: none, only ops of bounded cost, or
+	// an op such as LREM whose cost grows with the collection.
 	changedBy changedBy
 
-	// needsTime is true if the command's result can depend on the TTL of a key. The method Get then makes sure that
-	// the shard's time is known, because a cached record does not include that time.
+	// needsTime is true if the command's result can depend on the TTL of a key. records.Get then makes sure that the
+	// shard's time is known, because a cached record does not include that time.
 	needsTime bool
 	// usesFieldTTL is true if the command sets or reads the TTL of a field of a hash.
 	usesFieldTTL bool
-	// sharesValues is true if the job may keep a value that the command returns.
+	// sharesValues is true if the job may keep a reference to a value that the command returns. That value must then
+	// no longer be edited in place.
 	sharesValues bool
 }
 
-// Get returns the current record of a key, or nil if the key is absent. It never reports an expired record, because the
-// shard has returned the record as live and time does not advance during an attempt.
+// Get returns the current record of a key, or nil if the key is absent. "expired" is always false: the shard returns
+// only keys that have not expired, and time does not advance during an attempt.
 func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	e, err := s.tx.load(key)
 	s.hash = e.hash
@@ -63,10 +65,12 @@ func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	return r, false, nil
 }
 
-// AllowsBlindWrites lets a job overwrite a key without reading or comparing it.
+// AllowsBlindWrites returns true: a job may overwrite any key without reading it first. The commit does not check
+// such a key for changes.
 func (*records) AllowsBlindWrites([]byte) bool { return true }
 
-// Write applies a change to the entry of its key. The version is always zero, because only the commit assigns versions.
+// Write applies a change to a key's state in the Tx. The returned version is always zero, because only the commit
+// assigns versions.
 func (s *records) Write(c effect.Change) (version uint64, err error) {
 	e, used, err := s.tx.lookUp(c.Key)
 	if err != nil {
@@ -85,7 +89,9 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 	if c.Op == nil {
 		return 0, s.tx.store(s.changed(e, &c))
 	}
-	e.ownsValue = false // An op can replace a string.
+	// e.ownsValue marks e.value as the job's private copy of a string, which may be edited in place. Clear it,
+	// because an op such as SUNIONSTORE can replace that string with a collection.
+	e.ownsValue = false
 	s.changedBy = s.changedBy.with(c.Op.Encoded)
 	if e, err = s.afterOp(e, &c); err != nil {
 		return 0, err
@@ -95,8 +101,8 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 
 var never = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}}
 
-// changed returns the entry that results from a write other than an op on a collection. The entry also records what
-// the commit must write.
+// changed returns a key's entry as it is after the write c. The new entry also records what the commit must send. For
+// an op on a collection, use afterOp instead.
 func (s *records) changed(e entry, c *effect.Change) entry {
 	if c.Deleted {
 		return entry{key: e.key, hash: e.hash, blind: e.blind, written: true, newExpiry: never, change: change{newValue: true, expiry: never}}
@@ -123,13 +129,15 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 
 func (e *entry) setExpiry(to *kvpb.Expiry) { e.newExpiry, e.expiry = to, to }
 
-// Version returns zero, because only the commit assigns versions.
+// Version always returns zero. A job's writes get their versions only when a shard applies the commit.
 func (*records) Version() uint64 { return 0 }
 
 func (s *records) Now() uint64 { return s.tx.clock.nowMs(s.hash) }
 
-// Level returns the newest feature level, whichever level the shard has. That is safe because a commit holds only plain
-// writes, which every level applies alike, and ops, which a shard refuses if its level is too low.
+// Level returns the feature level at which the router executes a job's commands. It is always the newest level. That
+// is safe even if the shard's level is lower:
+//   - Puts, deletes and expiry changes behave the same at every level.
+//   - If the commit has an op that is too new for the shard, the shard refuses it.
 func (*records) Level() level.Level { return level.Newest }
 
 func (s *records) Savepoint() { s.tx.openSavepoint() }

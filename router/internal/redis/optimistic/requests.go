@@ -12,12 +12,13 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Do executes a valid get, write, batch or Txn on the Tx. It responds as a shard would, with three differences:
+// Do executes a get, write, batch or Txn on the Tx. The request must be valid. Do responds as a shard would, with
+// three differences:
 //
 //   - A record that the round has written has no version yet.
-//   - A write whose condition fails returns the current record only on request, because responses count against a job's
-//     limits.
-//   - Only a get that omits the value is sure to count the key's TTL by the shard's time.
+//   - If a write's condition fails, the response has the current record only if the request asks for it. An unwanted
+//     record would count against the job's size limits.
+//   - A returned TTL may be based on the router's clock. Only a get with OmitValue always uses the shard's clock.
 func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	if get := r.GetGet(); get != nil {
 		c := write.ReadOf(get)
@@ -42,8 +43,8 @@ func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	return response, nil
 }
 
-// correctTTLs recomputes the TTL that each get of a Txn returns, by the time of that key's shard. The evaluator uses
-// one time for the whole Txn.
+// correctTTLs fixes the TTLs that the gets of a Txn return. They were all computed from one time, but the keys may
+// lie in shards whose clocks differ. So each TTL is computed again from the clock of its key's shard.
 func (tx *Tx) correctTTLs(txn *kvpb.TxnRequest, result *kvpb.TxnResponse) {
 	for i, a := range result.GetAnswers() {
 		if got := a.GetGet(); got.GetExpiryMs() != 0 {
@@ -61,9 +62,11 @@ func (tx *Tx) get(c *command.Command, sharesValue bool) (*kvpb.Response, error) 
 	return write.AnswerGet(c, &out, tx.records.Now()), nil
 }
 
-// failsOnExistingKey reports whether a command is an atomic batch, such as MSETNX, that fails because one of its keys
-// already exists. Such a batch is not evaluated, and its response lists no writes. Its remaining keys therefore cause
-// no conflict, and do not count as created.
+// failsOnExistingKey reports whether an atomic batch, such as MSETNX, must fail because one of its keys exists. The
+// caller then skips the batch, and responds with an empty list of writes.
+//
+// The check stops at the first existing key. Otherwise the remaining keys would count as read by the job, and could
+// cause a needless conflict. They could also be added to Tx.Found.
 func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 	if c.Kind != command.Batch || !c.Atomic {
 		return false, nil
@@ -80,7 +83,8 @@ func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 	return false, nil
 }
 
-// evaluate runs a command through the shards' evaluator, and records its work for the scheduler and for the commit.
+// evaluate executes a command on the Tx, with the same code that a shard uses. It reports the command's work to the
+// CPU scheduler, and adds that work to the estimated cost of the commit.
 func (tx *Tx) evaluate(c *command.Command, sharesValues bool) (effect.Outcome, error) {
 	tx.records = records{tx: tx, needsTime: needsTime(c), usesFieldTTL: usesFieldTTL(c), sharesValues: sharesValues}
 	if !tx.savepoint.open {
@@ -97,8 +101,8 @@ func (tx *Tx) evaluate(c *command.Command, sharesValues bool) (effect.Outcome, e
 // OpRefusal returns the reason for which the op of the last request was refused, or zero if it was not.
 func (tx *Tx) OpRefusal() collection.Reason { return tx.opRefusal }
 
-// Seen takes a key that the job has used, and returns a record that says whether the key exists. The record also has
-// the key's version, unless the round has written the key.
+// Seen returns what the job has seen of a key: whether it exists, and its version. The version is left out if the
+// round has written the key. The job must already have used the key.
 func (tx *Tx) Seen(key []byte) *kvpb.GetResponse {
 	e := tx.entries[string(key)]
 	if !e.exists || e.written {
@@ -122,8 +126,10 @@ func (tx *Tx) Holds(compares []*kvpb.Compare) (bool, error) {
 	return response.GetTxn().Succeeded, nil
 }
 
-// CopyExpiry copies the expiry of the first key to the second key, which the job must have just written. The caller
-// cannot simply set an absolute time, because a TTL that was set in this round may start only at the commit.
+// CopyExpiry gives the key "to" the same expiry as the key "from". The job must have just written "to".
+//
+// Reading one key's expiry time and setting it on the other would not always work. If this round has set the TTL, it
+// usually counts from the commit, so the exact expiry time is still unknown.
 func (tx *Tx) CopyExpiry(from, to []byte) error {
 	source, e := tx.entries[string(from)], tx.entries[string(to)]
 	if source.expiryMs == 0 {
@@ -141,8 +147,9 @@ type UsedKey struct {
 	Type   collection.Type
 }
 
-// Used yields the keys that the attempt has used so far, in no particular order. A job that scans the stores needs
-// these keys to account for the round's uncommitted writes. The job must not use the Tx during the iteration.
+// Used yields the keys that the attempt has used so far, in no particular order. The stores do not know the round's
+// uncommitted writes, so a SCAN in a job must merge these keys into its result. The job must not use the Tx during
+// the iteration.
 func (tx *Tx) Used() iter.Seq[UsedKey] {
 	return func(yield func(UsedKey) bool) {
 		for _, e := range tx.entries {

@@ -36,13 +36,13 @@ type round struct {
 	jobs []*Job
 	// postponed holds the jobs that go first in the queue's next round.
 	postponed []*Job
-	// deadline is the time at which the round's jobs stop retrying after conflicts. It becomes their Job.retryUntil
-	// if the round backs off.
+	// deadline is the time at which the round's jobs stop retrying after conflicts. A job that is parked after
+	// conflicts saves this time in Job.retryUntil. Otherwise each later round would give it a fresh deadline.
 	deadline time.Time
 	// began is when the first attempt started.
 	began time.Time
-	// refunded is the total time by which the round has extended its jobs' deadlines since its first attempt
-	// (deadline.go).
+	// refunded is the total extra time that the round has given its jobs since its first attempt, to make up for
+	// conflicts and claims (deadline.go).
 	refunded time.Duration
 	// parked holds the jobs that will wait outside the queue, for a shard's leader or for a backoff (parked.go).
 	parked []parkedJob
@@ -55,7 +55,8 @@ type round struct {
 	attemptTime time.Duration
 }
 
-// run finishes, postpones or parks every job of the round.
+// run runs the round's jobs and commits them. When it returns, each job has finished, has been postponed to the next
+// round, or is parked.
 func (r *round) run() {
 	r.began = time.Now()
 	r.deadline = r.began.Add(r.runner.config.RetryTime)
@@ -65,8 +66,11 @@ func (r *round) run() {
 	}
 }
 
-// commit repeats attempts until one ends without a conflict, or until the round backs off. It returns the outcome for
-// the jobs that remain in r.jobs.
+// commit runs the jobs and commits them, and tries again after a conflict. After too many conflicts it gives up
+// (backoff.go).
+//
+// A job that fails, is parked or is postponed is removed from r.jobs. The returned error, or nil, is the outcome of
+// all jobs that are left there.
 func (r *round) commit() (err error) {
 	tx := newTx(r.runner)
 	defer tx.close()
@@ -114,17 +118,19 @@ func (r *round) commit() (err error) {
 	}
 }
 
-// isSlow reports whether the round's attempts take so long that it has time for only a few.
+// isSlow reports whether the round's attempts take so long that only a few of them fit into Config.RetryTime.
 func (r *round) isSlow() bool { return r.attemptTime > r.runner.config.RetryTime/slowAttemptShare }
 
-// restartUnderClaim announces the round's claim, and prepares the next attempt. It waits for earlier claims to end,
-// because the commits of their rounds would make that attempt conflict.
+// restartUnderClaim prepares the next attempt after a conflict, in three steps:
+//   - It announces the round's claim.
+//   - It waits for rounds with earlier claims, whose commits would otherwise cause another conflict.
+//   - It resets the Tx.
 func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
 	first := r.claim.stopRefreshing == nil
 	r.claim.renew(c.hash, r.jobs, r.attemptTime)
 	r.claim.awaitAll(r.waitUntil())
 	if r.isSlow() {
-		time.Sleep(r.runner.config.RetryTime / drainShare) // There is no signal that other routers' writes in flight have ended.
+		time.Sleep(r.runner.config.RetryTime / drainShare) // Let other routers' writes in flight finish. No signal says when they have.
 	}
 	r.refund(time.Since(r.began) - r.refunded)
 	tx.restart(c)
@@ -179,9 +185,11 @@ func (r *round) attempt(tx *Tx) error {
 	return nil
 }
 
-// commitRequest builds the commit of an attempt. It prefers a conditional put if a conflict is unlikely. That is the
-// case in the first attempt of a job that was expected to write and is alone in its round. Being alone suggests that
-// its key is rarely used.
+// commitRequest builds the commit of an attempt. A conditional put is cheaper than a Txn, but costs an extra read
+// after a conflict. So a put is tried only if both of these suggest that the key is not hot:
+//   - The round has a single job.
+//   - The job has not conflicted yet. tx.unconfirmed shows that: it is set for a job that is expected to write, and a
+//     conflict normally clears it.
 func (r *round) commitRequest(tx *Tx) commit {
 	if tx.unconfirmed && len(r.jobs) == 1 && !tx.wide {
 		if c, ok := tx.commitAsPut(); ok {
@@ -191,9 +199,12 @@ func (r *round) commitRequest(tx *Tx) commit {
 	return tx.commitRequest()
 }
 
-// removeJobsOfShard handles a commit that one shard has refused. It parks or fails the jobs that use that shard, and
-// returns true if it did, so that the other jobs run again. It does nothing unless the error is a refusal, because
-// after any other error the commit may have taken effect (X20).
+// removeJobsOfShard handles a commit that one shard has refused. It parks or fails the jobs that use that shard. It
+// returns true if it did, and the other jobs must then run again.
+//
+// If the shard has no leader, its jobs are always removed. After any other refusal, they are removed only if other
+// jobs remain and still have time. An error that is not a refusal is ignored, because the commit may have taken
+// effect (X20).
 func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
 	if err == nil || isConflict(err) {
 		return false
@@ -220,9 +231,9 @@ func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
 	return true
 }
 
-// postponeAllBut keeps the jobs for which the callback returns true, and moves all other jobs to the next round. That
-// is safe because no attempt has had an effect (X20). If the callback selects no job, the method changes nothing and
-// returns false.
+// postponeAllBut moves every job to the next round, except those for which affected() returns true. The moved jobs
+// can safely run again, because this round has committed nothing (X20). If no job is affected, the method changes
+// nothing and returns false.
 func (r *round) postponeAllBut(affected func(*Job) bool) bool {
 	if !slices.ContainsFunc(r.jobs, affected) {
 		return false
@@ -232,12 +243,16 @@ func (r *round) postponeAllBut(affected func(*Job) bool) bool {
 	return true
 }
 
-// runJobs runs the jobs in order, and leaves in r.jobs those that have succeeded. It finishes or parks a job that
-// fails. It postpones the remaining jobs when the round's time is over, or when the next job cannot share the commit.
-// An error means that the attempt is void, and r.jobs then holds all jobs that must run again.
+// runJobs runs the round's jobs in order. Afterwards r.jobs holds only those that have succeeded. A job that fails
+// gets its error, or is parked. runJobs stops early if the round's time is over, or if the next job cannot share the
+// commit. The rest then move to the next round.
+//
+// If runJobs itself returns an error, the attempt must not be committed. r.jobs then holds all jobs that must run
+// again.
 func (r *round) runJobs(tx *Tx) error {
 	began, rest := time.Now(), r.jobs
-	// last is the previous job if it has succeeded. A failed job is finished, so the round must not touch it again.
+	// last is the previous job, or nil if that job has failed. A failed job has been handed back to its caller, so
+	// the round must not touch it again.
 	var last *Job
 	waits := tx.waits
 	inTime := func() bool { return time.Since(began)-min(tx.waited, maxUncountedWait) < runTime(len(r.jobs)) }
@@ -253,7 +268,8 @@ func (r *round) runJobs(tx *Tx) error {
 		if last != nil && tx.waits > waits && !j.alone {
 			predictionBegan := time.Now()
 			tx.predict(last, rest)
-			// The time spent on predicting keys does not count toward the round's time.
+			// Move the start time forward, so that the time spent in tx.predict does not count toward the round's
+			// time limit.
 			began = began.Add(time.Since(predictionBegan))
 		}
 		waits, last = tx.waits, nil
@@ -272,10 +288,12 @@ func (r *round) runJobs(tx *Tx) error {
 		}
 		if exceedsCapacity(err) && len(r.jobs) > 0 {
 			tx.rollBack()
-			break // The job may fit within the size limits as the first job of the next round.
+			break // Postpone the job. It may fit within the size limits as the first job of the next round.
 		}
 		if errors.As(err, new(neverFits)) && all > 1 && !j.alone {
-			j.alone = true // The job may fit into memory without the records that were read for the other jobs.
+			// Retry the job in a round of its own. It may fit into memory without the records that were read for the
+			// other jobs.
+			j.alone = true
 			tx.rollBack()
 			break
 		}
@@ -285,15 +303,16 @@ func (r *round) runJobs(tx *Tx) error {
 			return err
 		}
 		tx.rollBack()
-		tx.job = nil // A finished job belongs to its caller again.
+		tx.job = nil // Drop the reference, because the job must not be touched once parkOrFail has finished it.
 		r.parkOrFail(j, err)
 	}
 	r.postponed = slices.Concat(rest, r.postponed)
 	return nil
 }
 
-// failedForOthers reports whether the current job has failed only because of an earlier job of the round. That
-// happens if the round's reads could not be validated because a shard that the earlier job uses has no leader.
+// Before a round reports a job's error, it validates the reads of all its jobs so far. That validation fails if an
+// earlier job's shard has no leader. failedForOthers reports whether err is such a failure, which is not the current
+// job's fault.
 func (r *round) failedForOthers(tx *Tx, err error) bool {
 	shard := leaderlessShard(err)
 	return shard != 0 && !tx.readFailed && slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.keyIn(shard, r.runner.config.ShardOf) != nil })

@@ -6,14 +6,18 @@ import (
 	"time"
 )
 
-// suspended is the error that aborts a run which waits for a slow read while the scheduler is short of slots for
-// running jobs. The job then waits for the read without holding a slot or a Lua interpreter, and runs again.
+// suspended is the error that aborts a job's run to make room for other jobs. It is used if the job waits for a slow
+// read while nearly the maximum number of jobs are running. The job releases its place in the scheduler and its Lua
+// interpreter. Once the read has returned, the job runs again from the start.
 type suspended struct{ fetch *fetch }
 
 func (suspended) Error() string { return "the job waits for a slow read" }
 
-// run runs a job on the Tx. If the job is aborted because a read is slow, this method waits for the reads and runs
-// the job again. A job is aborted in this way at most once, because each new run could need different keys.
+// run runs a job on the Tx.
+//
+// A job that waits for a slow read may be aborted to make way for other jobs (see the type suspended). run then waits
+// for the read, and starts the job again. The second run is never aborted like this. Otherwise a job that reads
+// different keys in each run might never finish.
 func (tx *Tx) run(j *Job) error {
 	for tx.rerun = false; ; tx.rerun = true {
 		tx.begin(j)
@@ -29,7 +33,8 @@ func (tx *Tx) run(j *Job) error {
 	}
 }
 
-// runOnce calls the job's function once. If that takes long, another goroutine validates its reads meanwhile.
+// runOnce calls the job's function once. If the call takes long, another goroutine periodically checks that the keys
+// which the job has read are unchanged.
 func (tx *Tx) runOnce(j *Job) error {
 	if j.Context.Err() != nil {
 		return errCanceled
@@ -40,7 +45,8 @@ func (tx *Tx) runOnce(j *Job) error {
 	validation.Stop()
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	// Cancelling under the lock ensures that the validating goroutine does not use tx afterwards.
+	// Cancel ctx while holding tx.mu. validateDuring checks ctx under the same lock, and so cannot use tx after this
+	// point.
 	cancel(nil)
 	return err
 }
@@ -57,13 +63,13 @@ func (r *Runner) runPaced(ctx context.Context, tx *Tx, j *Job) (err error) {
 	return j.run(ctx, tx)
 }
 
-// Pace must be called by a job after about every tenth of a millisecond of computing (X27). It may wait for the job's
-// turn on the CPU, but not after the given channel is closed or the run's context has ended. If it returns an error,
-// the run must end with that error.
+// Pace shares the CPU between jobs. A job must call it after about every 0.1 ms of computing (X27). Pace may block
+// while other jobs run, but returns early if the given channel is closed or the run's context ends. If it returns an
+// error, the run must end with that error.
 func (tx *Tx) Pace(stop <-chan struct{}) error { return tx.pacer.Pace(stop) }
 
-// Blocked calls a function that waits for something other than the CPU. Meanwhile the job holds no time slice, and the
-// time is not charged.
+// Blocked lets other jobs use the CPU while this job waits, for example for a response from a shard. The given
+// function does the waiting. The wait does not count as the job's CPU time.
 func (tx *Tx) Blocked(wait func()) {
 	tx.pacer.Pause()
 	defer tx.pacer.Resume()

@@ -21,7 +21,7 @@ import (
 
 // Config connects a Runner to the cluster. All fields without a default are required.
 type Config struct {
-	// Start sends a request whose keys have one hash, and calls the callback exactly once.
+	// Start sends a request whose keys all have the same partition hash. It calls respond exactly once.
 	Start func(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
 	// StartTxn is like Start, but sends a Txn whose keys may lie in any shards.
 	StartTxn func(r *kvpb.Request, o transact.Options, respond func(transact.Result))
@@ -34,14 +34,15 @@ type Config struct {
 	Announce func(Claim)
 	// Budget is the router's memory budget. The data in each round's Tx is charged to it.
 	Budget *budget.Budget
-	// Account counts the jobs towards the router's overall memory limit. It may be nil.
+	// Account is where the jobs' memory is counted towards the router's overall memory limit. It may be nil.
 	Account *budget.Account
 	// CacheBytes bounds the cache for speculative reads. Zero turns speculative reads off.
 	CacheBytes int
-	// RetryTime bounds how long a job is retried after conflicts. The durations of claims are fractions of it.
+	// RetryTime limits how long a job is retried after conflicts. The lifetimes of claims are also derived from this
+	// value (limits.go).
 	RetryTime time.Duration
-	// WideAfterKeys is the number of keys beyond which a job's commit compares key ranges instead of single keys
-	// (wide.go). Only tests set it. The default is MaxKeys.
+	// WideAfterKeys is the number of keys beyond which a job's commit checks whole key ranges for changes, instead of
+	// single keys (wide.go). Only tests set it. The default is MaxKeys.
 	WideAfterKeys int
 }
 
@@ -50,8 +51,9 @@ type Config struct {
 // Jobs on the same keys would conflict if each ran by itself, so the Runner serializes them and lets them share
 // commits. A job goes through these steps:
 //
-//  1. Submit has the scheduler admit the job. If the job declares no key, it runs up to its first key.
-//  2. The job joins the queue that holds its hashes (queues.go).
+//  1. Submit has the scheduler admit the job. If the job declares no key, it runs until it first uses a key, which
+//     then counts as declared.
+//  2. The job joins a queue, which is chosen by the partition hashes of its keys (queues.go).
 //  3. The goroutine of that queue takes the waiting jobs as one round, and runs and commits them (round.go).
 //  4. The round finishes the job, postpones it to the next round, or parks it outside the queue (parked.go).
 //
@@ -65,7 +67,8 @@ type Runner struct {
 	Commits atomic.Int64
 	// Conflicts counts the attempts that have ended in a conflict.
 	Conflicts atomic.Int64
-	// Predictions counts how often predicting a script's keys has found something to prefetch.
+	// Predictions counts how often a round has guessed what the queued calls of a script will read, and has
+	// prefetched that data.
 	Predictions atomic.Int64
 
 	config Config
@@ -75,19 +78,21 @@ type Runner struct {
 	cache *readahead.Cache
 	// claims holds the current claims of all routers.
 	claims *Claims
-	// idle hands a queue to a goroutine that has emptied another queue and waits for work.
+	// idle is the channel on which idle goroutines wait for a new queue to serve.
 	idle chan queueID
 
-	// confinedUntil is the time until which rounds are confined to one hash, or nil (fallback.go).
+	// confinedUntil, if not nil, is the time until which each round may use only one partition hash. It is set when a
+	// shard's feature level turns out to be too low for cross-shard transactions (fallback.go).
 	confinedUntil atomic.Pointer[time.Time]
-	// noRenamesUntil is the time until which jobs copy collections instead of renaming them, or nil (fallback.go).
+	// noRenamesUntil, if not nil, is the time until which jobs must move a collection by copying its elements,
+	// instead of renaming it in place (fallback.go).
 	noRenamesUntil atomic.Pointer[time.Time]
 
 	// mu guards the fields below.
 	mu sync.Mutex
-	// assigned records, for each user, the queue to which each hash is assigned.
+	// assigned chooses the queue of each new job, from the job's user and the partition hashes of its keys.
 	assigned assignments
-	// queues holds the waiting jobs of each queue. A queue has an entry exactly while a goroutine serves it.
+	// queues holds the waiting jobs of each queue. A queue is in the map if and only if a goroutine is serving it.
 	queues map[queueID][]*Job
 	// parked holds the jobs that wait outside their queues.
 	parked map[pipeline][]*Job
@@ -113,11 +118,12 @@ func New(c Config) *Runner {
 // Claims returns the claims for which the Runner's rounds wait.
 func (r *Runner) Claims() *Claims { return r.claims }
 
-// Jobs returns the number of jobs that wait or run. A job with declared keys is counted and queued under one lock, so
-// Runner.Queued sees every such job that this count includes.
+// Jobs returns the number of jobs that are waiting or running. Submit counts and queues a job with declared keys
+// under one lock. So once the count includes such a job, Runner.Queued sees it too.
 func (r *Runner) Jobs() int64 { return r.scheduler.Jobs() }
 
-// Queued reports whether a job of the user with these keys would wait for other jobs in a queue, or for a claim.
+// Queued reports whether a new job with these keys would have to wait. That is so if one of the keys' partition
+// hashes is claimed, or is in use by the same user's unfinished jobs.
 func (r *Runner) Queued(user string, keys [][]byte) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -139,8 +145,8 @@ func (r *Runner) Submit(j *Job) {
 	}
 	r.mu.Lock()
 	if j.After != nil {
-		// Set the queue even if this job is then refused. A later job may name this job in its field After, and takes
-		// the queue from here.
+		// Use the queue of the job that must run first. Do so even if r.admit refuses j below, because a later job
+		// may name j in Job.After and copy j.queue in turn.
 		j.queue = j.After.queue
 	}
 	err := r.admit(j)
@@ -159,18 +165,19 @@ func (r *Runner) Submit(j *Job) {
 // defaultTimeout returns the timeout of a job that has no Deadline.
 func (r *Runner) defaultTimeout() time.Duration { return 2 * r.config.RetryTime }
 
-// admit counts a job in the scheduler, and returns an error if there are too many jobs. The job is counted even then,
-// so the caller must finish it in either case.
+// admit adds a job to the scheduler's count of jobs, and returns an error if there are too many. Even a refused job
+// is counted. The caller must pass it to Runner.finish, which lowers the count again.
 func (r *Runner) admit(j *Job) (err error) {
 	j.user, err = r.scheduler.Admit(j.User)
 	return err
 }
 
-// errLocated stops the run of a job without declared keys as soon as the job uses its first key.
+// errLocated stops the run of a job without declared keys as soon as the job uses its first key. That run only serves
+// to find a key by which to choose the job's queue.
 var errLocated = errors.New("the job has shown its first key")
 
-// locate finds the queue of a job that declares no keys. It runs the job up to its first key, and queues it as if it
-// had declared that key. A job that uses no key at all runs to its end here.
+// locate finds the queue for a job that declares no keys. It runs the job until the job first accesses a key, aborts
+// that run, and queues the job as if it had declared that key. A job that accesses no key runs to its end here.
 func (r *Runner) locate(j *Job) {
 	tx := &Tx{tables: &tables{}, lastStart: j.lastStart()}
 	ctx, cancel := context.WithDeadlineCause(j.Context, tx.lastStart, errLate)
@@ -218,8 +225,8 @@ func (r *Runner) push(j *Job) {
 	}
 }
 
-// work serves the given queue, and then each further queue that Runner.push hands to this goroutine. It returns after
-// idleTime without a queue.
+// work is the loop of a goroutine that serves queues. It empties the given queue, and then waits for Runner.push to
+// send it another. It returns if none arrives within idleTime.
 func (r *Runner) work(id queueID) {
 	timer := time.NewTimer(idleTime)
 	for {
@@ -261,7 +268,8 @@ func (r *Runner) dequeue(id queueID, jobs []*Job) []*Job {
 	return jobs
 }
 
-// finishQueued reports the outcome of a job that has been queued, and releases the job's hashes.
+// finishQueued reports the outcome of a job that was queued. It also removes the job from r.assigned, so that later
+// jobs no longer follow it into its queue.
 func (r *Runner) finishQueued(j *Job, err error) {
 	r.mu.Lock()
 	r.assigned.remove(j)

@@ -10,20 +10,24 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// size measures the data of an entry or of a whole Tx, without the fixed overhead of each key.
+// size measures data in a Tx, without the fixed overhead per key. entry.size returns the size for one key, and the Tx
+// keeps the total for all keys.
 type size struct {
 	// commitBytes is the size of the keys, values and ops in the commit.
 	commitBytes int
-	// writes counts the additional writes that ops on collections need in the commit.
+	// The size checks assume one write per key, but a changed collection needs one write per op. The field "writes"
+	// counts those additional writes.
 	writes int
-	// headBytes is the size of the heads of changed collections. A head is the record that is stored under the
-	// collection's key. Heads take memory, but are not part of the commit.
+	// headBytes is the total size of the heads of changed collections. A head is the record under the collection's
+	// key. Heads take memory in the router. They add nothing to the commit, which sends the ops instead of their
+	// results.
 	headBytes int
-	// acceptedKeys counts the keys that earlier jobs have changed. A key counts once for each such job.
+	// acceptedKeys is the number of changed keys, summed over the jobs that have already succeeded in this attempt. A
+	// key that two jobs have changed counts twice.
 	acceptedKeys int
 }
 
-// replacing returns the size that results if the second entry replaces the first.
+// replacing returns the total size after a key's state changes from "old" to e.
 func (s size) replacing(old, e *entry) size {
 	before, after := old.size(), e.size()
 	s.commitBytes += after.commitBytes - before.commitBytes
@@ -32,7 +36,7 @@ func (s size) replacing(old, e *entry) size {
 	return s
 }
 
-// memory returns the bytes of the memory budget that data of this size needs.
+// memory returns how many bytes to reserve in the memory budget for the data that s describes.
 func (s size) memory() int { return s.commitBytes + (s.writes+s.acceptedKeys)*opOverhead + s.headBytes }
 
 func (e *entry) size() size {
@@ -41,7 +45,8 @@ func (e *entry) size() size {
 		s.headBytes = len(e.value)
 	}
 	switch {
-	// The commit may also need a deletion before the ops, and an expiry after them.
+	// A changed collection needs up to len(e.ops)+2 writes: a delete, the ops, and a new expiry. s.writes leaves out
+	// each key's first write, which gives len(e.ops)+1.
 	case len(e.ops) > 0:
 		s.commitBytes += len(e.key) + e.opBytes
 		s.writes = len(e.ops) + 1
@@ -51,16 +56,18 @@ func (e *entry) size() size {
 	return s
 }
 
-// limit bounds the size of a Tx.
+// limit holds the maximum numbers of keys and operations in a round's commit.
 type limit struct {
-	// keys bounds the keys that the jobs may use.
+	// keys is the maximum number of keys for all jobs of the commit together.
 	keys int
-	// ops bounds the comparisons and writes of the commit. Each key counts twice, and once more for each earlier job
-	// that has changed it.
+	// ops is the maximum number of version checks and writes in the commit. Each key is counted as one check and one
+	// write. The commit lists every job's writes separately, so the writes of the round's finished jobs are counted
+	// on top of that.
 	ops int
 }
 
-// limitAfter returns the limit for a job that shares its commit with the given number of earlier jobs.
+// limitAfter returns the size up to which the next job may grow the commit. The argument is the number of jobs that
+// the commit already includes.
 func (tx *Tx) limitAfter(jobs int) limit {
 	switch {
 	case tx.confined:
@@ -100,8 +107,8 @@ func (tx *Tx) tooManyBytes(limit int) error {
 
 var errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
 
-// NoMemory returns the error for a job that could not reserve the given number of further bytes in the memory budget.
-// The error advises a retry, unless the job alone would exceed the whole budget.
+// NoMemory returns the error for a job that has failed to reserve memory. The argument is the number of bytes that
+// the job asked for. The error advises a retry, unless the job alone would exceed the whole memory budget.
 func (tx *Tx) NoMemory(more int) error {
 	if tx.runner == nil {
 		return errNoMemory
@@ -132,8 +139,8 @@ type tooLarge struct{ error }
 
 func (e tooLarge) Unwrap() error { return e.error }
 
-// neverFits is the error of a job that needs more than the whole memory budget. Records that were read for the other
-// jobs of its round count too.
+// neverFits is the error of a job whose Tx would need more than the whole memory budget. Waiting for free memory
+// cannot help. Running the job alone may help, because the Tx also holds the reads of the round's other jobs.
 type neverFits struct{ error }
 
 func (e neverFits) Unwrap() error { return e.error }

@@ -9,11 +9,13 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A job that edits a string, as with SETBIT, copies it at the first edit. It then owns that copy, and makes further
-// edits in place. The job stops owning the copy as soon as anything else may refer to it: a response that shows the
-// value, or the commit. Records that were read, and the values of earlier jobs, thus never change.
+// This file lets a job edit a string in place, as with SETBIT. The job copies the string at its first edit, and makes
+// further edits in that private copy. The copy stops being private when a response or the commit may point to it. The
+// next edit then makes a new copy. An edit thus never changes a record that was read from a shard, or a value of an
+// earlier job.
 
-// overwritten records the bytes that an edit in place has replaced, so that a savepoint can restore them.
+// overwritten saves the old bytes when a command such as SETRANGE edits a string in place. They are restored if the
+// command is undone.
 type overwritten struct {
 	// place is the edited part of a value. The field "was" is a copy of that part from before the edit.
 	place, was []byte
@@ -24,7 +26,9 @@ func IsEdit(kind command.Kind) bool {
 	return kind == command.Append || kind == command.SetRange || kind == command.SetBit
 }
 
-// Edit implements effect.Editor.
+// Edit implements effect.Editor. It returns a key's string so that the caller can change value[start:end] in place. A
+// string that is too short is padded with zeros. Edit returns nil if the string's memory is shared, and the caller
+// must then make a copy.
 func (s *records) Edit(key []byte, start, end int) []byte {
 	e := s.tx.entries[string(key)]
 	if !e.ownsValue {
@@ -40,14 +44,16 @@ func (s *records) Edit(key []byte, start, end int) []byte {
 	return value
 }
 
-// showsValues reports whether the response to a command may refer to the value of a key.
+// showsValues reports whether the response to a command may include a key's value. Such a response points to the
+// value's bytes, so the job must no longer edit them in place.
 func showsValues(c *command.Command) bool {
 	return c.ReturnPrevious || c.Condition.Guard != command.Unguarded ||
 		slices.ContainsFunc(c.Writes, func(part command.Command) bool { return showsValues(&part) })
 }
 
-// Peek is like Do for a get, but the value in the response is valid only until the job's next request. In return, the
-// next edit of that string can still happen in place, whereas after Do it must make a copy.
+// Peek executes a get like Tx.Do, but the returned value is valid only until the job's next request. That saves a
+// copy: a later command such as SETBIT can edit the string in place, whereas after Tx.Do it must copy the string
+// first.
 func (tx *Tx) Peek(r *kvpb.GetRequest) (*kvpb.Response, error) {
 	c := write.ReadOf(r)
 	return tx.get(&c, false)

@@ -17,45 +17,46 @@ import (
 //
 // A Tx has three layers:
 //
-//   - The field reads holds the records as the shards have returned them. Prefetching may add records that no job
-//     uses.
-//   - The field entries holds the current state of each key that a job has used, including the round's uncommitted
-//     writes.
-//   - The field accepted holds the writes of the jobs that have succeeded, in the form in which the commit sends
-//     them.
+//   - Tx.reads holds the records as the shards have returned them. Prefetching may add records that no job uses.
+//   - Tx.entries holds the current state of each key that a job has used, including the round's uncommitted writes.
+//   - Tx.accepted holds the writes of the jobs that have succeeded, in the form in which the commit sends them.
 //
 // The round calls Tx.begin before each job, and Tx.accept or Tx.rollBack after the job. Tx.restart empties the Tx for
 // the next attempt.
 //
 // Invariants:
 //
-//   - The commit verifies the record from which each entry was loaded. A key that was overwritten without a read has
-//     no such record. A read without an entry is not verified, so a useless prefetch causes no conflict.
+//   - The commit verifies every key that a job has read. It does not verify a key that was only overwritten or only
+//     prefetched. So a useless prefetch causes no conflict.
 //   - A key is loaded at most once per attempt, so all jobs of the attempt see the same version of it.
 //   - The memory budget is charged before data is added.
 type Tx struct {
-	// Found, if a job sets it, collects the keys that exist when the job uses them, and those that the job creates.
+	// Found collects the keys that the job has found to exist or has created. To turn that on, the job sets Found to
+	// a non-nil map.
 	Found map[string]bool
 
-	// runner is nil while Runner.locate runs a job to find its first key.
+	// runner is the Runner that runs the round. It is nil during the trial run of a job without declared keys. That
+	// run only finds a key by which to choose the job's queue (Runner.locate).
 	runner *Runner
-	// confined is true if each job may use only one hash (fallback.go).
+	// confined is true if a low feature level restricts each job to keys with one partition hash (fallback.go).
 	confined bool
 	// unconfirmed is true if leaders answer this attempt's reads without confirming their leadership. The reads may
 	// then already be stale when they arrive (X23).
 	unconfirmed bool
 	// restarted is true after the first attempt. Later attempts make no speculative reads.
 	restarted bool
-	// claimed holds the fingerprints of the keys that the round has claimed, or is nil if the round has claimed no
-	// keys. It does not change during a run.
+	// claimed holds the 64-bit digests of the keys that the round has claimed, or is nil if there are none. It does
+	// not change while a job runs.
 	claimed map[Fingerprint]bool
-	// newlyClaimed is true in the first attempt after a conflict has made the round claim its keys. Writes that were
-	// already in flight can still make that attempt conflict. To notice that early, a long run keeps validating its
-	// reads even if they are known to be consistent.
+	// newlyClaimed is true during the first attempt after the round has claimed its keys. Writes that were sent
+	// before the claim can still change those keys. So validateDuring keeps checking a long-running job for stale
+	// reads, even if the job has read nothing new since the last check.
 	newlyClaimed bool
-	// usedCache is true if the round has used a key that the cache covers, and so must update the cache.
+	// usedCache is true if the round has used a key that is eligible for caching. The round must then update the
+	// cache after its commit.
 	usedCache bool
-	// namespace is the namespace ID of the latest job that has run.
+	// namespace is the namespace ID of the job that ran last. After the commit, the round's records are cached under
+	// this ID.
 	namespace uint64
 	// lastStart is the latest time at which this attempt may run a job or send its commit.
 	lastStart time.Time
@@ -63,19 +64,20 @@ type Tx struct {
 	deadline time.Time
 	// clock is the time from which TTLs count in this attempt.
 	clock clock
-	// failed holds the error of each hash for which a read has failed in this attempt.
+	// failed holds the errors of this attempt's failed reads, by the partition hash of the key.
 	failed map[partition.Hash]*kvpb.ErrorDetail
 
-	// contention finds the jobs that cause conflicts. It lasts through all attempts.
+	// contention finds out which jobs cause the round's conflicts. It compares one attempt with the next, so it is
+	// kept when the Tx is reset.
 	contention contention
 	// accepted holds the writes of the jobs that have succeeded in this attempt.
 	accepted changes
-	// nodes holds the tree nodes of collections that this attempt has fetched or changed.
+	// nodes holds the parts of collections (B+tree nodes) that this attempt has fetched or changed.
 	nodes nodes
 	// pages holds the key ranges that this attempt has read by scans.
 	pages pageReader
-	// predicted lists the scripts for which this attempt has already tried to predict keys. Each element is a result
-	// of Call.Function.
+	// Tx.predict guesses and prefetches the keys of a script's queued calls, at most once per script and attempt.
+	// predicted lists the scripts for which it has done so. Each element is a result of Call.Function.
 	predicted []any
 	// waits counts how often jobs have waited for reads during their runs.
 	waits int
@@ -84,21 +86,26 @@ type Tx struct {
 
 	// job is the job that runs now. The following fields, up to the mutex, describe that job.
 	job *Job
-	// limit is the size that the Tx may reach during the current job.
+	// limit is the number of keys and operations up to which the current job may grow the commit.
 	limit limit
-	// first is the key that determines the job's hash. It is used when Runner.locate looks for the job's first key,
-	// and when the job may use only one hash.
+	// first is the job's first key. It has two uses:
+	//   - For a job without declared keys, it selects the queue.
+	//   - If the cluster has no cross-shard transactions (tx.confined), all keys of the job must share its partition
+	//     hash.
 	first []byte
 	// rerun is true if the job's previous run was aborted to wait for a slow read, and the job is running again.
 	rerun bool
 	// wrote is true if the job has written a key in this run.
 	wrote bool
-	// readFailed is true if a read of the job has failed. That error cannot be due to stale reads, so it is reported
-	// without validating them.
+	// readFailed is true if one of the job's reads has failed. Before the round reports a job's error, it normally
+	// checks whether stale data caused that error. A failed read needs no such check.
 	readFailed bool
-	// ttlFromRead is true if the job has read a TTL, so that its new TTLs count from the shard's time (clock.go).
+	// ttlFromRead is true if the job has read a TTL. The job's new TTLs then start at the time of that read instead
+	// of at the commit. This keeps a job that reads a TTL and writes it back from extending the key's life
+	// (clock.go).
 	ttlFromRead bool
-	// records is the adapter through which effect.Evaluator reads and writes the Tx during the job's current command.
+	// records is the adapter through which effect.Evaluator runs the job's current command on this Tx. Shards execute
+	// commands with the same Evaluator.
 	records records
 	// opRefusal is the reason for which the op of the job's last request was refused, or zero.
 	opRefusal collection.Reason
@@ -108,7 +115,8 @@ type Tx struct {
 	savepoint savepoint
 	// renames holds the job's renames of collections, in order.
 	renames []rename
-	// example records what the job had to fetch, to predict the keys of later jobs.
+	// example records the reads that the current job has had to wait for. Tx.predict takes them as an example of what
+	// later calls of the same script will read, and prefetches keys for those calls.
 	example readahead.Example
 	// commitCost is the work that the job's writes will cause in the stores.
 	commitCost commitCost
@@ -116,15 +124,16 @@ type Tx struct {
 	// mu lets validateDuring read the Tx from another goroutine while a job runs. The job must hold the mutex to
 	// change any of these fields: reads, readBytes, entries, compared, speculative, wide, lastStart, deadline.
 	mu sync.Mutex
-	// compared counts the entries whose versions the commit checks. That is all entries, except for keys that were
-	// overwritten without being read.
+	// compared is the number of keys whose versions the commit checks. These are all keys in tx.entries, except those
+	// that were overwritten without being read.
 	compared int
-	// validated is the value of tx.compared at the last successful validation of the current run. A run only adds
-	// entries, so it has read nothing new if the two counts are equal.
+	// validated is how many keys the jobs had read at the last successful check for stale reads. tx.compared is how
+	// many they have read now. If the two are equal, every read has been checked.
 	validated int
 	// speculative is true if a job of this attempt has used a speculative read.
 	speculative bool
-	// wide is true if the current job has so many keys that its commit compares ranges (wide.go).
+	// wide is true if the current job has too many keys for the commit to check each for changes. The commit checks
+	// whole key ranges instead (wide.go).
 	wide bool
 
 	*tables
@@ -143,8 +152,8 @@ type tables struct {
 	reads map[string]read
 	// entries holds the current state of each key that a job of this attempt has used.
 	entries map[string]entry
-	// undo holds the previous state of each entry that the current job has stored. For a key that no earlier job had
-	// used, it holds the zero entry.
+	// undo is used to roll the current job back. For each key that the job has updated in tables.entries, it holds
+	// the previous value, or a zero entry if there was none.
 	undo map[string]entry
 	// grown is true if a map has held more than maxReusedKeys keys. The tables are then not reused.
 	grown bool
@@ -158,14 +167,15 @@ var spareTables = sync.Pool{New: func() any {
 // but has not arrived.
 type read struct {
 	*kvpb.GetResponse
-	// snapshot is true if a failed commit has returned the record. All records that one commit returns were read at
-	// the same moment.
+	// snapshot is true if the shard returned this record when it rejected the previous commit for a conflict. All
+	// such records were read at the same moment, and so are consistent with each other.
 	snapshot bool
 	// speculative is true if the record comes from the cache and not from the shard.
 	speculative bool
 	// paged is true if the record comes from a range scan.
 	paged bool
-	// reused is true if the previous attempt has read the record, so that it is older than all reads of this attempt.
+	// reused is true if the record was carried over from the previous attempt. It is thus older than all reads of
+	// this attempt.
 	reused bool
 }
 
@@ -173,15 +183,16 @@ type read struct {
 type entry struct {
 	key  []byte
 	hash partition.Hash
-	// blind is true if the key was overwritten without being read. The commit does not compare such a key.
+	// blind is true if the key was overwritten without being read. The commit does not check such a key for changes.
 	blind  bool
 	exists bool
 	typ    collection.Type
 	// value is the value of a string. For a collection it is the head, the record that is stored under the
 	// collection's key.
 	value []byte
-	// tree identifies the nodes of a collection that the round has created or renamed. Use the method treeID to read
-	// it.
+	// tree identifies the B+tree that stores the key's collection, if the round has created or renamed that
+	// collection. Otherwise it is zero, and the key itself identifies the tree. entry.treeID returns the right ID in
+	// both cases.
 	tree treeID
 	// expiryMs is the Unix time at which the key expires, or zero. Use clock.expiryOf to read it.
 	expiryMs uint64
@@ -231,9 +242,9 @@ func (tx *Tx) reserve(n int) error {
 	return nil
 }
 
-// lookUp checks that the current job may use a key, and returns the key's entry without reading anything. If no job
-// of the attempt has used the key, the entry is empty and the second result is false. Every access to a key begins
-// here.
+// lookUp checks that the current job may use a key, and returns the key's state in the Tx without reading from a
+// shard. If no job of the attempt has used the key, the state is empty and "used" is false. Every access to a key
+// begins here.
 func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	if tx.runner == nil {
 		tx.first = key
@@ -254,8 +265,8 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	return e, used, tx.job.enter(key, e.hash)
 }
 
-// load returns the current state of a key, and reads the key if necessary. The commit will compare the key, unless a
-// job has overwritten it before.
+// load returns the current state of a key. If no job of the attempt has used the key yet, load reads it. The commit
+// will then check that the key is unchanged.
 func (tx *Tx) load(key []byte) (entry, error) {
 	e, used, err := tx.lookUp(key)
 	if err != nil {

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// The work on a Tx can be undone at three levels: a command returns to its savepoint, a job is rolled back, and an
-// attempt restarts.
+// Changes to a Tx can be undone at three levels: returnToSavepoint undoes one command, rollBack undoes one job, and
+// restart discards the whole attempt.
 
 // begin prepares the Tx for a run of the job.
 func (tx *Tx) begin(j *Job) {
@@ -27,8 +27,8 @@ func (tx *Tx) begin(j *Job) {
 	clear(tx.nodes.sweeps)
 }
 
-// rollBack restores the entries and nodes to their state before the current job. The records that the job has fetched
-// stay in tx.reads.
+// rollBack undoes the current job's changes to keys and collections. The records that the job has read from the
+// shards stay in tx.reads.
 func (tx *Tx) rollBack() {
 	tx.validated = 0
 	tx.wide = false
@@ -48,8 +48,11 @@ func (tx *Tx) rollBack() {
 	tx.dropRenames(0)
 }
 
-// restart empties the Tx for a new attempt, and adds the records that the conflict carries. A record that does not
-// fit into memory is dropped, and Tx.load reads its key again.
+// restart empties the Tx for a new attempt after the conflict c.
+//
+// c may include records, such as those that the shard returned with the failed commit. restart keeps them, so that
+// the new attempt need not read those keys. A record that does not fit into memory is dropped, and is read again when
+// needed.
 func (tx *Tx) restart(c *conflict) {
 	tx.reset()
 	tx.clock = newClock()
@@ -90,20 +93,24 @@ func (tx *Tx) reset() {
 // savepoint records what one command of a job has overwritten, so that the command can be undone alone. Savepoints do
 // not nest.
 type savepoint struct {
-	// open is true while writes are being recorded.
+	// open is true while a command runs that may have to be undone. Each write then saves the previous state in this
+	// savepoint.
 	open bool
-	// entries holds the state of a key before each write, oldest first.
+	// entries has one element for each write of the current command, oldest first. It is the written key's state
+	// before that write, which an undo restores.
 	entries []entry
-	// overwritten holds the bytes that each edit in place has replaced, oldest first.
+	// overwritten holds the old bytes of strings that the command has edited in place, as SETRANGE does. The oldest
+	// edit comes first.
 	overwritten []overwritten
-	// nodes holds the previous content of each node that the command has changed.
+	// nodes holds the previous content of each part of a collection (B+tree node) that the command has changed.
 	nodes nodeUndo
-	// renames is the number of renames that the job had made before the command.
+	// renames is how many collections the job had renamed when the savepoint was opened. Returning to the savepoint
+	// drops all later renames.
 	renames int
 }
 
 // Atomically calls a function, and undoes the function's writes if it fails. The function must not run a batch or a
-// Txn, because those use the Tx's only savepoint themselves.
+// Txn, because those use the same undo mechanism (Tx.savepoint), which cannot be nested.
 func (tx *Tx) Atomically(f func() error) error {
 	tx.openSavepoint()
 	defer tx.closeSavepoint()
@@ -123,8 +130,8 @@ func (tx *Tx) openSavepoint() {
 
 func (tx *Tx) closeSavepoint() { tx.savepoint = savepoint{} }
 
-// returnToSavepoint undoes the writes since openSavepoint. The commit still compares the keys that were read
-// meanwhile, because the command's failure depends on their values.
+// returnToSavepoint undoes the writes of a failed command, back to the call of openSavepoint. The commit still checks
+// that the keys which the command has read are unchanged, because its failure depends on their values.
 func (tx *Tx) returnToSavepoint() error {
 	tx.nodes.restore(tx.savepoint.nodes)
 	tx.dropRenames(tx.savepoint.renames)
@@ -132,8 +139,10 @@ func (tx *Tx) returnToSavepoint() error {
 		copy(o.place, o.was)
 	}
 	for _, e := range slices.Backward(tx.savepoint.entries) {
-		e.ownsValue = false // The command may have shared the value since this entry was saved.
-		// An entry that was neither read nor written stands for a key that was unused before this write.
+		// Make the next edit copy the restored value instead of changing it in place. The failed command may have
+		// handed out a reference to that value.
+		e.ownsValue = false
+		// If no job had read or written the key before this write, remove the key from the Tx altogether.
 		if e.blind && !e.written {
 			tx.forget(e.key)
 		} else if err := tx.store(e); err != nil {
@@ -143,7 +152,8 @@ func (tx *Tx) returnToSavepoint() error {
 	return nil
 }
 
-// forget removes the entry of a key that the current job has only overwritten, so that the key is unused again.
+// forget removes a key from the Tx, as if no job had used it. It is called to undo a write that was the key's first
+// use. The key was never read, so there is no earlier state to restore.
 func (tx *Tx) forget(key []byte) {
 	e := tx.entries[string(key)]
 	tx.size = tx.replacing(&e, &entry{})

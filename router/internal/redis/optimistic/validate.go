@@ -9,24 +9,28 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A job reads its keys at different moments, so it can see a state that never existed. The commit detects that, but the
-// job may fail or loop forever on such a state, and never reach the commit. So the reads are also validated before a
-// job's error is reported, and periodically during a long run. The same validation covers unconfirmed and speculative
-// reads, of which even a single one may be stale (X23, X29).
+// A job reads its keys at different moments, so it can see a state that never existed. The commit detects that, but
+// the job may fail or loop forever on such a state, and never reach the commit. So the reads are also validated
+// before a job's error is reported, and periodically during a long run.
+//
+// Even a single read needs this validation if it may have been stale from the start. That applies to a read from a
+// leader that has not confirmed its leadership (X23), and to a speculative read (X29).
 
 // conflict is the error of an attempt that had no effect and must be repeated, usually because one of its reads is
-// stale. It may carry records that the next attempt need not read.
+// stale. It may include the records of some keys, which saves the next attempt from reading those keys.
 type conflict struct {
-	// hash is the hash of the key that has changed or was locked.
+	// hash is the partition hash of the key that has changed or was locked.
 	hash partition.Hash
-	// confine is true if no key has changed, but the next attempt must be confined to one hash.
+	// confine is true if the attempt failed because of a low feature level, and not because a key changed. The next
+	// attempt may use only one partition hash.
 	confine bool
-	// reads are the gets that the failed commit has executed instead of its writes.
+	// reads are the gets that the commit asked the shard to run in case of a conflict. They supply fresh records for
+	// the next attempt.
 	reads []*kvpb.TxnOp
-	// answers holds the result of each get in the field reads, in the same order.
+	// answers holds the result of each get in conflict.reads, in the same order.
 	answers []*kvpb.TxnAnswer
-	// reused holds records of this attempt that the next attempt uses without reading them again. checkFieldExpiry
-	// sets it.
+	// reused holds records that the next attempt takes over instead of reading them again. It is set only if the
+	// conflict is due to an expiring hash field (checkFieldExpiry).
 	reused map[string]*kvpb.GetResponse
 }
 
@@ -43,8 +47,9 @@ func (tx *Tx) validateFailure(failure error) error {
 	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.needsNoComparison() {
 		return failure
 	}
-	// Skip the validation if a job with very many keys has hit a size limit. That error reveals no data, and each
-	// further attempt would take seconds.
+	// If a job with very many keys has hit a size limit, report that error at once. Skipping the check for stale
+	// reads is safe, because this error cannot show stale data to the client. A failed check would make the job run
+	// again, which takes seconds.
 	if tx.wide && exceedsCapacity(failure) {
 		return failure
 	}
@@ -57,12 +62,12 @@ func (tx *Tx) validateFailure(failure error) error {
 	return failure
 }
 
-// validateDuring watches a long run from another goroutine until ctx ends. It cancels the run with a conflict if a
-// read turns out to be stale, and with errLate when the attempt's time is over.
+// validateDuring watches a long-running job from another goroutine until ctx ends. It cancels the job with a conflict
+// if one of the reads has become stale, and with errLate when the attempt's time is over.
 //
-// A run with stale reads is not canceled if it has read keys that its round's claim lacks. The run cannot commit, but
-// finishing it reveals all keys that the next attempt must claim. Otherwise each attempt would get only a few keys
-// further than the previous attempt.
+// There is one exception. If the round holds a claim and the job has read keys outside that claim, the job continues
+// despite stale reads. It cannot commit, but running to the end reveals all keys that the next attempt must claim.
+// Otherwise each attempt would discover only a few more of those keys.
 func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc) {
 	for stale := false; ; {
 		if tx.runIsLate(ctx) {
@@ -83,8 +88,8 @@ func (tx *Tx) validateDuring(ctx context.Context, cancel context.CancelCauseFunc
 	}
 }
 
-// runIsLate reports whether the run with the given context is out of time. It returns false once that context has
-// ended, because the Tx then belongs to another run.
+// runIsLate reports whether the attempt is out of time, so that the running job must stop. ctx is the context of that
+// job's run. The result is false if ctx has ended, because the Tx may then already be running another job.
 func (tx *Tx) runIsLate(ctx context.Context) bool {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
@@ -98,12 +103,13 @@ func (tx *Tx) runExceedsClaim(ctx context.Context) bool {
 	return ctx.Err() == nil && tx.claimed != nil && len(tx.readsOutside(tx.claimed)) > 0
 }
 
-// validateNewReads compares the attempt's reads with the shards, unless they are known to be consistent. It runs
-// concurrently with the job, and does not hold tx.mu while it waits for the response.
+// validateNewReads asks the shards whether the keys that the attempt has read are still unchanged. It skips the
+// request if the reads are already known to be consistent. It runs concurrently with the job, and releases tx.mu
+// while it waits.
 func (tx *Tx) validateNewReads(ctx context.Context) error {
 	tx.mu.Lock()
-	// Skip a wide job (one with very many keys). Each comparison of its key ranges would occupy the goroutine that
-	// applies log entries in a store.
+	// Skip the check if the run has ended, or if the reads need no check. Also skip it for a job with very many keys
+	// (tx.wide). For such a job the store would check whole key ranges, and could apply no other log entry meanwhile.
 	if ctx.Err() != nil || tx.wide || tx.consistent() && (!tx.newlyClaimed || tx.compared == 0) {
 		tx.mu.Unlock()
 		return nil
@@ -122,14 +128,18 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 	return err
 }
 
-// needsNoComparison reports whether the reads of a finished run are known to be valid without asking a shard. It is
-// stricter than tx.consistent, which sees only tx.entries. That is not enough for a job with very many keys
-// (wide.go), which keeps no entry for a key that a scan has shown to be absent.
+// needsNoComparison reports whether a finished job's reads are known to be valid without asking a shard.
+//
+// A job with very many keys (tx.wide) always needs the shard's check if it has used range scans. Such a job does not
+// list the keys that it has found absent, so tx.consistent would overlook those reads.
 func (tx *Tx) needsNoComparison() bool { return tx.consistent() && (!tx.wide || !tx.pages.used) }
 
-// consistent reports whether the attempt's reads are known to have been valid together, at a moment after all jobs of
-// the round were submitted. That is so in three cases: the reads have been validated; there is only one read, from a
-// leader that confirmed its leadership; or one failed commit has returned all records.
+// consistent reports whether the attempt's reads are known to form a consistent snapshot, taken after all jobs of the
+// round were submitted. That is so in three cases:
+//   - The shards have confirmed that none of the keys has changed since it was read.
+//   - Only one key was read, from a leader that confirmed its leadership.
+//   - A shard returned all the records at once, when it rejected the previous commit. A small commit asks for its
+//     keys' current records in case of a conflict.
 func (tx *Tx) consistent() bool {
 	if tx.compared <= tx.validated || tx.compared == 1 && !tx.unconfirmed && !tx.speculative {
 		return true

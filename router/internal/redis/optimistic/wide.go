@@ -6,21 +6,26 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Up to MaxKeys keys, a commit compares each key by itself, even if the key was read by a range scan. So writes to
-// other keys in the scanned range cause no conflict. With more keys, a job whose keys all lie in a single one-shard
-// namespace becomes wide (X30):
+// A job with many keys reads them by range scans. Up to MaxKeys keys, its commit still checks each key for changes
+// individually. So writes to other keys in a scanned range cause no conflict.
+//
+// A job may use more than MaxKeys keys if they all lie in the same one-shard namespace. Such a job is called wide
+// (X30):
 //
 //   - The job commits alone, as one request to that shard.
-//   - Its commit compares ranges in place of the keys that came from scans.
-//   - An absent key that the job only reads therefore needs no entry, and counts against no limit.
+//   - For keys that came from scans, the commit checks whole key ranges.
+//   - The ranges also cover the absent keys that the job only reads. Those keys are thus left out of Tx.entries, and
+//     count against no limit.
 //   - The job gets more time. The jobs behind it in its queue wait, even beyond their own deadlines.
 
-// Wide reports whether the current job is wide, which means that it has exceeded MaxKeys in a one-shard namespace.
+// Wide reports whether the current job uses more than MaxKeys keys. Such a job is called wide, and is allowed only in
+// a one-shard namespace.
 func (tx *Tx) Wide() bool { return tx.wide }
 
-// widen is called before the attempt first uses a key. At WideAfterKeys keys of one hash, it makes the job wide, so
-// that the job validates ranges instead of single keys. It refuses a key of another hash for a job that is wide
-// already.
+// widen is called for each new key of the attempt. It decides whether the job becomes "wide", which means that its
+// commit checks whole key ranges instead of single keys. A job becomes wide when it exceeds Config.WideAfterKeys
+// keys, all in the same one-shard namespace. From then on, widen returns an error for any key with another partition
+// hash.
 func (tx *Tx) widen(e *entry) error {
 	if tx.wide && e.hash != tx.pages.hash {
 		return tx.TooManyKeys(MaxKeys)
@@ -41,8 +46,8 @@ func (tx *Tx) widen(e *entry) error {
 	return nil
 }
 
-// checkWide returns an error if a wide job (one with more than MaxKeys keys) would exceed a limit with the given
-// number of keys and size. It ignores the framing of the message, which sendWide measures.
+// checkWide returns an error if a wide job (one with more than MaxKeys keys) exceeds a size limit. It ignores the
+// encoding overhead of the commit request. sendWide checks the encoded size later.
 func (tx *Tx) checkWide(keys int, s size) error {
 	singles := len(tx.reads) - tx.pages.reads
 	switch {
@@ -56,8 +61,9 @@ func (tx *Tx) checkWide(keys int, s size) error {
 	return nil
 }
 
-// wideComparison returns a commit without writes for a wide job (one with more than MaxKeys keys). The commit
-// compares the part of each scanned range that the job has used, and each key that was read by itself.
+// wideComparison returns a commit that only validates the reads of a wide job (one with more than MaxKeys keys). For
+// keys that came from scans, it checks that the used key ranges are unchanged. For keys that were read individually,
+// it checks their versions.
 func (tx *Tx) wideComparison() commit {
 	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}, hash: tx.pages.hash, oneHash: true, wide: true, ranges: tx.pages.loaded.Comparisons()}
 	for key, e := range tx.entries {
@@ -69,7 +75,7 @@ func (tx *Tx) wideComparison() commit {
 }
 
 // sendWide sends the commit of a wide job (one with more than MaxKeys keys) as one LargeTxn. The commit needs no
-// coordinator, because all its keys have one hash, and so stay in one shard through any split.
+// cross-shard transaction, because all its keys have one partition hash, and so stay in one shard through any split.
 func (r *Runner) sendWide(c commit, o transact.Options) (*kvpb.Response, error) {
 	large := &kvpb.LargeTxnRequest{Txn: c.txn, Ranges: c.ranges, Quiet: true}
 	if large.SizeVT() > command.MaxBatchBytes {

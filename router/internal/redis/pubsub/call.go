@@ -6,21 +6,23 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// Call is an operation that runs on all routers. One goroutine owns it.
+// Call is an operation, such as publishing a message, that is in progress on all routers. One goroutine owns it.
 type Call struct {
 	result   *relaypb.Result
 	parts    []part
 	deadline time.Time
 }
 
-// part is the position of an operation in a request to one router.
+// A Call sends one operation, such as a publish, to all routers. A part tracks that operation on its way to one other
+// router. Operations are sent in batches, so the part holds a batch and the operation's index in it.
 type part struct {
 	peer  *peer
 	batch *batch
 	index int
 }
 
-// Wait adds up the results of the routers that answer in time. The result's field Names may contain duplicates.
+// Wait waits for the other routers until the call's deadline, and adds up the results that have arrived. Lists of
+// channel names are concatenated, so a name appears once for each router that has returned it.
 func (c *Call) Wait() *relaypb.Result {
 	for _, p := range c.parts {
 		r := p.wait(c.deadline)

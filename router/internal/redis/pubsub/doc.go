@@ -1,10 +1,11 @@
 // Package pubsub delivers published messages to the subscribers on all routers of a cluster.
 //
-// A Hub holds the subscriptions of one router, and a queue for each Subscriber. A Mesh runs every
-// operation on its own Hub and on those of all other routers, and adds up the results. Routers
-// keep no copy of each other's subscriptions, so none can be stale. The Mesh also carries the
-// operations by which routers share scripts, claims and cursors, which it passes to a Handler, and
-// their reports on the use of quotas.
+// A Hub holds the subscriptions of one router, and a queue for each Subscriber. A Mesh runs every operation on its
+// own Hub and on those of all other routers, and adds up the results. Routers keep no copy of each other's
+// subscriptions, so none can be stale.
+//
+// Routers also use the Mesh to share scripts, claims and cursors. The Mesh passes those messages to a Handler.
+// Reports on the use of quotas travel over the Mesh too.
 //
 // The package knows neither the Redis protocol nor users: its caller checks rights.
 //

@@ -15,7 +15,8 @@ import (
 // separate even if they have the same name.
 type Kind = relaypb.Kind
 
-// Patterns match channels, but not shard channels.
+// These are the kinds of subscription, for SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE. A pattern never matches a shard
+// channel.
 const (
 	Channel      = relaypb.Kind_KIND_CHANNEL
 	Pattern      = relaypb.Kind_KIND_PATTERN
@@ -71,8 +72,8 @@ func (h *Hub) Topics(kind Kind) int {
 	return len(h.topics[kind])
 }
 
-// run executes an operation on this router's subscriptions, and never waits for a subscriber. An unknown
-// operation, as from a later release, gets an empty result.
+// run executes an operation, such as a publish, on this router's subscriptions, and never waits for a subscriber. An
+// unknown operation, which a router of a later release may send, gets an empty result.
 func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
 	result := &relaypb.Result{}
 	if op.Kind < Channel || op.Kind >= kinds {
@@ -96,9 +97,11 @@ func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
 	return result
 }
 
-// PublishEvent queues a message about a key for this router's subscribers only. It skips the subscriptions whose
-// names do not begin with the given prefix. It keeps its arguments without copying them. The key must be a part of
-// the channel or the payload.
+// PublishEvent queues a keyspace notification for this router's subscribers only. A subscription gets it only if its
+// channel or pattern begins with namePrefix. So a catch-all pattern such as "*" can be left out.
+//
+// "key" is the key that the event is about, and is later returned by Delivery.Key. The arguments are retained without
+// being copied.
 func (h *Hub) PublishEvent(namePrefix string, channel, payload, key []byte) (receivers int64) {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: Channel, Name: channel, Payload: payload}
 	h.mu.RLock()

@@ -17,28 +17,32 @@ const (
 	// maxQueueBytes bounds the backlog of one subscriber, as Redis does by default.
 	maxQueueBytes = 32 << 20
 
-	// These estimate the memory of each item in bytes, in addition to its name and payload.
+	// These constants estimate the fixed memory cost, in bytes, of a Pub/Sub operation, of a message's delivery to
+	// one subscriber, and of a subscription. Names and payloads are counted separately.
 	opOverhead           = 128
 	deliveryOverhead     = 32
 	subscriptionOverhead = 256
 )
 
-// Limits for forwarding operations to another router.
+// Limits for forwarding published messages and other operations to another router.
 const (
-	// maxBatchBytes bounds a request with several operations.
+	// maxBatchBytes is the size up to which published messages and other operations are combined into one request to
+	// another router.
 	maxBatchBytes = 1 << 20
-	// maxLagBytes bounds the queue to a lagging router.
+	// maxLagBytes limits the data that is queued for another router while that router lags behind. Further messages
+	// to it are dropped.
 	maxLagBytes = 16 << 20
 	retryPause  = 100 * time.Millisecond
 )
 
-// The probes by which Sentinel watches the routers.
+// A router that acts as a Redis Sentinel probes the other routers to see whether they are up. These constants set the
+// timing.
 const (
 	sentinelProbeInterval = 500 * time.Millisecond
 	// sentinelDownAfter is how long a router may take to answer before Sentinel considers it down. A router that
 	// refuses the connection is considered down at once.
 	sentinelDownAfter = 3 * time.Second
-	// sentinelPause detects that this process was paused. A longer gap between two calls of Mesh.Sentinels counts as
-	// such a pause.
+	// sentinelPause is the longest normal gap between two calls of Mesh.Sentinels. After a longer gap, the router
+	// assumes that its own process was paused, and treats what it knows about the other routers as out of date.
 	sentinelPause = sentinelDownAfter / 2
 )

@@ -18,7 +18,8 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// Config connects a Mesh to other routers. With the zero Config, the Mesh serves only its own router.
+// Config configures a Mesh, which connects this router to the other routers. With the zero Config, the Mesh connects
+// to none.
 type Config struct {
 	// Dial returns a connection to a router, without blocking.
 	Dial func(addr string) (*grpc.ClientConn, error)
@@ -26,21 +27,24 @@ type Config struct {
 	IsNode func(context.Context) bool
 	// OnRefusal, if not nil, is called for each call that does not come from a router of the cluster.
 	OnRefusal func(ctx context.Context, cause string)
-	// OnUsage, if not nil, gets what another router has passed to ReportUsage. It must not block.
+	// OnUsage, if not nil, is called when another router reports its use of quotas with ReportUsage. It must not
+	// block.
 	OnUsage func(router string, usage []*relaypb.AccountUsage)
-	// MaxWait bounds a client's wait for another router. Default 1 s.
+	// MaxWait limits how long a client's command, such as PUBLISH, waits for the answers of other routers. The
+	// default is 1 s.
 	MaxWait time.Duration
-	// RetryTime bounds the attempts to send one request. Default 10 s.
+	// RetryTime is how long a request to another router is retried. Default 10 s.
 	RetryTime time.Duration
-	// Log must be set if the field Dial is set.
+	// Log receives messages about routers that cannot be reached. It is required if Config.Dial is set.
 	Log *slog.Logger
 }
 
-// Mesh joins the hubs of all routers. It is safe for concurrent use.
+// Mesh connects this router to all other routers, so that a published message reaches the subscribers on each. It is
+// safe for concurrent use.
 //
-// Routers call each other on the client port. That port may require authentication but have no TLS, so a certificate
-// cannot always identify a router. Each router therefore proves its identity with a random token. The placement
-// driver lists the token's hash as the router's ID.
+// Routers call each other on the client port, and must prove there that they are routers. A certificate is not
+// enough, because the port may run without TLS. So each router sends a secret random token with its calls. The
+// token's hash is the router's ID. The receiver looks this ID up in the placement driver's list of routers.
 type Mesh struct {
 	relaypb.UnimplementedRelayServer
 	hub       *Hub
@@ -53,7 +57,8 @@ type Mesh struct {
 	cancel     func()
 	goroutines sync.WaitGroup
 	joining    sync.Once
-	// joined ends when the other routers know this router, or when the wait for them has timed out.
+	// joined signals that this router has joined the mesh. Its Done channel closes once the other routers know this
+	// router, or the wait for them has timed out.
 	joined    context.Context
 	setJoined func()
 
@@ -62,10 +67,10 @@ type Mesh struct {
 
 	mu      sync.RWMutex
 	peers   map[string]*peer // the other routers, keyed by their IDs
-	changed chan struct{}    // closed and replaced by SetRouters
+	changed chan struct{}    // changed wakes the calls that wait for a new list of routers. SetRouters closes and replaces it.
 }
 
-// NewMesh returns a mesh without other routers.
+// NewMesh returns a Mesh that is not yet connected to any other router. SetRouters adds them.
 func NewMesh(hub *Hub, c Config) *Mesh {
 	c.MaxWait = cmp.Or(c.MaxWait, time.Second)
 	c.RetryTime = cmp.Or(c.RetryTime, 10*time.Second)
@@ -102,7 +107,7 @@ func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport)
 	}
 	for _, r := range routers {
 		switch {
-		case r.PeerId == "": // a router of an older release has no peer ID
+		case r.PeerId == "": // Skip a router without a peer ID. Such a router runs an older release.
 		case r.PeerId == m.id:
 			m.joining.Do(func() { m.goroutines.Go(m.join) })
 		case m.peers[r.PeerId] != nil:
@@ -124,7 +129,7 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	}
 	p := &peer{mesh: m, id: r.PeerId, addr: r.PeerAddr, client: relaypb.NewRelayClient(conn), listed: true, ready: make(chan struct{}, 1)}
 	p.servesRedis = r.RedisAddr != ""
-	p.batchFor(0).sealed = true // Keep the first batch empty, so that the first request is only a probe.
+	p.batchFor(0).sealed = true // Keep the first batch empty, so that the first request only checks that the peer is up.
 	m.peers[p.id] = p
 	m.goroutines.Go(func() {
 		defer conn.Close()
@@ -135,8 +140,10 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	}
 }
 
-// removeIfGone forgets an unreachable router that the placement driver no longer lists. It keeps a router that may
-// still retry a request. Forgetting that router's last sequence number would let the retry be delivered twice.
+// removeIfGone forgets an unreachable peer if the placement driver no longer lists it, and then returns true.
+//
+// A peer that has recently sent a request is kept, because it may retry the request. This router recognizes a retry
+// by the sequence number stored in p. Without that number, the request would run twice.
 func (m *Mesh) removeIfGone(p *peer) bool {
 	p.receiving.Lock()
 	defer p.receiving.Unlock()
@@ -158,8 +165,8 @@ func (m *Mesh) join() {
 	m.setJoined()
 }
 
-// AwaitJoined delays the first clients of a new router until the other routers know the new router. Once a call has
-// waited for Config.MaxWait, no call blocks again.
+// AwaitJoined blocks until the other routers know this newly started router, and so forward messages to it. It gives
+// up after Config.MaxWait, and from then on always returns at once.
 func (m *Mesh) AwaitJoined() {
 	if m.joined.Err() != nil {
 		return
@@ -171,9 +178,11 @@ func (m *Mesh) AwaitJoined() {
 	}
 }
 
-// Start runs an operation on all routers with a Redis port, after all operations that were started earlier. It keeps
-// a reference to the operation. The caller must call Call.Wait before it starts many more operations, because nothing
-// else bounds the queues to healthy routers.
+// Start runs an operation, such as publishing a message, on all routers with a Redis port. Operations run in the
+// order in which they were started. Start keeps a reference to op.
+//
+// The caller must call Call.Wait before it starts many more operations. Nothing else limits how many are queued for a
+// healthy router.
 func (m *Mesh) Start(op *relaypb.Op) *Call {
 	m.AwaitJoined()
 	if op.Verb == relaypb.Verb_VERB_PUBLISH {
@@ -186,9 +195,9 @@ func (m *Mesh) broadcast(op *relaypb.Op) *Call {
 	return m.multicast(op, func(string) bool { return true })
 }
 
-// multicast runs an operation on each router that has a Redis port and whose ID passes the filter. That may include
-// this router. A claim also goes to the routers without a Redis port, because it holds back the writes of all
-// protocols.
+// multicast runs an operation on each router that has a Redis port and whose ID passes the filter, possibly including
+// this router. If the operation is a claim (a request to hold back writes), it also goes to routers without a Redis
+// port, because their clients write too.
 func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
 	c := &Call{result: &relaypb.Result{}}
 	m.mu.RLock()
@@ -210,18 +219,21 @@ func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
 	return c
 }
 
-// Handler runs the operations that do not concern subscriptions, such as those on scripts. It must not block or
-// return nil.
+// Handler runs the router-to-router operations that are not about Pub/Sub, such as looking up a SCAN cursor. It must
+// not block or return nil.
 type Handler func(*relaypb.Op) *relaypb.Result
 
-// Handle sets the Handler. Until it is set, the operations that it would run return empty results.
+// Handle registers the function for all operations other than Pub/Sub. An example is another router's lookup of a
+// SCAN cursor. Until Handle is called, such operations return empty results.
 func (m *Mesh) Handle(h Handler) { m.handler.Store(&h) }
 
-// Do runs an operation, such as one on scripts, in the Handler of each router that is known so far. It waits for the
-// results for at most Config.MaxWait.
+// Do runs an operation that is not about Pub/Sub, by passing it to the Handler of every router with a Redis port. A
+// claim (a request to hold back writes) also goes to the routers without one. Do waits up to Config.MaxWait for the
+// results.
 func (m *Mesh) Do(op *relaypb.Op) *relaypb.Result { return m.broadcast(op).Wait() }
 
-// Ask is like Do, but only for the routers whose IDs pass the filter.
+// Ask runs an operation on the routers whose IDs pass the given filter. It waits up to Config.MaxWait for their
+// results.
 func (m *Mesh) Ask(op *relaypb.Op, chosen func(id string) bool) *relaypb.Result {
 	m.AwaitJoined()
 	return m.multicast(op, chosen).Wait()

@@ -19,8 +19,8 @@ type peer struct {
 	client   relaypb.RelayClient
 	ready    chan struct{}
 	listed   bool // the placement driver lists the peer; guarded by Mesh.mu
-	// servesRedis is false for a router without a Redis port. Such a router gets only claims and the usage of
-	// quotas.
+	// servesRedis is false for a router without a Redis port. Only claims and reports of quota usage are sent to such
+	// a router.
 	servesRedis bool
 
 	mu    sync.Mutex
@@ -30,18 +30,21 @@ type peer struct {
 	// not wait for its answers.
 	lagging bool
 
-	askedAt  time.Time         // when the request in flight was sent
-	probedAt time.Time         // the send time of the most recently finished request
-	sentinel *relaypb.Sentinel // the peer's Sentinel port, as described in the peer's last response
-	choices  *relaypb.Choices  // the masters that the peer's Sentinel has last reported
+	askedAt time.Time // when the request in flight was sent
+	// Every request also probes whether the peer is up. probedAt is the send time of the last probe that has ended,
+	// with either a response or an error.
+	probedAt time.Time
+	sentinel *relaypb.Sentinel // the peer's Redis and Sentinel addresses, from its last response
+	// choices says which router the peer, acting as a Redis Sentinel, last named as the master of each namespace.
+	choices *relaypb.Choices
 
 	receiving  sync.Mutex
 	received   uint64 // the sequence number of the last request from the peer
 	receivedAt time.Time
 }
 
-// batch holds the operations of one request to a peer. The mutex peer.mu guards it. Once the field sealed is set, no
-// operation is added. Once the method release has been called, the results no longer change.
+// batch holds the operations of one request to another router, and later their results. Once "sealed" is true, the
+// batch takes no more operations. The method release sets the final results. peer.mu guards the fields.
 type batch struct {
 	ops      []*relaypb.Op
 	bytes    int
@@ -85,7 +88,9 @@ func (p *peer) enqueue(op *relaypb.Op) (_ part, awaited bool) {
 	b.ops = append(b.ops, op)
 	b.bytes += size
 	p.bytes += size
-	b.sealed = hasLargeResult(op.Verb) // a response has room for only one large result
+	// If the operation has a large result, add no more operations to this batch. A response has room for only one
+	// large result.
+	b.sealed = hasLargeResult(op.Verb)
 	if isMessage {
 		b.messages++
 	}
@@ -144,7 +149,9 @@ func (p *peer) run() {
 	}
 }
 
-// next closes the first batch to further operations, and returns its operations. An empty batch is sent as a probe.
+// next returns the operations of the first queued batch, which is about to be sent to the peer. It seals the batch,
+// so that no more operations are added. If nothing is queued, the result is empty, and the request only checks that
+// the peer is up.
 func (p *peer) next() []*relaypb.Op {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -206,7 +213,9 @@ func (p *peer) markLagging() {
 	if p.lagging {
 		return
 	}
-	for _, b := range p.queue { // an empty queue means that the router has just caught up
+	// Wake the clients that wait for the queued batches. If the queue is empty, the peer has just caught up, so
+	// p.lagging deliberately stays false.
+	for _, b := range p.queue {
 		p.lagging, b.sealed = true, true
 		b.release(nil)
 	}
@@ -230,8 +239,7 @@ func (p *peer) isLagging() bool {
 	return p.lagging
 }
 
-// isBehind reports whether the queue is too long. Senders that do not wait for a response then drop their
-// operations.
+// isBehind reports whether too many bytes are queued for the peer. If so, Mesh.Notify drops new operations for it.
 func (p *peer) isBehind() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -11,11 +11,12 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// A router with a Sentinel port describes that port in each response to another router. It also probes the other
-// routers more often. So it knows which routers serve clients, without asking the placement driver.
+// A router that acts as a Redis Sentinel includes its Redis and Sentinel addresses in each response to another
+// router. It also probes the other routers more often than usual. From their responses it knows which routers serve
+// clients, without asking the placement driver.
 
-// sentinelOffer supplies what this router tells the other routers about its Sentinel port. The functions are nil if
-// this router has no such port.
+// sentinelOffer supplies what this router, as a Redis Sentinel, tells the other routers: its addresses, and which
+// routers it names as masters. The functions are nil if this router has no Sentinel port.
 type sentinelOffer struct {
 	describe func() *relaypb.Sentinel
 	choices  func() *relaypb.Choices
@@ -25,22 +26,23 @@ type sentinelOffer struct {
 // Sentinel describes a router that has a Sentinel port and currently serves clients.
 type Sentinel struct {
 	Addrs *relaypb.Sentinel
-	// Choices holds the masters that the router's Sentinel names. It is nil for the local router, and for a router
-	// whose release does not report them.
+	// Choices says which router this Sentinel names to clients as the master of each namespace. It is nil for the
+	// local router, and for a router whose release is too old to report it.
 	Choices *relaypb.Choices
 }
 
-// OfferSentinel makes this router describe its Sentinel port to the other routers. Call it before SetRouters. The
-// first callback returns nil while this router cannot serve clients.
+// OfferSentinel tells the other routers that this router acts as a Redis Sentinel. Call it before SetRouters. The
+// first callback returns this router's addresses, or nil while the router cannot serve clients. The second returns
+// the routers that this Sentinel announces as masters.
 func (m *Mesh) OfferSentinel(describe func() *relaypb.Sentinel, choices func() *relaypb.Choices) {
 	m.sentinel.describe, m.sentinel.choices = describe, choices
 }
 
-// Sentinels returns the routers that serve clients and answer, including this router. It must be called several times
-// a second.
+// Sentinels returns the routers that act as Redis Sentinels and are up, including this router.
 //
-// After this process has started or was paused, the second result is false until each router has been probed, for at
-// most sentinelDownAfter. Otherwise a router that resumes would conclude that all the others had stopped answering.
+// If this process has just started or was suspended, the list may omit routers that are up. The result "current" is
+// then false, until every router has been contacted again or sentinelDownAfter has passed. A suspension is detected
+// by a long gap between two calls, so call this method several times a second.
 func (m *Mesh) Sentinels() (all []Sentinel, current bool) {
 	if own := m.ownSentinel(); own != nil {
 		all = append(all, Sentinel{Addrs: own})
@@ -61,13 +63,14 @@ func (m *Mesh) Sentinels() (all []Sentinel, current bool) {
 	return all, allProbed || now.Sub(awakeSince) >= sentinelDownAfter
 }
 
-// awakeClock records since when this process has watched the other routers without being paused.
+// awakeClock records when this router began to watch the other routers, or when its process last resumed after a
+// pause. What the router learned about the others before that time is out of date.
 type awakeClock struct {
 	mu          sync.Mutex
 	since, last time.Time
 }
 
-// begin starts the clock. Only the first call has an effect.
+// begin records the time at which this router starts to watch the other routers. Only the first call has an effect.
 func (c *awakeClock) begin() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -94,8 +97,9 @@ func (m *Mesh) ownSentinel() *relaypb.Sentinel {
 	return m.sentinel.describe()
 }
 
-// ownChoicesUnless returns the list of masters that this router's Sentinel names. It returns nil if the list has the
-// given version, which the asking router already has. That keeps the responses to published messages small.
+// ownChoicesUnless returns the list of masters, one per namespace, that this router announces as a Redis Sentinel.
+// The argument is the version of the list that the asking router already has. If that version is current, the result
+// is nil, which keeps responses small.
 func (m *Mesh) ownChoicesUnless(version uint64) *relaypb.Choices {
 	if m.sentinel.choices == nil {
 		return nil
@@ -113,9 +117,9 @@ func (m *Mesh) probeInterval() time.Duration {
 	return sentinelProbeInterval
 }
 
-// probeOnChange probes a router as soon as its connection breaks. The clients of a killed router ask Sentinel for
-// another address at that very moment. The answer must already be right, because node-redis keeps dialing the address
-// that it gets.
+// probeOnChange probes the peer whenever the state of its connection changes, so that a dead router is noticed at
+// once. That router's clients immediately ask Sentinel for a new address. They must not get the dead router's address
+// again, because the node-redis library would keep dialing it.
 func (p *peer) probeOnChange(conn *grpc.ClientConn) {
 	for {
 		state := conn.GetState()
@@ -138,7 +142,8 @@ func (p *peer) recordRequest() {
 	p.askedAt = time.Now()
 }
 
-// recordResponse stores what the peer has said about its Sentinel. The argument is nil if the request has failed.
+// recordResponse notes that a request to the peer has ended. From the response it saves the peer's addresses, and the
+// masters that the peer announces as a Redis Sentinel. The argument is nil if the request has failed.
 func (p *peer) recordResponse(response *relaypb.ForwardResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

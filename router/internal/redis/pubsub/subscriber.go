@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// message is a published message, which all its deliveries share. Its memory is charged once, for as long as any
-// delivery is queued.
+// message is a published message, which the queues of all its subscribers share. Its memory is counted only once, for
+// as long as any queue holds it.
 type message struct {
 	op     *relaypb.Op
 	key    []byte // the key that a keyspace event is about, or nil
@@ -35,7 +35,8 @@ func (d Delivery) Channel() []byte { return d.message.op.Name }
 // Payload returns the content of the message.
 func (d Delivery) Payload() []byte { return d.message.op.Payload }
 
-// Key returns the key that an event is about, and nil for a message that a client has published.
+// Key returns the changed key if the message is a keyspace event. It returns nil for a message that a client has
+// published.
 func (d Delivery) Key() []byte { return d.message.key }
 
 // Subscriber holds the subscriptions and unsent messages of one connection. Only one goroutine
@@ -71,8 +72,11 @@ func (h *Hub) NewSubscriber(owner string, onEvict func()) *Subscriber {
 // Owner returns the user who is charged for the memory of the subscriptions.
 func (s *Subscriber) Owner() string { return s.owner }
 
-// Subscribe adds all names, or none if they exceed the user's share of memory. One subscriber may use half of the
-// hub's memory for subscriptions. The first result says for each name whether it is new.
+// Subscribe subscribes to the given channels or patterns. The result "added" says for each name whether the
+// subscription is new.
+//
+// A router has a fixed amount of memory for all subscriptions. Each user gets a share of this memory, and one
+// subscriber may take at most half of the memory. If the names do not all fit, Subscribe adds none and returns false.
 func (s *Subscriber) Subscribe(kind Kind, names [][]byte) (added []bool, ok bool) {
 	h, reserved := s.hub, 0
 	for _, name := range names {
@@ -148,8 +152,8 @@ func (s *Subscriber) Backlog() (messages, size int) {
 	return len(s.queue), s.queueBytes
 }
 
-// Drain yields and removes the messages that are queued now. A message counts towards the hub's memory limit until
-// the callback has returned.
+// Drain passes each currently queued message to the callback, and then removes it from the queue. A message counts
+// towards the router's memory limit for Pub/Sub until the callback has returned.
 func (s *Subscriber) Drain(yield func(Delivery) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,7 +185,8 @@ func (s *Subscriber) Close() {
 	delete(s.hub.subscribers, s)
 }
 
-// push reports whether the message was queued.
+// push queues a message for the subscriber. It returns false if the subscriber is closed, or is evicted because its
+// queue has grown too large.
 func (s *Subscriber) push(d Delivery) bool {
 	s.mu.Lock()
 	if s.closed {

@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// decoder reads the body of a DUMP payload, and writes the elements to the field out.
+// decoder reads the body of a DUMP payload, and collects the decoded elements in "out".
 type decoder struct {
 	reader
 	format format
@@ -167,8 +167,8 @@ func (d *decoder) valkeyExpiringFields() {
 	}
 }
 
-// addField adds a field to the hash. It caps an expiry beyond the year 4199, which Valkey allows and Miruvor
-// cannot store.
+// addField adds a field to the hash. Valkey allows expiries after the year 4199, but Miruvor cannot store them.
+// addField lowers such an expiry to collection.MaxFieldExpiry.
 func (d *decoder) addField(field, value []byte, expires bool, atMs int64) {
 	if !expires {
 		d.out.add(field, value)

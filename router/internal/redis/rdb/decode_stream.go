@@ -23,8 +23,8 @@ func (s *streamExtent) count(id collection.StreamID) {
 	s.length++
 }
 
-// impliedRead returns the entries-read counter that Redis assumes for a group in the format plainStream, which
-// does not store it.
+// The old format plainStream does not store a consumer group's entries-read counter. Redis derives the counter from
+// the group's last delivered ID. impliedRead returns the value that Redis would derive.
 func (s *streamExtent) impliedRead(delivered collection.StreamID) int64 {
 	switch {
 	case s.length == 0, delivered.Compare(s.first) < 0:
@@ -37,7 +37,7 @@ func (s *streamExtent) impliedRead(delivered collection.StreamID) int64 {
 	return unknownRead
 }
 
-// streamNode is a listpack of stream entries. Their IDs are stored relative to the field base.
+// streamNode is a listpack of stream entries. Each entry's ID is stored as its difference from the ID in "base".
 type streamNode struct {
 	base collection.StreamID
 	*packed
@@ -161,8 +161,8 @@ func (d *decoder) group(extent *streamExtent) {
 		d.out.add([]byte(collection.StreamConsumer), name, consumer, decimal(seen), decimal(active))
 		d.pendingEntries(name, consumer, unowned)
 	}
-	// In Miruvor each pending entry needs a consumer. Entries that XNACK has released get a consumer with the empty
-	// name, which is what Redis's XPENDING shows for them.
+	// Redis's XNACK command leaves pending entries without a consumer, but in Miruvor each pending entry needs one.
+	// Assign those entries to a consumer with the empty name, which is what Redis's XPENDING shows for them.
 	if d.format >= streamReleased {
 		if len(unowned) > 0 && !consumers[""] {
 			d.out.add([]byte(collection.StreamConsumer), name, nil, decimal(0), decimal(neverActive))
@@ -182,17 +182,18 @@ func (d *decoder) pendingEntries(group, consumer []byte, unowned deliveries) {
 	}
 }
 
-// skipProducers skips the recent IDs of a stream's idempotent producers, because Miruvor's XADD has no IDMP option.
+// skipProducers skips the data with which Redis detects duplicate XADDs. With Redis's option XADD IDMP, a client (the
+// producer) gives each entry an ID for this purpose. Miruvor's XADD has no such option.
 func (d *decoder) skipProducers() {
-	d.length() // skip how long the producers' IDs are kept
-	d.length() // skip how many IDs are kept
+	d.length() // skip the setting for how long Redis remembers an XADD to detect duplicates
+	d.length() // skip the setting for how many XADDs Redis remembers to detect duplicates
 	for range d.counted {
-		d.string() // skip the producer's name
+		d.string() // skip the name of the producer (a client that has added entries)
 		for range d.counted {
-			d.string() // skip the producer's own ID for an entry
+			d.string() // skip the client-chosen ID by which Redis detects a duplicate of this entry
 			d.id()
 		}
 	}
-	d.length() // skip the count of the IDs that were added
-	d.length() // skip the count of the duplicates that were seen
+	d.length() // skip a statistic: how many entries were added with duplicate detection
+	d.length() // skip a statistic: how many duplicate XADDs Redis has detected
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Encode returns the DUMP payload of a value. If the value is a collection, its pieces must be replies of the op
+// Encode returns the DUMP payload of a value. For a collection, v.Pieces must hold the replies of the op
 // collection.Dump.
 func Encode(v Value, charge Charge) ([]byte, error) {
 	if err := charge(encodingFactor * v.size()); err != nil {
@@ -33,7 +33,8 @@ func Encode(v Value, charge Charge) ([]byte, error) {
 	}
 }
 
-// begin starts a payload in a buffer that is usually large enough.
+// begin returns a new DUMP payload that holds only the format byte. The buffer's capacity is usually enough for the
+// whole encoding of v.
 func begin(f format, v Value) []byte {
 	const frameBytes = 32
 	return append(make([]byte, 0, frameBytes+v.size()), byte(f))

@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// streamEncoder reorders the elements of a stream. collection.Dump lists them by kind, but a payload lists them by
+// streamEncoder collects the parts of a stream in order to write them as a DUMP payload. The parts must be reordered:
+// collection.Dump lists groups, consumers and pending entries separately, but the payload nests the last two in their
 // consumer group.
 type streamEncoder struct {
 	streamExtent
@@ -32,7 +33,8 @@ type consumer struct {
 	pending          records
 }
 
-// records is a list of encoded items. A DUMP payload has the number of items, followed by the items.
+// records builds a list for a DUMP payload. Such a list is written as the number of items, followed by the encoded
+// items.
 type records struct {
 	count   uint64
 	encoded []byte
@@ -49,8 +51,9 @@ func encodeStream(v Value, charge Charge) ([]byte, error) {
 	}
 	s.nodes.closeNode()
 	f, version := s.oldestFormat()
-	// Servers disagree on the trailer of listpack items of certain sizes. An older server would misread such an item,
-	// and does not validate listpacks by default. A higher version makes that server refuse the payload.
+	// Redis versions differ in how they encode the size that follows certain listpack items (see hasTwoTrailers). An
+	// older server would silently misread such an item, because it does not validate listpacks by default. So raise
+	// the payload's version, which makes that server refuse it.
 	if s.nodes.newTrailer {
 		version = redis88
 	}
@@ -70,8 +73,8 @@ func encodeStream(v Value, charge Charge) ([]byte, error) {
 	return appendFooter(b, version), nil
 }
 
-// add records one element of a dumped stream. The element's first word is a tag, such as collection.StreamEntry. The
-// comment of each tag lists the words that follow it.
+// add records one part of a stream, as the op collection.Dump has returned it. The part is a list of strings. Its
+// first string says what kind of part it is, such as collection.StreamEntry, and the others are its data.
 func (s *streamEncoder) add(e collection.Element, charge Charge) error {
 	switch string(e[0]) {
 	case collection.StreamCounters:
@@ -92,9 +95,8 @@ func (s *streamEncoder) add(e collection.Element, charge Charge) error {
 	return nil
 }
 
-// oldestFormat returns the oldest RDB format that loses nothing of the stream. An older format lacks some fields, for
-// which Redis derives values when it loads the stream. That format suffices if the derived values equal the actual
-// ones.
+// oldestFormat returns the oldest RDB format that can hold the stream without loss. Older formats lack some fields,
+// which Redis computes when it loads the stream. So an older format suffices if Redis would compute the right values.
 func (s *streamEncoder) oldestFormat() (f format, version uint16) {
 	implied := s.added == s.length && s.maxDeleted.IsZero()
 	for _, g := range s.groups {
@@ -138,13 +140,15 @@ func (g *group) appendTo(b []byte, f format) []byte {
 	return b
 }
 
-// nodeWriter packs the entries of a stream into nodes. Redis stores restored nodes unchanged, so nodeWriter makes
-// them about as compact as Redis itself would.
+// nodeWriter packs the entries of a stream into listpacks, which Redis calls nodes. It packs them about as tightly as
+// Redis would, because Redis's RESTORE keeps the nodes as they are.
 type nodeWriter struct {
-	closed     records
-	newTrailer bool // newTrailer is set if a finished node has a listpack item that an older server would misread.
-	// base and baseWords are the ID and the field-value pairs of the first entry in the unfinished node. Later
-	// entries of the node can share that entry's field names.
+	closed records
+	// Each listpack item ends with a trailer, which holds the item's size. For a few sizes, older Redis versions
+	// misread the trailer (see hasTwoTrailers). newTrailer is true if a finished listpack has an item of such a size.
+	newTrailer bool
+	// base and baseWords are the ID and the field-value pairs of the first stream entry in the listpack that is being
+	// written. Later entries with the same field names omit the names.
 	base      collection.StreamID
 	baseWords [][]byte
 	entries   int64
@@ -198,7 +202,7 @@ func (w *nodeWriter) closeNode() {
 	for pair := range slices.Chunk(w.baseWords, 2) {
 		head.string(pair[0])
 	}
-	head.number(0) // marks the end of the node's header
+	head.number(0) // a zero ends the list of field names at the start of the listpack
 	b := appendString(w.closed.encoded, appendFixedID(nil, w.base))
 	*w = nodeWriter{
 		closed:     records{w.closed.count + 1, appendListpack(b, &head, &w.open)},
@@ -215,11 +219,11 @@ func appendFixedID(b []byte, id collection.StreamID) []byte {
 }
 
 func idOf(word []byte) collection.StreamID {
-	id, _ := collection.ParseStreamID(word, 0) // cannot fail: collection.Dump wrote the word
+	id, _ := collection.ParseStreamID(word, 0) // The op collection.Dump returns only valid IDs.
 	return id
 }
 
 func numberOf(word []byte) int64 {
-	n, _ := strconv.ParseInt(string(word), 10, 64) // cannot fail: collection.Dump wrote the word
+	n, _ := strconv.ParseInt(string(word), 10, 64) // The op collection.Dump returns only valid numbers.
 	return n
 }

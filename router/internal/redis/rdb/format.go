@@ -24,16 +24,20 @@ const (
 	hashListpack    format = 16
 	zsetListpack    format = 17
 	listOfListpacks format = 18
-	// streamCounters adds the counters entries-added and entries-read, and the highest deleted ID, to the stream
-	// format.
-	streamCounters   format = 19
-	setListpack      format = 20
-	streamActivity   format = 21 // adds the active times of consumers
+	// streamCounters is the format of a stream with more metadata than plainStream has. It includes the highest
+	// deleted ID and the counters entries-added and entries-read.
+	streamCounters format = 19
+	setListpack    format = 20
+	// streamActivity extends the format streamCounters with the time at which each consumer last received an entry.
+	streamActivity   format = 21
 	valkeyHashExpiry format = 22
 	hashExpiry       format = 24
 	hashExpiryPacked format = 25
-	streamProducers  format = 26 // adds the state of XADD IDMP
-	streamReleased   format = 27 // adds the pending entries that XNACK has released
+	// streamProducers extends the format streamActivity with the data that Redis uses to detect duplicate XADDs.
+	streamProducers format = 26
+	// streamReleased extends the format streamProducers with pending entries that have no consumer. Redis's XNACK
+	// command creates such entries.
+	streamReleased format = 27
 )
 
 // These are the RDB versions in the footer of a payload. Each is named after the first release that reads it.
@@ -54,10 +58,10 @@ const (
 	scoreNegativeInfinity = 255
 )
 
-// The flags of an entry in a node of a stream.
+// These are the flags of a stream entry within its listpack.
 const (
 	entryDeleted    = 1
-	entrySameFields = 2 // the entry has the field names in its node's header, and so lists only values
+	entrySameFields = 2 // the entry lists only values; its field names are those at the start of the listpack
 )
 
 const (
@@ -80,11 +84,11 @@ const (
 // ErrTooLarge says that a payload expands beyond the limit that Decode was given.
 var ErrTooLarge = errors.New("the payload expands beyond the limit")
 
-// isAmbiguous reports whether a format number may mean something other than this package's constant for it. Redis and
-// Valkey number their formats independently after streamActivity.
+// isAmbiguous reports whether this package could misinterpret the format number f. Redis and Valkey give different
+// meanings to the numbers above streamActivity. The payload's RDB version shows which of the two servers wrote it.
 //
-// The payload's version is used for nothing else. It is not needed, because a new encoding always gets a new format
-// number. It is also unreliable, because RedisShake gives every payload the oldest version.
+// The decoder needs the version for nothing else, because each new encoding gets a new format number. The version is
+// also unreliable: the migration tool RedisShake marks every payload with the oldest version.
 func (f format) isAmbiguous(version uint16) bool {
 	if version >= valkey9 {
 		return f > valkeyHashExpiry

@@ -3,8 +3,9 @@ package rdb
 // lzfMaxRatio is the most that LZF can expand: a back reference of 3 bytes produces up to 264 bytes.
 const lzfMaxRatio = 88
 
-// decompress reads a string in LZF, which is a series of literals and references to earlier output. The
-// upper three bits of a control byte are zero for a literal, and otherwise begin the length of a reference.
+// decompress reads an LZF-compressed string. LZF data is a series of literals and references to earlier output, and
+// each starts with a control byte. The top three bits of that byte are zero for a literal. For a reference they hold
+// the first part of its length.
 func (r *reader) decompress() []byte {
 	compressed, size := r.length(), r.length()
 	in := reader{r.decoding, r.bytes(compressed)}
@@ -28,7 +29,7 @@ func (r *reader) decompress() []byte {
 		if !r.require(n <= space && distance <= len(out)) {
 			return nil
 		}
-		for range n { // A reference may overlap its own output.
+		for range n { // Copy byte by byte, because the source range may overlap the bytes being appended.
 			out = append(out, out[len(out)-distance])
 		}
 	}

@@ -7,11 +7,12 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// inStoredOrder sorts the elements of a set or hash into the order of the tree that stores a collection, and returns
-// them as new pieces. (A piece is a chunk of elements that one op loads.) In Redis's order each piece would rewrite
-// nodes all over the tree, and a commit could hold far fewer elements.
+// inStoredOrder sorts the elements of a set or hash into the order in which Miruvor stores them. It returns them as
+// new pieces (chunks of elements).
 //
-// A single piece stays as it is, because a small collection lists its elements in the order of their arrival.
+// Miruvor stores a collection as a tree, and inserts each piece with one op. An unsorted piece would rewrite nodes
+// all over the tree, so far fewer elements would fit into a commit. A value with only one piece is not sorted,
+// because a small collection keeps its elements in insertion order.
 func (d *decoding) inStoredOrder(v Value) [][]byte {
 	type position struct {
 		cursor uint64
@@ -31,7 +32,8 @@ func (d *decoding) inStoredOrder(v Value) [][]byte {
 	}
 	slices.SortFunc(positions, func(a, b position) int { return cmp.Compare(a.cursor, b.cursor) })
 
-	// Reset the size limit, because writing the sorted elements counts them a second time.
+	// Reset d.valueBytesLeft, which enforces the size limit of the decoded value. Otherwise each element would count
+	// twice: once when it was decoded, and again in out.add below.
 	d.valueBytesLeft = uint64(v.size())
 	out := pieceWriter{decoding: d, open: collection.Piece{Type: v.Type}}
 	for _, p := range positions {

@@ -18,8 +18,8 @@ const (
 	uncounted = 1<<16 - 1
 )
 
-// framed opens a listpack or ziplist. Both consist of their total size, header bytes that are skipped, the item
-// count, the items, and the byte packedEnd.
+// framed returns a reader for the items of a listpack or ziplist. Both have the same layout: the total size, "skip"
+// further header bytes, the item count, the items, and the byte packedEnd.
 func (r *reader) framed(skip uint64, item func(*reader) []byte) *packed {
 	in := r.nested()
 	size := uint64(len(in.rest))
@@ -43,7 +43,8 @@ func (p *packed) next() []byte {
 
 func (p *packed) number() int64 {
 	text := p.next()
-	if !p.require(len(text) <= len("-9223372036854775808")) { // ParseInt would copy an overlong text into its error.
+	// Reject an overlong text before parsing it, because ParseInt would copy the whole text into its error.
+	if !p.require(len(text) <= len("-9223372036854775808")) {
 		return 0
 	}
 	n, err := strconv.ParseInt(string(text), 10, 64)
@@ -69,11 +70,12 @@ func (r *reader) intset() *packed {
 	return &packed{in, func(r *reader) []byte { return decimal(r.signed(width)) }, int64(count)}
 }
 
-// ziplist opens a ziplist. It skips the header's offset of the last item.
+// ziplist returns a reader for the items of a ziplist. The four header bytes that it skips hold the offset of the
+// last item.
 func (r *reader) ziplist() *packed { return r.framed(4, ziplistItem) }
 
 func ziplistItem(r *reader) []byte {
-	// The byte 0xfe means that the previous item's size follows in four bytes.
+	// Skip the size of the previous item. It takes one byte, or the byte 0xfe and four more.
 	if previousSize := r.byte(); previousSize == 0xfe {
 		r.bytes(4)
 	}

@@ -6,9 +6,9 @@ import (
 	"math/bits"
 )
 
-// These are the values of the first byte of a listpack item. Each name ends with the width in bits of the integer, or
-// of the string's length. For the first three, the same byte also holds the upper bits of that number. A byte below
-// 0x80 is itself a 7-bit integer.
+// These values of a listpack item's first byte say how the item is encoded. The number in each name is the width in
+// bits of the integer, or of the string's length. With widths of 6, 12 and 13, the first byte also holds the upper
+// bits of that integer or length. A byte below 0x80 is itself a 7-bit integer.
 const (
 	itemString6  = 0x80
 	itemInt13    = 0xc0
@@ -55,9 +55,9 @@ func listpackItem(r *reader) (item []byte) {
 	return item
 }
 
-// hasTwoTrailers reports whether servers disagree on the trailer (the size that follows a listpack item) for an item
-// of this size. Redis 7.0 begins that trailer with a zero byte, and Redis 8.8 and Valkey 9.1 do not. Nothing else in
-// a payload tells the two forms apart.
+// hasTwoTrailers reports whether the trailer of a listpack item of this size has two possible encodings. The trailer
+// follows the item and holds its size. For these sizes Redis 7.0 begins the trailer with a zero byte, whereas Redis
+// 8.8 and Valkey 9.1 do not. Nothing else in a payload shows which encoding it uses.
 func hasTwoTrailers(size int) bool { return size == 1<<14-1 || size == 1<<21-1 }
 
 // appendTrailer appends the size of a listpack item in groups of 7 bits. Redis uses this trailer to walk a listpack
@@ -75,7 +75,8 @@ func appendTrailer(b []byte, size int) []byte {
 type listpackWriter struct {
 	items []byte
 	count int
-	// newTrailer is set if an item has one of the sizes whose trailer an older server would misread (hasTwoTrailers).
+	// newTrailer is set if older Redis versions would misread an item's trailer, which is the size stored after the
+	// item. See hasTwoTrailers.
 	newTrailer bool
 }
 

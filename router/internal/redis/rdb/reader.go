@@ -52,7 +52,7 @@ type reader struct {
 // These values of the first byte say how an RDB length or string is encoded. A byte below 0x40 is itself a 6-bit
 // length.
 const (
-	length14    = 0x40 // the same byte also holds the upper 6 bits of the length
+	length14    = 0x40 // a 14-bit length, stored in the low 6 bits of the first byte and in the second byte
 	length32    = 0x80
 	length64    = 0x81
 	stringInt8  = 0xc0
@@ -109,8 +109,8 @@ func (r *reader) lengthFrom(first uint64) uint64 {
 	return r.bigEndian(8)
 }
 
-// counted reads a count, and iterates that often. Each iteration must read something, so that the end of
-// the input ends the loop whatever the count.
+// counted reads a number n, and then iterates n times. The loop body must read some input, so that even a huge n
+// stops at the end of the input.
 func (r *reader) counted(yield func() bool) {
 	for n := r.length(); n > 0 && r.ok(); n-- {
 		if !yield() {

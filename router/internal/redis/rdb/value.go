@@ -10,14 +10,14 @@ import (
 // Value is what a key holds.
 type Value struct {
 	Type collection.Type
-	// String is the value of a string.
+	// String holds the key's value if Type is collection.String.
 	String []byte
 	// Pieces holds the elements of a collection in chunks. Each chunk is a valid encoded collection.Piece.
 	Pieces [][]byte
 }
 
-// Charge is called before a conversion uses further memory. If it returns an error, the conversion stops and returns
-// that error.
+// Charge reserves memory. Decode and Encode call it before they allocate the given number of bytes. If it returns an
+// error, they stop and return that error.
 type Charge func(bytes int) error
 
 // FirstFieldExpiry returns the earliest expiry of a hash's fields in ms since 1970, or zero if there is none.
@@ -36,7 +36,7 @@ func (v Value) FirstFieldExpiry() (first uint64) {
 func (v Value) elements() iter.Seq[collection.Element] {
 	return func(yield func(collection.Element) bool) {
 		for _, encoded := range v.Pieces {
-			piece, _ := collection.ParsePiece(encoded) // cannot fail: a Value holds only valid pieces
+			piece, _ := collection.ParsePiece(encoded) // cannot fail: v.Pieces is always validly encoded
 			for _, e := range piece.Elements {
 				if !yield(e) {
 					return
@@ -50,7 +50,8 @@ func (v Value) count() uint64 { return collection.ExtentOf(v.Pieces[len(v.Pieces
 
 func (v Value) size() int { return len(v.String) + sizeOf(v.Pieces) }
 
-// sizeOf returns the size of an element. It adds one byte for each word, so that empty words count too.
+// sizeOf returns the total size of the strings that make up an element, such as a hash field and its value. It adds
+// one byte per string, so that empty strings count too.
 func sizeOf(words [][]byte) int {
 	size := len(words)
 	for _, word := range words {
@@ -59,16 +60,16 @@ func sizeOf(words [][]byte) int {
 	return size
 }
 
-// pieceWriter groups the elements of a collection into pieces. It encodes each piece as soon as it is full, because
-// small elements take many times more memory unencoded.
+// pieceWriter groups the elements of a collection into chunks, called pieces. To save memory, it encodes each piece
+// as soon as the piece is full. Small elements take far less memory in encoded form.
 type pieceWriter struct {
 	*decoding
 	pieces    [][]byte
 	open      collection.Piece
 	openWords int
 	openBytes int
-	// chargedWords is the number of unencoded strings for which memory has been charged. Only one piece is unencoded
-	// at a time, so the next piece reuses the charge.
+	// chargedWords is the number of words (strings, such as hash fields and values) for which memory is reserved. A
+	// word needs that memory only until it is encoded, so later words reuse the reservation.
 	chargedWords int
 }
 
@@ -86,10 +87,11 @@ func (w *pieceWriter) add(words ...[]byte) {
 	w.reserveWords(0)
 }
 
-// reserveWords charges memory for the strings of the unfinished piece, plus the given number of further strings.
+// reserveWords reserves memory so that the given number of words can be added. A word is a string in a collection,
+// such as a hash field. Words that are already encoded no longer need their reservation, so it is reused.
 func (w *pieceWriter) reserveWords(more int) {
 	if missing := w.openWords + more - w.chargedWords; missing > 0 {
-		missing += w.chargedWords / 4 // Charge ahead, so that not every element needs a charge.
+		missing += w.chargedWords / 4 // Reserve extra, so that not every element needs a new reservation.
 		w.hold(missing * wordBytes)
 		w.chargedWords += missing
 	}
@@ -103,8 +105,8 @@ func (w *pieceWriter) closePiece() {
 	w.openWords, w.openBytes = 0, 0
 }
 
-// finish closes the last piece, and returns all pieces. It refuses a collection without elements, which would
-// delete its key.
+// finish encodes the last piece (chunk of elements), and returns all pieces. If there are no elements, it marks the
+// payload as malformed. Otherwise RESTORE would write an empty collection, which deletes the key.
 func (w *pieceWriter) finish() [][]byte {
 	w.require(len(w.open.Elements) > 0)
 	w.open.Last = true

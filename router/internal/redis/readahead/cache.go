@@ -9,22 +9,23 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Cache holds records that earlier rounds have read or committed, so that later rounds can use them in place
-// of reads (X29). Such a use is a speculative read. A Cache is safe for concurrent use.
+// Cache holds records that earlier rounds have read or committed, so that later rounds can use them in place of reads
+// (X29). Such a use is a speculative read. A Cache is safe for concurrent use.
 //
-// Nothing invalidates a record, so any record may be stale. The caller must therefore compare the version of
-// each speculative read with the shard's before it acts on the result.
+// Nothing invalidates a record, so any record may be stale. The caller must therefore check the record's version at
+// the shard before it acts on the result.
 //
-// Invariant: the value and the nodes of an entry are exactly those that its key had at the entry's version.
-// A successful comparison of the version thus proves all of them. Safety needs nothing else from the Cache.
+// Invariant: an entry holds exactly the data that its key had at the entry's version, including any tree nodes of a
+// collection. So if the version is still current, all of that data is too. Correctness depends on nothing else in the
+// Cache.
 //
-// Eviction uses two generations. Each round stores all records that it has used in the young generation. When
-// that reaches half of the Cache's size, it replaces the old generation. So a record is evicted if no round
-// has used it during a whole generation.
+// Eviction uses two maps, young and old. Each round stores all records that it has used in the young map. When that
+// map reaches half of the Cache's size, it becomes the old map, and the previous old map is dropped. So a record is
+// evicted if no round uses it between two such swaps.
 type Cache struct {
-	// maxBytes bounds the memory of both generations together. Zero disables the Cache.
+	// maxBytes limits the total memory of the cached entries. Zero disables the Cache.
 	maxBytes int
-	// seed is the seed for hashing the shape of a key, which is the key without its words that contain a digit.
+	// seed seeds the hash by which shapeOf groups similar keys, such as job:17:lock and job:18:lock.
 	seed maphash.Seed
 
 	// mu guards the fields below.
@@ -32,36 +33,39 @@ type Cache struct {
 	// young and old map keys to entries. New entries go into the young map, which replaces the old map when it is
 	// full. No key is in both maps.
 	young, old map[string]*entry
-	// youngBytes is the memory that the entries of the young generation take.
+	// youngBytes is the total memory of the entries in c.young.
 	youngBytes int
-	// scores records how often speculative reads would have been right lately. Keys that differ only in words with
-	// digits, such as IDs, share a score (speculate.go).
+	// scores records how often speculative reads would have been right lately. Similar keys, such as job:17:lock and
+	// job:18:lock, share a score (speculate.go).
 	scores [scoreSlots]int8
 }
 
 // entry is one cached version of a key that exists.
 type entry struct {
-	// record is never modified, so several rounds can share it.
+	// record is the key's value and metadata. It is never modified, so several rounds can share it.
 	record *kvpb.GetResponse
-	// namespace is the ID of the namespace that stored the entry. A later namespace with the same name has the
-	// same keys, but must not see the entry even in an attempt that fails: MONITOR can show what a script has
-	// derived from a speculative read.
+	// namespace is the ID of the entry's namespace. Only readers with this ID get the entry.
+	//
+	// A new namespace can have the same name and key prefix as a removed one. Without the ID check, its scripts could
+	// read the removed namespace's cached data. Their commits would fail, but MONITOR could already have shown the
+	// data.
 	namespace uint64
-	// nodes holds some tree nodes of a collection, by number. It may include nodes that have been freed, which
-	// is harmless because a number is never reused (C1).
+	// A large collection is stored as a tree. The map "nodes" holds the cached nodes of this tree, by node number. It
+	// may include nodes that the tree no longer has. They are harmless, because a node number is never reused (C1).
 	nodes map[uint64][]byte
-	// nodeBytes is the memory that the entry's tree nodes take.
+	// nodeBytes is the memory that e.nodes takes.
 	nodeBytes int
 }
 
 // NewCache returns a Cache that takes at most maxBytes of memory. A size of zero disables the Cache.
 func NewCache(maxBytes int) *Cache { return &Cache{maxBytes: maxBytes, seed: maphash.MakeSeed()} }
 
-// Covers reports whether the Cache may hold a key. It holds only keys of one-shard namespaces, because a commit
-// over several shards does not return the versions that it has written.
+// Covers reports whether a key is eligible for caching. Only keys of one-shard namespaces are. The Cache needs the
+// new version of each written key, and a commit over several shards does not return versions.
 func (c *Cache) Covers(key []byte) bool { return keyspace.InOneShard(key) && c.maxBytes > 0 }
 
-// Node returns the tree node with the given number of one version of a collection, or nil if it is not cached.
+// Node returns a cached part of a large collection. Such a collection is stored as a tree of numbered nodes. The
+// result is nil unless the node is cached for the given version of the key.
 func (c *Cache) Node(key string, version, number uint64) []byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,11 +75,13 @@ func (c *Cache) Node(key string, version, number uint64) []byte {
 	return nil
 }
 
-// Store replaces the cached record of a key. The Cache retains the record, which must not be modified afterwards. If
-// the record is a collection, Store copies as many of its nodes as fit.
+// Store replaces the cached record of a key. The caller must not modify the record afterwards.
 //
-// The argument base, if not zero, is an earlier version of the key. The given map must then include every node that
-// has changed since that version. If the Cache holds that version, the new entry inherits the unchanged nodes.
+// A large collection is stored as a tree. The argument "nodes" holds some nodes of the tree, and Store copies as many
+// as fit.
+//
+// "base" is zero, or an earlier version of the key. If it is a version, "nodes" must include all nodes changed since
+// then. Store can then keep the unchanged nodes that it has cached for the earlier version, provided that they fit.
 func (c *Cache) Store(namespace uint64, key string, record *kvpb.GetResponse, nodes map[uint64][]byte, base uint64) {
 	next := &entry{record: record, namespace: namespace}
 	if record.Type == kvpb.ValueType_VALUE_TYPE_STRING || !next.copyNodes(nodes) {
@@ -134,7 +140,8 @@ func (e *entry) size(key string) int {
 	return entryOverhead + len(key) + len(e.record.Value) + e.nodeBytes
 }
 
-// copyNodes adds copies of nodes to the entry, up to maxCachedNodeBytes. It reports whether all of them fit.
+// A large collection is stored as a tree. copyNodes adds copies of the given tree nodes to the entry, up to
+// maxCachedNodeBytes. It reports whether all of them fit.
 func (e *entry) copyNodes(nodes map[uint64][]byte) (complete bool) {
 	for number, data := range nodes {
 		if e.nodeBytes+nodeOverhead+len(data) > maxCachedNodeBytes {

@@ -4,14 +4,16 @@ import "github.com/miruvor/miruvor/shard/collection"
 
 // These limits apply to the cache (cache.go).
 const (
-	// MaxCachedValueBytes bounds the value of a cached record. The caller does not store larger ones.
+	// MaxCachedValueBytes is the size of the largest value that may be cached. Callers of Cache.Store must enforce
+	// this limit.
 	MaxCachedValueBytes = 16 << 10
-	// maxCachedNodeBytes bounds the cached nodes of one collection. It is enough for both ends of a queue, or
-	// for a sorted set of a few thousand members.
+	// maxCachedNodeBytes limits how much of one collection is cached. It is enough for both ends of a list that
+	// serves as a queue, or for a sorted set of a few thousand members.
 	maxCachedNodeBytes = 256 << 10
 	// entryOverhead is the memory that a cached record takes in addition to its key and data.
 	entryOverhead = 320
-	// nodeOverhead is the memory that a cached node takes in addition to its data.
+	// A large collection is stored as a tree of nodes. nodeOverhead is the memory that one cached node takes in
+	// addition to its data.
 	nodeOverhead = 128
 )
 
@@ -19,65 +21,80 @@ const (
 const (
 	// scoreSlots is the size of the hash table that records how often speculative reads would have been right.
 	scoreSlots = 1 << 14
-	// AbsentAfterReads is how many reads in a row must find similar uncached keys absent before the Cache assumes
-	// that the next such key is absent too. Keys are similar if they differ only in words with digits.
+	// AbsentAfterReads decides when the Cache starts to assume that uncached keys do not exist. First, this many
+	// reads of similar uncached keys must find nothing. If a read does find its key, the count starts again at
+	// -ReadsAfterMismatch. Keys are similar if they differ only in parts with digits, like job:17:lock and
+	// job:18:lock.
 	AbsentAfterReads = 8
-	// ReadsAfterMismatch is how many real reads in a row must agree with the Cache after a mismatch, before
-	// speculative reads resume. However often other clients write, at most one use of a key in 90 is then a wrong
-	// speculative read.
+	// ReadsAfterMismatch decides how long the Cache is distrusted after a real read has contradicted it. Speculative
+	// reads of similar keys then stop. They resume once this many real reads in a row have agreed with the Cache.
+	// With this value, at most 1 in 90 uses of a key is a wrong speculative read, however often other clients write
+	// the key.
 	ReadsAfterMismatch = 32
 )
 
-// These limits bound the work of predicting a script's undeclared keys (predict.go, predict_ids.go).
+// These limits bound the work of guessing which keys a script will read besides those in KEYS (predict.go,
+// predict_ids.go).
 const (
-	// maxMisses bounds how many fetched keys and nodes an Example records for one call of a script.
+	// maxMisses limits the misses that are recorded for one script call. A miss is a read that the script had to wait
+	// for. The router uses the misses to guess what later calls will read.
 	maxMisses = 16
-	// maxIDSources bounds the increments and pops that an Example records.
+	// Scripts often get an ID from a command such as INCR or LPOP, and build key names from it. The router records
+	// such commands to guess the keys of later calls. maxIDSources is the most that it records per script call.
 	maxIDSources = 4
-	// maxSearchedArgs is how many declared keys of a call, and how many other arguments, are searched for IDs.
+	// maxSearchedArgs is how many of a script's KEYS, and how many of its ARGV, are searched for IDs such as the 17
+	// in job:17:lock. The router uses these IDs to guess which keys later calls will read.
 	maxSearchedArgs = 64
-	// maxSearchedBytes is how many leading bytes of a key or argument are split into words.
+	// maxSearchedBytes is how many leading bytes of a key or argument are searched for IDs, such as the 17 in
+	// job:17:lock.
 	maxSearchedBytes = 512
-	// maxIDsInText bounds the IDs in one key, field or member. No prediction is derived from a name with more IDs.
+	// The router guesses what the next script call will read by replacing IDs in names. For example, job:17:lock
+	// becomes job:18:lock. If a name contains more than maxIDsInText IDs, the router makes no guess from it.
 	maxIDsInText = 4
 )
 
 // These limits apply to reading keys by range scans. A page is the result of one scan (pages.go).
 const (
-	// RecordsPerKey is how many records a job may scan for each key that it has used. It is also the smallest number
-	// of records for which a scan is sent. Neither rule applies to a wide job (one with very many keys). Scanning
-	// this many records costs about as much as a round trip, so useless scans at most double the cost of a job's
-	// reads.
+	// RecordsPerKey limits how much a job prefetches with range scans. For each key that the job has used, it may
+	// scan this many records. Such a scan costs about as much as one round trip. So useless scans at most double the
+	// cost of the job's reads. RecordsPerKey is also the size of the smallest scan that is worth sending.
+	//
+	// Some jobs have so many keys that the commit cannot check each one for conflicts. These jobs must use scans, so
+	// the limit does not apply to them.
 	RecordsPerKey = 32
-	// maxPageRecords and maxPageBytes bound one page, so that a store reads it in about a millisecond.
+	// maxPageRecords and maxPageBytes bound the result of one range scan (a page), so that a store reads it in about
+	// a millisecond.
 	maxPageRecords, maxPageBytes = 1024, 512 << 10
-	// pageOverhead is the memory that a page takes in addition to its records.
+	// pageOverhead is the memory that the result of one range scan takes in addition to its records.
 	pageOverhead = 256
-	// pageRecordOverhead is the memory that a record of a page takes in addition to its data.
+	// pageRecordOverhead is the memory that each record in a scan's result takes in addition to its data.
 	pageRecordOverhead = 160
 )
 
 // These limits apply to reading ahead in a collection over which a script loops (sweep.go).
 const (
-	// argsAfterMisses is how many nodes of one collection a job must have had to fetch before it prefetches the
-	// fields or members that the script's next arguments name.
+	// A script may loop over its arguments, and look each one up in the same collection. Each lookup that must wait
+	// for a read is a miss. After argsAfterMisses misses in one collection, the router assumes such a loop. It then
+	// prefetches the fields or members for the next arguments.
 	argsAfterMisses = 4
-	// argsPerMiss is how many of a script's next arguments a job looks up at once, when it prefetches them as fields
-	// or members of a collection.
+	// argsPerMiss is how many fields or members one request prefetches, when a script seems to look up each of its
+	// arguments in a collection.
 	argsPerMiss = 128
-	// roundTripBytes is the number of a collection's bytes whose reading costs as much as one round trip over
-	// loopback.
+	// roundTripBytes expresses the cost of a round trip in bytes. Reading this many bytes of a collection costs about
+	// as much as one round trip over loopback.
 	roundTripBytes = 12 << 10
-	// sweepAfterMisses is the fewest node fetches in one collection after which a job reads ahead through the whole
-	// collection. Scripts without a loop stay below this number.
+	// A job that loops over a collection may prefetch the whole collection, which is called a sweep. The job must
+	// first have waited for sweepAfterMisses reads of the collection. The number is high enough that scripts without
+	// a loop never start a sweep.
 	sweepAfterMisses = 16
 	// segmentBytes is the intended size of a segment, the part of a collection that one read-ahead request covers.
 	segmentBytes = 64 << 10
-	// MaxSegmentBytes bounds the size of the nodes that one read-ahead request returns, because elements may be
-	// larger than estimated.
+	// MaxSegmentBytes is the hard limit on the data that one request prefetches from a collection. A request aims for
+	// segmentBytes, but the elements may be larger than estimated.
 	MaxSegmentBytes = 16 * segmentBytes
-	// maxSegmentElements is the most elements that one read-ahead request reads with the op collection.Dump.
+	// maxSegmentElements limits how many elements of a collection one request prefetches with the op collection.Dump.
 	maxSegmentElements = collection.MaxStretches / 2
-	// segmentsPerMiss is how many read-ahead requests a job sends at once, after it has had to fetch a node.
+	// segmentsPerMiss sets the pace at which a job prefetches a whole collection. Each time the job needs data that
+	// has not been read yet (a miss), it requests this many segments, or parts, of the collection.
 	segmentsPerMiss = 4
 )

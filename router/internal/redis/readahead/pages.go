@@ -8,51 +8,54 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// Pages holds the key ranges that one attempt of a round has read in a one-shard namespace (X30). The zero value
-// is empty.
+// Pages holds the results of the range scans that one attempt of a round has made in a one-shard namespace (X30). The
+// result of one scan is called a page. The zero value is empty.
 //
-// A script that walks a queue derives thousands of keys, which lie close together and mostly do not exist.
-// Reading each alone would take thousands of round trips. A page is the result of one scan, and answers for every
-// key in its range, whether the key exists or not. The caller proceeds like this:
+// A script that walks a task queue may look up thousands of keys, which lie close together and mostly do not exist.
+// Reading them individually would take thousands of round trips. A page gives the state of every key in its range,
+// including the absent ones. The caller uses Pages like this:
 //
-//  1. If Covers is false for a key, it sends the scans that Requests returns, and passes each response to Add.
+//  1. If Covers is false for a key, the caller sends the scans that Requests returns, and passes each response to
+//     Add.
 //  2. Use returns the record of the key.
-//  3. For a wide job, Comparisons returns the checks that let the commit verify all those answers at once.
+//  3. If the job has too many keys to check individually, Comparisons returns range checks for its commit.
 //
-// Without pages, a drain of 1,000 BullMQ jobs in such a namespace takes three times the CPU (medians of five pairs).
+// Without pages, draining 1,000 BullMQ jobs in such a namespace takes three times the CPU (medians of five pairs of
+// benchmark runs).
 //
 // Invariants:
 //
-//   - Pages do not overlap and are never replaced, so a key gets the same answer throughout the attempt.
-//   - Every key that a page has answered for lies between the page's firstUsed and lastUsed.
+//   - Pages do not overlap and are never replaced, so a key has the same record throughout the attempt.
+//   - Every key that Use has looked up in a page lies between the page's firstUsed and lastUsed.
 type Pages struct {
-	// sorted holds the pages in the order of their keys.
+	// sorted holds the pages (results of range scans) in key order.
 	sorted []page
-	// records counts the records of all pages.
+	// records is the total number of records that all range scans have returned.
 	records int
 }
 
-// page holds all records that were live in one key range at one moment.
+// page is the result of one range scan. It holds all records that existed in its key range at the time of the scan.
 type page struct {
 	// start and end delimit the page's half-open key range [start, end).
 	start, end []byte
 	// records are sorted by key.
 	records []*kvpb.Record
-	// firstUsed and lastUsed are the lowest and the highest key that has been looked up in the page, or nil.
+	// firstUsed and lastUsed are the lowest and the highest key that Pages.Use has looked up in this scan result.
+	// They are nil before the first lookup.
 	firstUsed, lastUsed []byte
 }
 
-// Len returns the number of pages.
+// Len returns the number of pages, each of which is the result of one range scan.
 func (p *Pages) Len() int { return len(p.sorted) }
 
-// Covers reports whether a key lies in the range of a page.
+// Covers reports whether a key lies in a range that has already been scanned.
 func (p *Pages) Covers(key []byte) bool {
 	_, covered := p.find(key)
 	return covered
 }
 
-// find returns the index of the page that covers a key. If there is none, it returns the index at which such a
-// page would be inserted.
+// find returns the index of the page (scan result) whose range includes the key. If there is none, it returns the
+// index at which such a page would be inserted.
 func (p *Pages) find(key []byte) (at int, covered bool) {
 	at, covered = slices.BinarySearchFunc(p.sorted, key, func(g page, key []byte) int { return bytes.Compare(g.start, key) })
 	if !covered && at > 0 && bytes.Compare(key, p.sorted[at-1].end) < 0 {
@@ -61,12 +64,14 @@ func (p *Pages) find(key []byte) (at int, covered bool) {
 	return at, covered
 }
 
-// MaxLimit returns how many records each of the next two scans may return, one scan on each side of a key. The limit
-// ensures that a commit can still compare all scanned ranges. Zero means that no further scan is possible.
+// MaxLimit returns the most records that the next scan may read, or zero if no further scan is possible. All scans
+// together may read command.MaxRangeRecords, which is the most that a commit can check for changes. A scan gets at
+// most half of the remainder, because two scans are sent at a time, one in each direction.
 func (p *Pages) MaxLimit() int { return min(maxPageRecords, (command.MaxRangeRecords-p.records)/2) }
 
-// LimitAfter is like MaxLimit, but also allows only RecordsPerKey records for each key that has been used. It
-// returns zero if the pages would be too small to be worth a scan.
+// LimitAfter returns how many records a job's next scan may read, or zero if a scan is not worthwhile. In total, a
+// job may scan RecordsPerKey records for each key that it has used. Two scans are sent at a time, one in each
+// direction, so each gets half of the remainder. The result is at most MaxLimit.
 func (p *Pages) LimitAfter(usedKeys int) int {
 	limit := min(p.MaxLimit(), (RecordsPerKey*usedKeys-p.records)/2)
 	if limit < RecordsPerKey {
@@ -75,9 +80,11 @@ func (p *Pages) LimitAfter(usedKeys int) int {
 	return limit
 }
 
-// Requests returns the scans that read up to the given number of records on each side of a key that no page covers.
-// The first scan starts at the key. The scans end at the neighbouring pages, or at the ends of the namespace. The
-// argument prefix is the hash tag, in braces, with which all keys of the namespace begin.
+// Requests returns scan requests for the keys around the given key. The key must lie outside all earlier scans. The
+// first request reads forwards from the key, and the second, if any, backwards. Each stops at the record limit, at a
+// range that was already scanned, or at the boundary of the namespace.
+//
+// All keys of the namespace must begin with the given prefix, which is a hash tag in braces.
 func (p *Pages) Requests(prefix, key []byte, limit int) []*kvpb.ScanPageRequest {
 	start, end := prefix, append(bytes.Clone(prefix[:len(prefix)-1]), '}'+1)
 	at, _ := p.find(key)
@@ -98,13 +105,13 @@ func (p *Pages) Requests(prefix, key []byte, limit int) []*kvpb.ScanPageRequest 
 	return requests
 }
 
-// PageBytes returns the memory that a response takes once it is added as a page.
+// PageBytes returns the memory that a scan's response takes once Pages.Add has stored it.
 func PageBytes(response *kvpb.ScanPageResponse) int {
 	return pageOverhead + len(response.Records)*pageRecordOverhead + response.SizeVT()
 }
 
-// Add stores the response to a scan that Pages.Requests has returned, as a new page. If the scan has stopped at its
-// limit, the page covers only the range that was read.
+// Add stores the result of a range scan (a page). The request must come from Pages.Requests. If the scan has stopped
+// at its limit, the page covers only the range that was read.
 func (p *Pages) Add(request *kvpb.ScanPageRequest, response *kvpb.ScanPageResponse) {
 	g := page{start: request.Start, end: request.End, records: response.Records}
 	if request.Reverse {
@@ -121,8 +128,10 @@ func (p *Pages) Add(request *kvpb.ScanPageRequest, response *kvpb.ScanPageRespon
 	p.records += len(g.records)
 }
 
-// Use returns the record of a key, which may say that the key is absent. It marks the key as used, so that
-// Pages.Comparisons covers the key. The result is nil if no page covers the key. The record must not be modified.
+// Use looks a key up in the scan results, and returns nil if no scan covers the key. Otherwise it returns the key's
+// record, which is empty if the key does not exist. The caller must not modify the record.
+//
+// Use also remembers the key, so that Pages.Comparisons can make the commit check it for changes.
 func (p *Pages) Use(key []byte) *kvpb.GetResponse {
 	at, covered := p.find(key)
 	if !covered {
@@ -143,8 +152,8 @@ func (p *Pages) Use(key []byte) *kvpb.GetResponse {
 	return &kvpb.GetResponse{Found: true, Version: r.Version, ExpiryMs: r.ExpiryMs, Type: r.Type, Value: r.Value}
 }
 
-// notInPage is the record of every key that a page shows to be absent. The variable Absent is a different pointer,
-// and marks a key that is only assumed to be absent.
+// notInPage is the record for a key that a range scan has shown not to exist. It is a different pointer from Absent,
+// which stands for a key that the Cache only assumes not to exist.
 var notInPage = &kvpb.GetResponse{}
 
 // search returns the index of the first record whose key is not below the given key, and whether the two keys are
@@ -153,8 +162,9 @@ func (g *page) search(key []byte) (at int, found bool) {
 	return slices.BinarySearchFunc(g.records, key, func(r *kvpb.Record, key []byte) int { return bytes.Compare(r.Key, key) })
 }
 
-// Comparisons returns range comparisons that hold only if no key that was looked up with Use has changed. They leave
-// out the unused ends of each page, where other clients may be writing.
+// Comparisons returns the conditions that make a commit fail if a key looked up with Pages.Use has changed. Each
+// scanned range gets one condition, which reaches from the lowest to the highest key looked up in it. Writes to the
+// rest of the range cause no conflict.
 func (p *Pages) Comparisons() (ranges []*kvpb.RangeCompare) {
 	for i := range p.sorted {
 		g := &p.sorted[i]

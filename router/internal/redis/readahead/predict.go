@@ -10,38 +10,43 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Example records the keys and nodes that one call of a script had to fetch, and the writes that returned IDs to
-// it. Predict derives from that what the waiting calls of the same script will fetch (C25). The zero value is empty.
+// Example records what one call of a script had to read from the shards, and which IDs its writes returned. From
+// this, Predict guesses what the queued calls of the same script will read, so that the round can prefetch it (C25).
+// The zero value is empty.
 //
-// A script typically builds an undeclared key from an ID, as in "job:17:lock". It has received that ID as an
-// argument, popped it from a collection, or counted it with INCR. The next calls do the same with their own IDs.
-// So a prediction has three steps:
+// A script often builds a key name from an ID, as in "job:17:lock". It has received that ID as an argument, popped it
+// from a collection, or generated it with INCR. Later calls do the same with their own IDs. So Predict takes three
+// steps:
 //
-//  1. It collects the candidate IDs of the example call, each with its counterpart in every waiting call: the
-//     word at the same place of the same argument, the next element of the collection, or the next number.
-//  2. It looks for those IDs in the keys, fields and members that the example call has missed.
-//  3. It substitutes the IDs of each waiting call, and has the round read all results in one round trip.
+//  1. It collects the strings that may be IDs in the recorded call. For each, it works out what every queued call
+//     will use instead: the string at the same place in its arguments, the collection's next element, or the next
+//     number.
+//  2. It looks for those IDs in the names of the keys, fields and members that the recorded call had to read.
+//  3. It substitutes each queued call's IDs into those names, and the round reads them all in one round trip.
 //
-// A call waits for each key that no prediction has found. Without predictions, BullMQ outside a namespace takes
-// 34 % more CPU with 64 jobs at once (medians of five pairs).
+// Any key that Predict overlooks is read when the call needs it. Without this prefetching, BullMQ outside a namespace
+// takes 34 % more CPU with 64 BullMQ jobs at once (medians of five pairs of benchmark runs).
 type Example struct {
 	misses  []miss
 	sources []idSource
 }
 
-// miss is a read for which a call had to wait.
+// miss is a read that a running script had to wait for, because the data was not prefetched.
 type miss struct {
 	key []byte
-	// op is the encoded operation that needed a tree node of the key. It is nil if the call needed the key's record.
+	// op is the encoded op, such as an HGET, that had to wait for a part of the collection at this key. It is nil if
+	// the script waited for the key itself.
 	op []byte
 }
 
-// idSource is a write whose result a call may have used as an ID: an increment or a pop.
+// idSource is an increment or a pop that a script has executed. The script may have used the result as an ID in a key
+// name.
 type idSource struct {
 	key []byte
-	// pop is the operation that popped an element. It is zero for an increment.
+	// pop is the kind of pop, such as LPOP, that the script executed. It is zero if the script incremented the key
+	// instead.
 	pop collection.Code
-	// value is the new value of the counter, or the encoded reply of the pop.
+	// value is the result that the script received: the number after an increment, or the encoded reply of a pop.
 	value []byte
 }
 
@@ -53,34 +58,38 @@ type Arguments struct {
 	Args [][]byte
 }
 
-// Round gives a prediction access to the waiting calls of a script and to the round's data. The calls are
-// numbered from zero, in the order in which they will run.
+// Round gives Example.Predict access to a round's queued calls of one script, so that Predict can prefetch their
+// keys. The calls are numbered from zero, in the order in which they will run.
 type Round interface {
-	// Calls returns the number of waiting calls, which is at least one.
+	// Calls returns how many calls of the script are waiting to run. There is at least one.
 	Calls() int
-	// Arguments returns the inputs of a waiting call.
+	// Arguments returns the keys and arguments of the queued script call with the given index.
 	Arguments(call int) Arguments
-	// TypeOf returns the type of a key that was used by the call on which the prediction is based.
+	// TypeOf returns the type of a key. Predictions are based on one finished call of the script, and that call must
+	// have used the key.
 	TypeOf(key []byte) collection.Type
-	// Read runs a read-only operation on a collection that the example call has used, and fetches the nodes that
-	// the operation needs. The reply is empty if that fails.
+	// Read runs a read-only op on a collection, and so fetches the data that the op needs. The reply is empty after a
+	// failure. Predictions are based on one finished call of the script, and that call must have used the key.
 	Read(key []byte, op *collection.Op) collection.Reply
-	// Expect tells the round that a waiting call will probably read a key.
+	// Expect asks the round to prefetch a key that a queued script call will probably read. The first argument is the
+	// index of that call.
 	Expect(call int, key []byte)
 }
 
-// Reset empties the Example for the next call, and keeps its memory.
+// Reset empties the Example, so that it can record another script call. It keeps the allocated slices.
 func (x *Example) Reset() { *x = Example{misses: x.misses[:0], sources: x.sources[:0]} }
 
-// NoteMiss records that the call had to fetch data for a key. The argument op is the encoded operation that needed a
-// tree node, or nil if the call needed the key's record.
+// NoteMiss records that the running script had to wait for a read. If the script waited for a part of a collection,
+// the second argument is the encoded op that needed that part. If it waited for the key itself, the second argument
+// is nil.
 func (x *Example) NoteMiss(key, op []byte) {
 	if len(x.misses) < maxMisses {
 		x.misses = append(x.misses, miss{key: key, op: op})
 	}
 }
 
-// NoteWrite records a write of the call if it is an increment or a pop, whose result may be an ID.
+// NoteWrite records a write of the running script if it is an increment or a pop. The script may use the result of
+// such a write as an ID in a key name.
 func (x *Example) NoteWrite(c *effect.Change) {
 	switch {
 	case len(x.sources) == maxIDSources:
@@ -93,10 +102,11 @@ func (x *Example) NoteWrite(c *effect.Change) {
 
 var pops = []collection.Code{collection.LPop, collection.RPop, collection.ZPopMin, collection.ZPopMax}
 
-// Predict calls round.Expect with each key that a waiting call will probably have to fetch. It also fetches, through
-// round.Read, the nodes of the fields and members that those calls will probably use. The result says whether it has
-// predicted any such field or member. The first parameter holds the arguments of the call that the Example has
-// recorded. Predict stops at the deadline, in case a read is slow.
+// Predict guesses what the queued calls of a script will read, based on the earlier call that x has recorded. The
+// first parameter holds the KEYS and ARGV of that earlier call.
+//
+// Predict passes each guessed key to round.Expect. It prefetches guessed fields and members of collections with
+// round.Read, and reports whether there were any. It stops at the deadline, in case a read is slow.
 func (x *Example) Predict(own Arguments, round Round, deadline time.Time) (predictedNodes bool) {
 	ids := idsInArguments(own, round)
 	for _, s := range x.sources {
@@ -121,9 +131,12 @@ func (x *Example) Predict(own Arguments, round Round, deadline time.Time) (predi
 	return predictedNodes
 }
 
-// addIDsOfSource adds the result of an increment or a pop to the candidate IDs. It assumes that each waiting call
-// increments the counter by one, or pops the next element. Finding the next elements may take a read. A pop is
-// therefore skipped unless a word of its element occurs in a key that the call had to fetch.
+// addIDsOfSource predicts the IDs that queued calls of a script will get from a counter or by popping a collection.
+// If an earlier call got 17 from INCR, the next calls will get 18, 19 and so on. If it popped an element, they will
+// pop the following elements.
+//
+// Looking up those elements may cost a read. So the method first checks that the popped element was used in a key
+// name. For example, the earlier call popped 17 and then had to read job:17:lock.
 func (x *Example) addIDsOfSource(ids ids, s idSource, round Round) {
 	if s.pop == 0 {
 		n, _ := strconv.ParseInt(string(s.value), 10, 64)
@@ -152,8 +165,9 @@ func firstBulk(reply collection.Reply) []byte {
 	return v.Bytes
 }
 
-// nextElements returns the elements that the waiting calls will pop, or fewer if the collection is shorter.
-// They may be in reverse order, which does not matter because the round reads the keys of all calls together.
+// nextElements returns the elements that the queued calls of a script will pop from a collection. There is one per
+// call, unless the collection is too short. The elements may be in reverse order. That is harmless, because they
+// serve only to prefetch keys for all the calls together.
 func nextElements(s idSource, round Round) []collection.Value {
 	n := round.Calls()
 	op := collection.Op{Code: collection.LRange, Ints: []int64{0, int64(n - 1)}}
@@ -174,9 +188,9 @@ var multiLookups = map[collection.Type]collection.Code{
 	collection.Hash: collection.HMGet, collection.Set: collection.SMIsMember, collection.SortedSet: collection.ZMScore,
 }
 
-// predictNodes handles an operation that had to fetch the tree node of a field or member. If the name of that field
-// or member contains an ID, predictNodes derives the corresponding name for each waiting call. It then looks up those
-// names, which fetches their nodes, and returns true.
+// predictNodes prefetches the fields or members of a collection that the queued calls of a script will probably read.
+// It reports whether it has made any guess. The guesses are based on m, a read by an earlier call. For example, if
+// the call with the argument 17 read the field "job:17", the call with 18 will probably read "job:18".
 func predictNodes(m miss, ids ids, round Round) bool {
 	missed, err := collection.ParseOp(m.op)
 	code := multiLookups[round.TypeOf(m.key)]

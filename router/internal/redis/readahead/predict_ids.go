@@ -5,20 +5,24 @@ import (
 	"iter"
 )
 
-// ids maps each word that may be an ID in the recorded call of a script (Example) to a function. The function returns
-// the corresponding ID of a waiting call, or nil if that call has no such ID.
+// ids maps each ID that a finished script call has used, such as the 17 in job:17:lock, to the IDs that the script's
+// queued calls will use instead. For example, all["17"](0) returns the ID for the first queued call, or nil if that
+// is unknown.
 type ids map[string]func(call int) []byte
 
-// add records a candidate ID. If the same word has several sources, the first one counts.
+// add records a word as a likely ID, such as the 17 in job:17:lock, unless it is already recorded. later(i) must
+// return the ID that the script's queued call i will use in its place.
 func (all ids) add(word []byte, later func(call int) []byte) {
 	if all[string(word)] == nil && len(word) > 0 {
 		all[string(word)] = later
 	}
 }
 
-// addWords compares a text of the example call with the corresponding text of the first waiting call, and records the
-// words that differ as IDs. The callback returns that text for any waiting call. Words are matched by position, which
-// also finds an ID inside JSON or MessagePack.
+// addWords finds likely IDs, such as the 17 in job:17:lock, by comparing the inputs of two calls of a script. "text"
+// is an input of a finished call, such as an argument. later(i) returns the same input for queued call i.
+//
+// Each word that differs between "text" and later(0) is recorded as an ID. Comparing word by word also finds an ID
+// inside JSON or MessagePack.
 func (all ids) addWords(text []byte, later func(call int) []byte) {
 	next := later(0)
 	if bytes.Equal(text, next) {
@@ -33,7 +37,9 @@ func (all ids) addWords(text []byte, later func(call int) []byte) {
 	}
 }
 
-// idsInArguments returns the words of the example call's keys and arguments that differ in the first waiting call.
+// idsInArguments finds likely IDs in the KEYS and ARGV of a finished script call. It compares them word by word with
+// those of the script's next queued call. For example, if one call has job:17:lock and the next has job:18:lock, then
+// 17 is an ID.
 func idsInArguments(own Arguments, round Round) ids {
 	all := ids{}
 	for _, list := range []func(Arguments) [][]byte{Arguments.keys, Arguments.args} {
@@ -57,9 +63,11 @@ func (a Arguments) keys() [][]byte { return a.Keys }
 
 func (a Arguments) args() [][]byte { return a.Args }
 
-// variants returns a copy of the text for each waiting call, with that call's IDs in place of the IDs of the recorded
-// call. An element is nil if its call lacks one of the IDs. The whole result is nil if the text is too long, has no
-// ID, or has too many IDs.
+// variants guesses which key, field or member each queued call of a script will read. It takes the name that an
+// earlier call has read and replaces the IDs in it, so job:17:lock may become job:18:lock.
+//
+// The result has one name per queued call, or nil for a call whose IDs are unknown. The whole result is nil if the
+// name is too long, has no ID, or has too many.
 func (all ids) variants(text []byte, calls int) (variants [][]byte) {
 	if len(text) > maxSearchedBytes {
 		return nil

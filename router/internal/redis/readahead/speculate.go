@@ -8,14 +8,15 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A wrong speculative read costs a whole attempt, and other routers or plain writes change some keys all the
-// time. So the Cache speculates only where that has lately been right. It learns this from real reads: each one
-// shows whether a speculative read of the same key would have been right.
+// This file decides when the Cache allows a speculative read. A wrong speculative read makes the whole round run
+// again. So keys that other routers or plain commands change often should be read from their shards. To find such
+// keys, the Cache compares each real read with its own answer, and keeps a score.
 //
-// The Cache keeps two scores for each script and shape of a key: one for returning a cached record, and one for
-// assuming that an uncached key is absent. The shape of a key is the key without its words that contain a digit,
-// so job:17:lock and job:18:lock have the same shape. A match adds one to the score, and a mismatch makes it
-// negative. Scores that collide in the hash table cost only time.
+// Scores are kept per script and key shape. A key's shape is its name without the parts that contain a digit. For
+// example, job:17:lock and job:18:lock have the same shape. Each pair of script and shape has two scores: one for
+// cached records, and one for keys that are assumed absent. A right answer adds one to the score. A wrong answer
+// makes the score negative, which turns those speculative reads off. Different shapes can collide in the table of
+// scores, which affects only performance.
 
 // Absent is the record that Speculate returns for a key that it assumes not to exist. It must not be modified.
 var Absent = &kvpb.GetResponse{}
@@ -27,7 +28,8 @@ type Reader struct {
 	Namespace uint64
 	// Function is a comparable value that identifies the script. It is nil for other commands.
 	Function any
-	// Command is the name of the command. It identifies the Reader if the field Function is nil.
+	// Command is the name of the Redis command that reads the key. It is ignored for a script, which the field
+	// Function identifies.
 	Command string
 }
 
@@ -45,7 +47,8 @@ func (c *Cache) Speculate(r Reader, key []byte, nowMs uint64) *kvpb.GetResponse 
 	return record
 }
 
-// Score records whether a speculative read of a key would have returned the version that a real read has found.
+// Score is called after a real read of a key, and records whether a speculative read would have returned the same
+// version. The results decide whether Speculate allows such reads.
 func (c *Cache) Score(r Reader, key []byte, nowMs uint64, actual *kvpb.GetResponse) {
 	shape := c.shapeOf(r, key)
 	c.mu.Lock()
@@ -58,9 +61,9 @@ func (c *Cache) Score(r Reader, key []byte, nowMs uint64, actual *kvpb.GetRespon
 	}
 }
 
-// candidate returns the record that a speculative read of the key would use, and the score that decides whether to
-// use that record. In c.scores, the odd slots are for keys that are assumed absent, and the even slots for cached
-// records. The caller holds c.mu.
+// candidate returns the record that a speculative read of the key would use. It also returns the score that tracks
+// how often such reads have recently been right. In c.scores, the odd slots are for keys that are assumed absent, and
+// the even slots for cached records. The caller holds c.mu.
 func (c *Cache) candidate(r Reader, shape uint64, key []byte, nowMs uint64) (record *kvpb.GetResponse, score *int8) {
 	found := c.find(string(key))
 	if found == nil || found.namespace != r.Namespace || found.record.ExpiryMs != 0 && found.record.ExpiryMs <= nowMs {
@@ -69,7 +72,11 @@ func (c *Cache) candidate(r Reader, shape uint64, key []byte, nowMs uint64) (rec
 	return found.record, &c.scores[shape%scoreSlots&^1]
 }
 
-// shapeOf returns a hash of the reader, the name of the key's namespace, and the key's words that contain no digit.
+// shapeOf returns a hash that is the same for similar keys, such as job:17:lock and job:18:lock. The hash has three
+// inputs:
+//   - the script or command in r
+//   - the name of the key's namespace
+//   - the parts of the key that contain no digit
 func (c *Cache) shapeOf(r Reader, key []byte) uint64 {
 	var h maphash.Hash
 	h.SetSeed(c.seed)

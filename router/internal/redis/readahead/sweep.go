@@ -7,33 +7,36 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// Sweep decides what a job reads ahead when it keeps missing the nodes of one collection. The zero value has seen no
-// miss.
+// Sweep decides what to prefetch when a job loops over one collection. The zero value is ready to use.
 //
-// A loop over fields or members needs another leaf of the tree for almost every name. If the loop takes the
-// names from the script's arguments, the job looks up the next arguments in one request. Otherwise nothing
-// predicts the leaves. The job then reads the whole collection, once its round trips have cost about as much as
-// that will. If the loop ends right afterwards, the job's reads have cost twice as much as without the sweep.
-// The collection is divided into segments, and each further miss reads the next few.
+// A collection is stored as a tree. A loop over fields or members needs a different leaf for almost every name, and
+// each leaf that the router lacks (a miss) costs a round trip. Sweep has two remedies:
 //
-// Without sweeps, 10,000 HGETs in a hash of 100,000 short fields take three times as long.
+//   - If the loop takes the names from the script's arguments, the job looks up the next arguments in one request.
+//   - Otherwise the job reads the whole collection, a few chunks at each further miss. It starts once its round trips
+//     have cost about as much as the whole collection will. So even if the loop ends right afterwards, the cost of
+//     the job's reads only doubles.
+//
+// Without this prefetching, 10,000 HGETs in a hash of 100,000 short fields take three times as long.
 type Sweep struct {
-	// misses counts the job's round trips for nodes of the collection.
+	// misses counts how often the job had to wait for a part of the collection to be read from its shard.
 	misses uint64
-	// elements and bytes are the total number of elements and the total size of the leaves that the job has had to
-	// fetch.
+	// elements and bytes count the elements that the job has read on demand, and their total size. They give the
+	// average size of an element of the collection.
 	elements, bytes uint64
-	// next is the rank of the element at which the next read-ahead request begins.
+	// A collection is prefetched in parts, from start to end. "next" is the index of the first element of the next
+	// part.
 	next uint64
-	// passedArgs counts the leading arguments of the script that have been searched or looked up.
+	// passedArgs is how many of the script's arguments have already been searched for fields or members to prefetch.
 	passedArgs int
-	// needsRanks is true once an op other than ZSCORE or ZMSCORE has had to fetch a node. Those two need only the
-	// half of a sorted set that is indexed by member name.
+	// A sorted set has two indexes: one by member name and one by rank. ZSCORE and ZMSCORE need only the first.
+	// needsRanks becomes true once any other op has had to wait for a read. From then on, both indexes are
+	// prefetched.
 	needsRanks bool
 }
 
-// NoteNode records a node that the job has had to fetch. The recorded nodes serve to estimate the size of the
-// collection.
+// NoteNode collects a sample for estimating the size of the collection. A large collection is stored as a tree. Call
+// NoteNode for each tree node that the job has had to read.
 func (s *Sweep) NoteNode(number uint64, data []byte) {
 	if tree.IsValue(number) {
 		return
@@ -43,9 +46,12 @@ func (s *Sweep) NoteNode(number uint64, data []byte) {
 	s.bytes += leaf.Bytes
 }
 
-// AfterMiss records that an encoded op has had to fetch a node. It returns the ops whose nodes the job should now
-// prefetch, if any. The first two parameters are the collection's type and top-level record, as its shard stores
-// them. The last parameter holds the arguments of the script.
+// AfterMiss is called when an op has had to wait for a part of the collection to be read. It decides what the job
+// should prefetch, and returns read-only ops that need this data. The result may be empty. The arguments are:
+//   - t: the collection's type at the shard
+//   - head: the shard's value for the collection's key, which includes the collection's length
+//   - missed: the encoded op that had to wait
+//   - args: the script's arguments
 func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte) []collection.Op {
 	s.misses++
 	if code := collection.CodeOf(missed); code != collection.ZScore && code != collection.ZMScore && !s.needsRanks {
@@ -59,8 +65,9 @@ func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte)
 	return s.nextSegments(t, head)
 }
 
-// argsAfter takes an op that has had to fetch a node, and finds the op's field or member among the script's
-// arguments. It returns some of the arguments that follow. It visits each argument at most once.
+// argsAfter guesses which fields or members a script will look up next, assuming that it loops over its arguments.
+// "missed" is the encoded op for the script's current lookup. argsAfter finds that op's field or member among the
+// arguments, and returns up to argsPerMiss of the arguments after it. The next call continues from there.
 func (s *Sweep) argsAfter(missed []byte, args [][]byte) (names [][]byte) {
 	op, err := collection.ParseOp(missed)
 	if err != nil || len(op.Args) == 0 {
@@ -95,8 +102,9 @@ func (s *Sweep) nextSegments(t collection.Type, head []byte) (ops []collection.O
 		if s.needsRanks {
 			ops = append(ops, collection.DumpOp(s.next, count))
 		}
-		// A sorted set also has an index by member name, which ZScan reads. A cursor only approximates a rank, so
-		// each scan reads an eighth more and overlaps the next.
+		// A sorted set has a separate index of member names. Use ZScan to prefetch the next part of this index. ZScan
+		// starts at a cursor, which can only be estimated from the element index s.next. So read an eighth more
+		// elements than needed, to leave no gap before the next part.
 		if t == collection.SortedSet {
 			cursor := collection.Cursors / length * s.next
 			ops = append(ops, collection.Op{Code: collection.ZScan, Ints: []int64{int64(cursor), int64(count + count/8)}})

@@ -17,20 +17,20 @@ import (
 // activity is what the clients of one namespace do on this router, for INFO, LATENCY and MONITOR.
 type activity struct {
 	commands []commandCounts // the counters of each command, indexed by command.index
-	// monitors lists the MONITOR connections, and is nil if there are none. The list is replaced while the mutex is
-	// held.
+	// monitors lists the MONITOR connections, and is nil if there are none. Readers need no lock. Writers hold a.mu
+	// and replace the whole list.
 	monitors atomic.Pointer[[]*monitor]
 	lookups  lookupTotals
-	// connections counts the connections that have entered the namespace. The second counter is for the connections
-	// that the namespace's quota has refused.
+	// These are running totals for INFO. "connections" counts all connections that the namespace has accepted.
+	// "rejected" counts those that its connection limit has refused.
 	connections, rejected atomic.Int64
 	second                atomic.Int64 // Unix time of the last command; changed under mu
 
 	mu     sync.Mutex
 	errors map[string]int64 // the number of error replies for each error code, such as ERR
 	slow   slowest
-	// callsBefore counts all commands before the Unix time in the field "second". The field rate counts only the
-	// commands of the last second before that time.
+	// callsBefore is how many commands had run when the current second (a.second) began. "rate" is how many ran
+	// during the previous second.
 	callsBefore, rate int64
 	peakBytes         uint64 // the highest used_memory that INFO has shown
 }
@@ -43,14 +43,14 @@ type slowest struct {
 	latest, longest time.Duration
 }
 
-// activities holds the activity of each namespace that has had a client.
+// activities holds the statistics and MONITOR connections of each namespace that has had a client on this router.
 type activities struct {
 	mu   sync.Mutex
 	byID map[uint64]*activity
 }
 
-// activityOf returns the activity of the namespace with the given ID, and creates it if necessary. Creating an
-// activity also drops the activities of removed namespaces.
+// activityOf returns the statistics and MONITOR connections of the namespace with the given ID. If the namespace has
+// no entry yet, activityOf creates one, and also drops the entries of removed namespaces.
 func (s *Server) activityOf(id uint64) *activity {
 	all := &s.activities
 	all.mu.Lock()
@@ -73,8 +73,8 @@ func existing(byID map[uint64]*activity, policy *access.Policy) map[uint64]*acti
 	return kept
 }
 
-// visibleActivities returns the activity of the connection's own namespace. A monitoring user in the root namespace
-// gets the activities of all namespaces.
+// visibleActivities returns the statistics of the namespaces that the connection may see. That is normally only its
+// own namespace. A user in the root namespace with the right to monitor sees all of them.
 func (c *conn) visibleActivities() []*activity {
 	all := &c.server.activities
 	all.mu.Lock()
@@ -90,9 +90,9 @@ func (c *conn) visibleActivities() []*activity {
 // it.
 type meter struct {
 	*activity
-	// replying is the command to which an error reply is attributed. That is the command whose reply the batch is
-	// writing, or else the command being dispatched. It is nil for an unknown command, and during the reply to a
-	// rejected command.
+	// INFO counts error replies per command, and "replying" says which command gets the next error. It is the command
+	// that is being answered, or else the one that is being dispatched. It is nil if the command is unknown, or was
+	// already counted as rejected.
 	replying *command
 }
 
@@ -106,7 +106,7 @@ func (c *conn) recordCommand(cmd *command) {
 	c.server.stats.commands.Add(1)
 }
 
-// recordTransaction updates the length of the transaction for CLIENT LIST.
+// recordTransaction stores how many commands are queued since MULTI, so that CLIENT LIST can show the number.
 func (c *conn) recordTransaction() {
 	queued := int64(-1)
 	if c.tx.open {
@@ -126,8 +126,8 @@ func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 	}
 }
 
-// beginReply counts a command's hits, misses and time, just before its reply is written. The duration argument is how
-// long the command's batch has waited for the shards.
+// beginReply records a command's keyspace hits, misses and duration, just before its reply is written. Pipelined
+// commands go to the shards as a batch, so the given duration is measured from the start of the batch.
 func (m *meter) beginReply(c *call, took time.Duration, refs []ref, responses []*kvpb.Response) {
 	m.replying = c.cmd
 	m.lookups.add(lookupsOf(c.cmd, refs, responses))
@@ -172,8 +172,9 @@ func (a *activity) recordSlow(took time.Duration) {
 	a.slow = slowest{time.Now(), took, max(took, a.slow.longest)}
 }
 
-// beginSecond is called before each command, and updates the rate of commands when a new second has begun. It
-// derives the rate from the totals, so that commands need no counter for it.
+// beginSecond is called before each command, and updates the commands-per-second figure when a new second has begun.
+// It derives the figure from the existing per-command counters, which saves incrementing another counter for every
+// command.
 func (a *activity) beginSecond(second int64) {
 	if a.second.Load() == second {
 		return
@@ -181,7 +182,8 @@ func (a *activity) beginSecond(second int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	last := a.second.Load()
-	if second == last || second == last-1 { // Another connection has already begun this second, or the next second.
+	// Do nothing if another connection has meanwhile advanced a.second to this second or the next.
+	if second == last || second == last-1 {
 		return
 	}
 	var calls int64

@@ -13,12 +13,16 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// For a namespace in cluster mode, the routers pose as a Redis Cluster of one shard. Each router is a node, under its
-// SentinelMasterAddr port. The master is the router that Sentinel names. The other routers are listed as replicas,
-// because client libraries forget their seed addresses, and reload the slots only from listed nodes.
+// For a namespace in cluster mode, the routers pose as a Redis Cluster with one shard. The master is the router that
+// Sentinel announces. Each router is listed with the address of an extra Redis port, which its setting
+// SentinelMasterAddr configures.
 //
-// The ordinary Redis port describes the same cluster, so that it can be a seed. It never redirects, so it still
-// serves the clients that know nothing of clusters.
+// The other routers are listed as replicas. Client libraries forget their configured addresses, and reload the slots
+// only from listed nodes. If the master were the only listed node, a client would have no node to ask after the
+// master fails.
+//
+// The ordinary Redis port reports the same topology, so a cluster client can be configured with that port. That port
+// never redirects, so it also serves clients without cluster support.
 
 const clusterSlots = 16384
 
@@ -27,8 +31,8 @@ const (
 	errNoMaster     = "CLUSTERDOWN no router reaches the stores: see miructl cluster health"
 )
 
-// clusterRefusal returns the error reply to cluster commands if the connection is not in cluster mode, and otherwise
-// "".
+// clusterRefusal returns "" if the connection is in cluster mode. Otherwise it returns the error reply for commands
+// such as CLUSTER NODES.
 func (c *conn) clusterRefusal() string {
 	switch n, _ := c.caller.Namespace(); {
 	case !n.RedisCluster, c.role.replicaOf != "":
@@ -56,8 +60,11 @@ func (c *conn) infoCluster(_ bool) []string {
 	return []string{"cluster_enabled", "0"}
 }
 
-// redirect returns the MOVED error that sends a command with keys to the master, or "". This router could run the
-// command itself. But a client that has lost its master picks a random node for each command until it gets MOVED.
+// redirect returns a MOVED error if the command has keys and another router poses as the Redis Cluster master. It
+// returns "" if the command should run here, which includes reads after READONLY.
+//
+// Any router could run the command, so MOVED serves only to point the client to the master. Without it, a client
+// whose master has failed would keep sending each command to a random node.
 func (c *conn) redirect(in invocation) string {
 	master, own := c.server.masters.Master(c.roleNamespace())
 	if own {
@@ -112,14 +119,14 @@ func nodeAt(addr string) clusterNode {
 // endpoint returns host:port. As in Redis, an IPv6 address gets no brackets.
 func (n clusterNode) endpoint() string { return n.host + ":" + itoa(n.port) }
 
-// topology is the cluster as one connection sees it.
+// topology describes the routers as the nodes of a Redis Cluster, for the CLUSTER commands of one connection.
 type topology struct {
 	self  clusterNode
-	nodes []clusterNode // the routers that serve clients, master first
+	nodes []clusterNode // the routers that serve clients; the first poses as the Redis Cluster master
 }
 
-// ofTopology returns the handler of a CLUSTER subcommand that describes the topology. The handler fails while
-// there is no master.
+// ofTopology returns the handler of a CLUSTER subcommand that describes the topology. The handler replies with an
+// error while no router has been chosen to pose as the Redis Cluster master.
 func ofTopology(write func(topology, *wire.Writer)) func(*conn, *wire.Writer, [][]byte) {
 	return func(c *conn, w *wire.Writer, _ [][]byte) {
 		master, _ := c.server.masters.Master(c.roleNamespace())

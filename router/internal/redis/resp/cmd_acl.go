@@ -16,7 +16,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// aclCommand shows and changes the cluster's users in the terms of Redis.
+// aclCommand returns the definition of ACL. This command shows and changes the cluster's users, using Redis's syntax
+// for their rights.
 func aclCommand() command {
 	const plain, admin = "noscript loading stale", "admin noscript loading stale"
 	sub := func(name string, arity int, flags, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
@@ -63,8 +64,8 @@ func runACLGenPass(_ *conn, w *wire.Writer, args [][]byte) {
 	w.Text(hex.EncodeToString(random)[:(bits+3)/4])
 }
 
-// usersInForce returns the access policy to show. A cluster without authentication appears as a Redis without a
-// password.
+// usersInForce returns the users and rights that the ACL commands show. If authentication is off, that is only a
+// default user with all rights and no password, as in Redis.
 func (s *Server) usersInForce() *access.Policy {
 	if s.config.Guard.Enabled() {
 		return s.config.Guard.Policy()
@@ -141,8 +142,9 @@ func hasRights(u *access.User) bool {
 	return slices.ContainsFunc(u.Grants(), func(g *pdpb.Grant) bool { return access.RightsOf(g) != 0 })
 }
 
-// shownPatterns returns a user's grants, including those of roles. For a user without rights it
-// returns the patterns that +@all would bring back.
+// shownPatterns returns the key and channel patterns that the ACL commands show for a user. They include the patterns
+// of the user's roles. After a rule such as -@all, a user has no rights, but its patterns remain stored. The stored
+// patterns are then shown.
 func shownPatterns(u *access.User) []*pdpb.Grant {
 	if hasRights(u) {
 		return u.Grants()
@@ -151,7 +153,8 @@ func shownPatterns(u *access.User) []*pdpb.Grant {
 	return rules.patterns
 }
 
-// aclPatterns describes the grants on keys or on channels.
+// aclPatterns formats a user's grants (permission entries) as Redis ACL patterns, such as ~prefix*. It covers the
+// grants on channels if "channels" is true, and otherwise those on keys.
 func aclPatterns(grants []*pdpb.Grant, channels bool) (patterns []string) {
 	for _, g := range grants {
 		if g.Channel != channels || access.RightsOf(g) == 0 {
@@ -191,7 +194,9 @@ func aclPattern(g *pdpb.Grant) string {
 
 func runACLSetUser(c *conn, w *wire.Writer, args [][]byte) {
 	name := string(args[2])
-	secrets := map[string]*pdpb.Secret{} // The hashes are cached by password, because the edit runs again after a conflict.
+	// Cache the password hashes, so that they are not computed again when editUsers retries after a concurrent change
+	// of the policy.
+	secrets := map[string]*pdpb.Secret{}
 	secretOf := func(password string) (_ *pdpb.Secret, err error) {
 		if secrets[password] == nil {
 			secrets[password], err = c.secretOf(name, password)
@@ -237,9 +242,11 @@ func runACLDelUser(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-// editUsers changes the policy at the placement driver, which checks and audits the change. If that fails, editUsers
-// writes the error reply. It refuses while authentication is off, because the rules would not be enforced, and any
-// client could create an administrator for later use.
+// editUsers asks the placement driver to change the users in the access policy. The driver checks and audits the
+// change. On failure, editUsers writes the error reply.
+//
+// While authentication is off, editUsers refuses every change, because users would have no effect. Without this
+// refusal, any client could also create an administrator for later use.
 func (c *conn) editUsers(w *wire.Writer, edit func(*pdpb.AccessPolicy) error) (ok bool) {
 	err := errors.New("authentication is off, so users would have no effect: turn it on with miructl auth enable")
 	if c.server.config.Guard.Enabled() {

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// category is a set of the command categories that correspond to rights.
+// category is a bit set of the Redis ACL categories that Miruvor enforces: @read, @write, @admin and @pubsub.
 type category uint8
 
 const (
@@ -23,16 +23,21 @@ const (
 // categoryNames holds the name of each category, in the order of the category bits.
 var categoryNames = []string{"@read", "@write", "@admin", "@pubsub"}
 
-// ruleSet is a user's rights in the form that Redis keeps: patterns and command categories separately.
+// ruleSet is a user's ACL rules in Redis's form: key and channel patterns, and separately the allowed command
+// categories.
 //
-// Only the user's grants are enforced. They are the intersection of the patterns and the categories. But the next ACL
-// SETUSER needs both parts: +@all after -@all must bring the patterns back. So the rules are also stored as text in a
-// "note", which is an extra grant without rights. Every release stores and ignores such a grant, whereas a new field
+// Miruvor enforces only grants, each of which gives rights on some keys or channels. A user's grants hold what both
+// the patterns and the categories allow. That loses information which a later ACL SETUSER needs: after -@all there
+// are no grants, yet +@all must make the old patterns effective again. So the rules are also stored as text in an
+// extra grant without rights, called the note. Every release stores and ignores such a grant, whereas a new field
 // would need a feature level (L12).
 //
-// @admin is kept only while it has an effect, so that adding a pattern alone never makes an administrator.
+// @admin is stored only if it currently makes the user an administrator. Otherwise, merely adding a pattern later
+// could make the user one.
 type ruleSet struct {
-	patterns []*pdpb.Grant // the key and channel patterns, before the categories restrict their rights
+	// patterns are the ACL's key and channel patterns. A pattern's right, such as writing, takes effect only if
+	// s.allowed includes the matching command category.
+	patterns []*pdpb.Grant
 	allowed  category
 }
 
@@ -42,8 +47,9 @@ const (
 	ruleSeparators = " \t\n\v\f\r\x00"
 )
 
-// rulesOf returns a user's ACL rules, which are stored as text in the user's last grant (see ruleSet). If that text
-// is missing or no longer matches the grants, it infers the narrowest rules that give the grants.
+// rulesOf returns a user's Redis ACL rules. They are stored as text in the last of the user's grants (permission
+// entries). If that text is missing or contradicts the other grants, rulesOf infers the narrowest rules that give the
+// same rights.
 func rulesOf(u *pdpb.User) (rules ruleSet, inferred bool) {
 	if n := len(u.Grants); n > 0 {
 		noted, ok := parseNote(u.Grants[n-1])
@@ -100,7 +106,8 @@ func (s *ruleSet) find(g *pdpb.Grant) *pdpb.Grant {
 	return nil
 }
 
-// add merges a grant's rights into the pattern for the same keys or channels, and creates that pattern if necessary.
+// add adds the rights in g to the ACL pattern for the same keys or channels. It creates that pattern if there is
+// none.
 func (s *ruleSet) add(g *pdpb.Grant) {
 	p := s.find(g)
 	if p == nil {
@@ -112,7 +119,9 @@ func (s *ruleSet) add(g *pdpb.Grant) {
 	p.Write = p.Write || g.Write || g.Admin
 }
 
-// stored returns the grants to store, followed by an extra grant without rights that holds the rules as text.
+// stored converts the ACL rules into the grants (permission entries) that are saved for the user. The conversion
+// loses details that a later ACL SETUSER needs. So the rules are also saved as text, in an extra grant without
+// rights. The extra grant is left out if the user already has the maximum number of grants.
 func (s *ruleSet) stored() []*pdpb.Grant {
 	grants, allowed := s.grants(), s.allowed
 	if !slices.ContainsFunc(grants, administers) {
@@ -142,7 +151,8 @@ func (s *ruleSet) grants() (grants []*pdpb.Grant) {
 	return grants
 }
 
-// limit returns the rights of a pattern that the categories allow.
+// limit returns a copy of the ACL pattern p with only the rights that the user's command categories allow. For
+// example, without @write a key pattern gives no right to write.
 func (s *ruleSet) limit(p *pdpb.Grant) *pdpb.Grant {
 	read, write := readCategory, writeCategory
 	if p.Channel {

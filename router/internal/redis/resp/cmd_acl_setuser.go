@@ -12,16 +12,18 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 )
 
-// ruleEdit applies the rules of one ACL SETUSER. A user never gets more rights on a key or channel
-// than Redis would give.
+// ruleEdit applies the rules of one ACL SETUSER to a user, by translating them into Miruvor's permissions. The
+// translation never gives more rights on a key or channel than Redis would.
 type ruleEdit struct {
 	user     *pdpb.User
 	secretOf func(password string) (*pdpb.Secret, error)
 
 	before, rules ruleSet
-	inferred      bool    // the user's earlier rules had to be inferred from the grants (rulesOf)
-	named         ruleSet // the patterns and categories that this call mentions
-	changed       bool    // this call has a rule about keys, channels or commands
+	// inferred is true if the user's previous ACL rules were not stored, or were invalid. In that case, rulesOf has
+	// derived e.before from the user's rights.
+	inferred bool
+	named    ruleSet // the patterns and categories that this ACL SETUSER mentions
+	changed  bool    // this ACL SETUSER has a rule about keys, channels or commands
 }
 
 func applyRules(u *pdpb.User, rules [][]byte, secretOf func(string) (*pdpb.Secret, error)) error {
@@ -80,7 +82,7 @@ func (e *ruleEdit) password(password string, add bool) error {
 	return nil
 }
 
-// right applies a rule about keys, channels or commands.
+// The method "right" applies one ACL rule about keys, channels or commands, such as ~app:* or +@read.
 func (e *ruleEdit) right(rule string) error {
 	e.changed = true
 	word := strings.ToLower(rule)
@@ -112,7 +114,7 @@ func (e *ruleEdit) right(rule string) error {
 
 func (e *ruleEdit) commands(rule string) error {
 	switch rule {
-	// Every user may run these commands already.
+	// Accept and ignore these rules, because every user may run these commands anyway.
 	case "+@connection", "+@transaction", "+@scripting", "+ping", "+info", "+select":
 		return nil
 	case "-@dangerous":
@@ -173,8 +175,11 @@ func (e *ruleEdit) finish() error {
 	return nil
 }
 
-// needsLostRule reports whether the effect of this ACL SETUSER on a pattern depends on earlier rules that cannot be
-// recovered from the user's grants. For example, a grant to read may stem from "~a +@read" or from "%R~a +@all".
+// needsLostRule is called for a user whose rights are stored, but whose original ACL rules are not. It reports
+// whether the effect of this ACL SETUSER on the pattern p depends on those lost rules.
+//
+// For example, the right to read the key k may stem from "~k +@read" or from "%R~k +@all". Adding +@write would allow
+// writes in the first case, but not in the second.
 func (e *ruleEdit) needsLostRule(p *pdpb.Grant) bool {
 	if e.named.find(p) != nil {
 		return e.named.allowed == 0 && access.RightsOf(e.rules.limit(p)) == 0

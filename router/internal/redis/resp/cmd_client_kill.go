@@ -71,14 +71,15 @@ func (c *conn) killClients(f *killFilter) (killed int, refusal *kvpb.ErrorDetail
 	if len(others) > 0 {
 		c.caller.AuditAlways(action, target)
 	} else {
-		// No other connection was closed, so use the ordinary Audit. If this case used AuditAlways, any client of a
-		// cluster without authentication could fill the audit log.
+		// The command has closed no other connection, so it needed no permission. Use Audit, which logs nothing while
+		// authentication is off. With AuditAlways, anonymous clients could fill the audit log.
 		c.caller.Audit(action, target, nil)
 	}
 	return killed, nil
 }
 
-// filterArg returns an argument of CLIENT KILL, truncated to a length that suffices for any address or user name.
+// filterArg copies an address or user name from the arguments of CLIENT KILL. It copies at most maxNameBytes, which
+// is enough for any valid one.
 func filterArg(arg []byte) *string { return new(string(arg[:min(len(arg), maxNameBytes)])) }
 
 func (s *Server) parseKillFilter(args [][]byte) (f killFilter, errText string) {
@@ -134,7 +135,7 @@ func (f *killFilter) set(s *Server, option string, value []byte) (errText string
 	return errText
 }
 
-// knowsUser reports whether a user exists, or was removed but still has connections.
+// knowsUser returns true if the user exists. It also returns true for a removed user that still has connections.
 func (s *Server) knowsUser(name string) bool {
 	if name == access.DefaultUser || s.config.Guard.Policy().User(name) != nil {
 		return true
@@ -174,7 +175,7 @@ func (f *killFilter) describe() string {
 	return strings.Join(options, ", ")
 }
 
-// Kill implements load.Session. Requests that have started still finish, without a reply.
+// Kill closes the connection. Requests that have started still finish, without a reply. It implements load.Session.
 func (c *conn) Kill() {
 	c.killed.Store(true)
 	_ = socketOf(c.net).Close() // the socket may have been closed already
@@ -190,7 +191,7 @@ func socketOf(nc net.Conn) net.Conn {
 	return nc
 }
 
-// Describe implements load.Session.
+// Describe fills in the connection's ID, name, user, client library and last command. It implements load.Session.
 func (c *conn) Describe(d *loadpb.Client) {
 	info := c.getInfo()
 	d.Id, d.Name = c.id, info.name

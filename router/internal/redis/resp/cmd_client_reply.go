@@ -16,7 +16,7 @@ const (
 )
 
 func runClientReply(c *conn, w *wire.Writer, args [][]byte) {
-	c.flush() // Flush first, so that earlier replies are handled under the previous mode.
+	c.flush() // Send or discard the pending replies according to the old CLIENT REPLY mode, before it changes.
 	switch wire.Lower(args[2]) {
 	case "on":
 		c.replies = repliesOn

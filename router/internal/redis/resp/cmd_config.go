@@ -26,11 +26,12 @@ func configCommand() command {
 		}
 	}
 	get := sub("get", -3, "admin noscript loading stale", "admin dangerous", "2.0.0", "Get settings by pattern", runConfigGet)
-	get.anyUser = true // Libraries send CONFIG GET when they start, and its reply holds no secret.
+	// Let every user run CONFIG GET. Client libraries send it when they start, and its reply holds no secret.
+	get.anyUser = true
 	set := sub("set", -4, "admin noscript loading stale", "admin dangerous", "2.0.0", "Set "+eventsSetting+" on all routers", nil)
 	set.Tips = "request_policy:all_nodes response_policy:all_succeeded"
 	set.alone = runConfigSet
-	set.anyUser = true // the command checks permissions itself
+	set.anyUser = true // Skip the general check for admin rights. CONFIG SET checks permissions itself.
 	return command{
 		Row: commands.Row{Name: "config", Arity: -2, Group: "server", Since: "2.0.0", Complexity: "Depends on subcommand.", Summary: "Commands about settings"},
 		subs: []command{
@@ -115,9 +116,11 @@ func errConfigSet(name []byte, why string) string {
 	return "ERR CONFIG SET failed (possibly related to argument '" + commands.Shown(name, 128) + "') - " + why
 }
 
-// setEvents changes notify-keyspace-events, and returns the error reply or "". Libraries write this setting whenever
-// they start, so any user may ask for events that are already sent. Such a request has no effect, unless the user has
-// the permission to narrow the setting.
+// setEvents changes notify-keyspace-events, and returns the error reply or "".
+//
+// Client libraries set this option whenever they start, even if their user may not change it. So such a user gets OK
+// if all the requested event classes are already enabled. The setting then stays as it is, including any classes that
+// the request has left out.
 func (c *conn) setEvents(classes eventClasses) (errText string) {
 	s := c.server
 	s.syncEventsOf(c.namespace.Name)

@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// keyCounter counts keys with one scan at a time. Callers that arrive during a scan share the next scan, so a count
-// is never older than its request.
+// keyCounter counts keys with one scan at a time. Callers that arrive during a scan wait for the next scan and share
+// it, because the running scan may miss their latest writes.
 type keyCounter struct {
 	walking sync.Mutex // held while a scan runs
 
@@ -14,7 +14,7 @@ type keyCounter struct {
 	next *countResult // the result of the next scan, which has not started; nil if no caller waits for it
 }
 
-// countResult is the result of a scan that counts keys. It is valid once the channel in the field done is closed.
+// countResult is the result of a scan that counts keys. It is valid once the channel "done" is closed.
 type countResult struct {
 	done    chan struct{}
 	waiters int
@@ -23,8 +23,8 @@ type countResult struct {
 	err     error
 }
 
-// count returns the number of keys. Of the callers that share a scan, the first runs the given function. The scan is
-// canceled once the contexts of all those callers have ended.
+// count counts keys by calling the given function, which scans them. Concurrent callers share one scan, so only the
+// first caller's function runs. The scan is canceled once the contexts of all those callers have ended.
 func (t *keyCounter) count(ctx context.Context, walk func(context.Context) (int64, error)) (int64, error) {
 	t.mu.Lock()
 	first := t.next == nil
@@ -46,7 +46,7 @@ func (t *keyCounter) count(ctx context.Context, walk func(context.Context) (int6
 	defer context.AfterFunc(ctx, func() { t.removeWaiter(w) })()
 	t.walking.Lock()
 	defer t.walking.Unlock()
-	// The scan must outlive the first waiter, who may leave while others still wait.
+	// Detach the scan from this caller's context. Other callers may still need the result after this one has left.
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	t.mu.Lock()
@@ -61,7 +61,8 @@ func (t *keyCounter) count(ctx context.Context, walk func(context.Context) (int6
 	return w.keys, w.err
 }
 
-// removeWaiter cancels the scan when its last waiter is gone.
+// removeWaiter records that a caller no longer waits for the count of keys. If it was the last such caller, the scan
+// is canceled.
 func (t *keyCounter) removeWaiter(w *countResult) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -26,10 +26,11 @@ type flushed interface {
 	Ranges() []keyspace.Range
 }
 
-// flush deletes keys in steps. Outside MULTI and scripts it is not atomic: concurrent writes may survive.
+// flush implements FLUSHDB and FLUSHALL. Outside MULTI and scripts it deletes the keys in several requests, and so is
+// not atomic: concurrent writes may survive.
 //
-// The option ASYNC does not make it reply sooner. If it did, other routers would still show the keys after the
-// reply, and a late step could delete what the client writes next.
+// It replies only when the deletion is complete, even with the option ASYNC. If it replied sooner, other routers
+// would still show the keys, and the ongoing deletion could remove what the client writes next.
 func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 	if len(args) > 2 || len(args) == 2 && wire.Lower(args[1]) != "async" && wire.Lower(args[1]) != "sync" {
 		w.Fail(commands.ErrSyntax)
@@ -50,8 +51,9 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 		return
 	}
 	if err := l.deleteSpans(what.Prefix(), spans); err != nil {
-		// If the connection's commands are ordered, run no further command. A step of the failed deletion may still
-		// arrive, and could delete what later commands write.
+		// If the connection guarantees the order of its commands, set inDoubt, which keeps all further commands from
+		// running. A request of the failed deletion may still reach a shard, and would delete what those commands
+		// write.
 		l.conn.batch.order.inDoubt = l.conn.batch.order.on
 		w.Fail("UNKNOWN some keys may have been deleted, for the others: " + commands.TextOfError(err))
 		return

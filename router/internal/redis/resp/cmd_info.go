@@ -56,8 +56,8 @@ func runTime(_ *conn, w *wire.Writer, _ [][]byte) {
 	w.Text(itoa(now % 1e6))
 }
 
-// runWait returns at once, because acknowledged writes are already on a majority. It replies
-// with the size of that majority without the leader.
+// runWait serves WAIT. It returns at once, because a majority of replicas already has every acknowledged write. The
+// reply is the size of that majority, minus one for the leader.
 func runWait(c *conn, w *wire.Writer, args [][]byte) {
 	if _, ok := wire.ParseInt(args[1]); !ok {
 		w.Fail(commands.ErrNotInteger)
@@ -77,11 +77,12 @@ func runWait(c *conn, w *wire.Writer, args [][]byte) {
 type section struct {
 	name string
 	rows func(*Server) []string // returns the fields as a flat list: name, value, name, value, ...
-	// ownRows, if set, is used instead of the field rows for a client in a namespace. Such a client must not learn
-	// what the clients of other namespaces do.
+	// ownRows, if set, replaces the function "rows" for a client in a namespace. Such a client must not learn what
+	// the clients of other namespaces do.
 	ownRows func(*conn) []string
-	// visibleRows, if set, is used instead of the fields rows and ownRows. Its second argument is true if INFO was
-	// sent with arguments.
+	// visibleRows is for a section of INFO whose content depends on the connection. If set, it is called instead of
+	// "rows" and ownRows. The argument "named" is true if the client has asked for specific sections, as in INFO
+	// keyspace.
 	visibleRows func(c *conn, named bool) []string
 	notDefault  bool
 }
@@ -183,8 +184,8 @@ func (s *Server) infoClients() []string {
 	}
 }
 
-// infoPersistence returns the Persistence section of INFO, which clients poll until a server is ready. They wait for
-// loading_eta_seconds before they ask again.
+// infoPersistence returns the Persistence section of INFO. Clients poll this section until "loading" is 0, and use
+// loading_eta_seconds as the delay before the next poll.
 func (s *Server) infoPersistence() []string {
 	if s.config.Store.Ready() {
 		return []string{"loading", "0"}

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// commandTotals is a sum of commandCounts.
+// commandTotals holds the statistics of one command, summed over namespaces.
 type commandTotals struct{ calls, micros, rejected, failed int64 }
 
 // commandTotals returns the statistics of each command, summed over the namespaces that the connection may see. The
@@ -85,8 +85,8 @@ func (c *conn) infoTraffic() []string {
 	return []string{"instantaneous_ops_per_sec", itoa(rate), "keyspace_hits", itoa(hits), "keyspace_misses", itoa(misses)}
 }
 
-// infoKeyspace lists the databases in which the user may read every key. A user with the role monitor sees all
-// databases.
+// infoKeyspace returns the Keyspace section of INFO. It shows only the databases in which the user may read every
+// key, unless the user has the right to monitor the cluster.
 func (c *conn) infoKeyspace(named bool) (rows []string) {
 	var visible []int
 	readable, _ := c.caller.ReadableSpans() // after an error, no keys count as readable
@@ -132,7 +132,7 @@ func latencyCommand() command {
 	}
 	latest := sub("latest", 2, "nondeterministic_output request_policy:all_nodes response_policy:special",
 		"Get the latest and the longest slow command's time", runLatencyLatest)
-	latest.anyUser = true // Metrics exporters send LATENCY LATEST, and its reply holds no secret.
+	latest.anyUser = true // Let every user run LATENCY LATEST. Metrics exporters send it, and its reply holds no secret.
 	usage := sub("help", 2, "", "List the subcommands", help("LATENCY",
 		"LATEST", "Get when the latest slow command ended, its time and the longest time, in milliseconds.", "RESET [<event> ...]", "Forget them."))
 	usage.Flags, usage.Categories = "loading stale", ""

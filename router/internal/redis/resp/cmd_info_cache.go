@@ -13,10 +13,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// This file has the fields of INFO by which a cache is monitored: its size, limit, hits and removals.
+// This file has the fields of INFO that matter if a namespace is used as a cache. They show its size and limit, its
+// hits, and its evicted and expired keys.
 
-// infoMemory reports the size of a namespace's data and its limit. The root namespace has no such limit, and is shown
-// the router's own memory instead.
+// infoMemory returns the Memory section of INFO. used_memory is the size of the namespace's data, and maxmemory is
+// its storage quota. In the root namespace, used_memory is the router's own heap size, and maxmemory is 0.
 func (c *conn) infoMemory(named bool) []string {
 	s := c.server
 	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/total:bytes"}}
@@ -49,8 +50,8 @@ func (c *conn) namespaceBytes(named bool) uint64 {
 	return size.Total().Bytes
 }
 
-// infoContext bounds how long one section of INFO waits for the shards. The argument says that the client has named
-// the sections, which allows a longer wait.
+// infoContext returns a context that limits how long one section of INFO waits for the shards. Pass true if the
+// client has asked for specific sections, as in INFO keyspace. The limit is then longer.
 func infoContext(named bool) (context.Context, context.CancelFunc) {
 	if named {
 		return context.WithTimeout(context.Background(), namedCountWait)
@@ -78,7 +79,8 @@ func humanBytes(bytes uint64) string {
 	return fmt.Sprintf("%.2f%c", size, units[0])
 }
 
-// infoRemovals reports how many keys of a namespace have been evicted or have expired, whichever router wrote them.
+// infoRemovals returns the INFO fields expired_keys and evicted_keys for the connection's namespace. The counts cover
+// the whole cluster, not only this router.
 func (c *conn) infoRemovals(named bool) []string {
 	var evicted, expired uint64
 	if removals := c.server.config.Removals; removals != nil && c.server.config.Store.Ready() {
@@ -101,7 +103,7 @@ func (t *lookupTotals) add(l commands.Lookups) {
 	}
 }
 
-// lookupsOf returns the hits and misses of a command outside a job.
+// lookupsOf counts a command's keyspace hits and misses for INFO. It is for commands that do not run as a job.
 func lookupsOf(cmd *command, refs []ref, responses []*kvpb.Response) (found commands.Lookups) {
 	for i, r := range responses {
 		if countsLookups(cmd) {
@@ -116,6 +118,6 @@ func lookupsOf(cmd *command, refs []ref, responses []*kvpb.Response) (found comm
 	return found
 }
 
-// countsLookups reports whether the reads of a command count as keyspace hits and misses. The reads of WATCH do not
-// count. The argument is nil for a chunk of a large MGET, whose reads do count.
+// countsLookups reports whether a command's reads count toward keyspace_hits and keyspace_misses in INFO. The reads
+// of WATCH do not. A large MGET is executed in parts, for which cmd is nil, and their reads do count.
 func countsLookups(cmd *command) bool { return cmd == nil || cmd.Plan != nil || cmd.runsQueue }

@@ -63,8 +63,8 @@ func keyspaceCommands() []command {
 	}
 }
 
-// runRandomKey picks a random point between the first and last key and a direction, and
-// returns a nearby key. It is not uniform: keys next to a wide gap are more likely.
+// runRandomKey serves RANDOMKEY. It picks a random point between the first and the last key, and returns a key
+// shortly before or after that point. The choice is not uniform: keys next to a wide gap are more likely.
 func runRandomKey(l *listing, w *wire.Writer, _ [][]byte) {
 	key, err := l.randomKey()
 	switch {
@@ -88,12 +88,13 @@ func (l *listing) randomKey() ([]byte, error) {
 	}
 	picked, err := l.beside(between(first[0], last[0]), rand.N(2) == 0)
 	if picked == nil {
-		picked = first[0] // the keys beyond the random point were deleted meanwhile
+		picked = first[0] // Fall back to the first key. The keys near the random point may have been deleted meanwhile.
 	}
 	return picked, err
 }
 
-// beside picks a random key among the keys just after a point, or just before it if the argument reverse is true.
+// beside picks a random key among those that closely follow the given position in key order. If "reverse" is true, it
+// picks among those that precede the position.
 func (l *listing) beside(point []byte, reverse bool) ([]byte, error) {
 	var picked []byte
 	for range randomPages {

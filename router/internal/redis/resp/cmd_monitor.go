@@ -12,10 +12,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// monitor is a connection that runs MONITOR, and sees the commands of its namespace on this router.
+// monitor is the state of a connection that runs MONITOR. It sees the commands of its namespace on this router.
 //
-// Other connections only queue lines, and never wait. The permission check for a line may wait for a password hash,
-// so the monitor's own connection makes that check when it writes the line.
+// Other connections queue one line for each of their commands, and never wait. They leave the permission check to the
+// monitor's connection, which checks each line before sending it. This check can block, because the user's password
+// may have to be verified again.
 type monitor struct {
 	activity  *activity
 	namespace uint64 // the namespace's ID
@@ -29,7 +30,8 @@ type monitor struct {
 	closed  bool
 }
 
-// monitorLine is the line that MONITOR shows for one command. All monitors share the same line.
+// monitorLine is the line that MONITOR shows for one command. It is built once, and then queued for every MONITOR
+// connection of the namespace.
 type monitorLine struct {
 	text  string
 	bytes int
@@ -40,7 +42,7 @@ type monitorLine struct {
 	channel  []byte
 }
 
-// Bytes implements eval.MonitorLine.
+// Bytes returns the memory that the line takes. It implements eval.MonitorLine.
 func (l *monitorLine) Bytes() int { return l.bytes }
 
 func monitorCommand() command {
@@ -49,7 +51,8 @@ func monitorCommand() command {
 			Name: "monitor", Arity: 1, Flags: "admin noscript loading stale", Categories: "admin dangerous",
 			Group: "server", Since: "1.0.0", Summary: "Follow the commands that this router receives",
 		},
-		alone: runMonitor, notInMulti: true, anyUser: true, // permissions are checked for each line instead
+		// Any user may run MONITOR, but sees only the commands on keys and channels that the user may read.
+		alone: runMonitor, notInMulti: true, anyUser: true,
 	}
 }
 
@@ -101,8 +104,8 @@ func (c *conn) endMonitor() {
 	m.buffers.Release(m.bytes)
 }
 
-// feedMonitors shows a command to the monitors of the namespace. Like Redis it leaves out administrative
-// commands, because ACL SETUSER holds passwords.
+// feedMonitors shows a command to the MONITOR connections of the namespace. As in Redis, administrative commands are
+// not shown. Their arguments can contain secrets, such as the passwords in ACL SETUSER.
 func (c *conn) feedMonitors(db *commands.Database, in invocation) {
 	monitors := c.meter.monitors.Load()
 	if monitors == nil || in.cmd.HasFlag("admin") {
@@ -150,7 +153,8 @@ func beginMonitorLine(db int, client string) []byte {
 	return fmt.Appendf(nil, "%d.%06d [%d %s]", now/1e6, now%1e6, db, client)
 }
 
-// appendQuoted escapes as Redis does, so a line holds only printable ASCII.
+// appendQuoted appends a command's argument, in double quotes, to a line of MONITOR output. Like Redis, it escapes
+// quotes, backslashes and all bytes that are not printable ASCII.
 func appendQuoted(text, arg []byte) []byte {
 	const special, letters = "\\\"\n\r\t\a\b", "\\\"nrtab"
 	text = append(text, '"')
@@ -167,8 +171,8 @@ func appendQuoted(text, arg []byte) []byte {
 	return append(text, '"')
 }
 
-// add queues lines for the monitor, and counts those that do not fit as skipped. The argument skipped counts
-// further commands, after the lines, that the caller has already dropped.
+// add queues lines for a MONITOR connection, and drops those that do not fit. The argument "skipped" is the number of
+// lines that the caller has already dropped. m.skipped counts both kinds of dropped lines.
 func (m *monitor) add(skipped int, lines ...*monitorLine) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -20,12 +20,14 @@ import (
 //
 // Nothing is locked, and nothing reaches a store between MULTI and EXEC. WATCH reads the versions of its keys, and
 // EXEC sends those versions as comparisons together with the queued commands (the type execution). A missing key has
-// no version, so conn.noticeKey covers that case.
+// no version, so EXEC checks that it is still missing. EXEC also fails if the client has seen that key exist
+// meanwhile (conn.noticeKey).
 //
-// Some commands, such as WATCH, change the transaction when their reply is written. Those replies are written before
-// MULTI is parsed, so the batching of a pipeline does not affect the transaction. After MULTI, the transaction stays
-// open until EXEC, DISCARD or RESET even after an error, because the client's remaining commands would otherwise run
-// one by one.
+// Commands such as WATCH update this struct only when their reply is written. The connection writes those replies
+// before it parses MULTI, so the result is the same with or without pipelining.
+//
+// After MULTI, the transaction stays open until EXEC, DISCARD or RESET even after an error, because the client's
+// remaining commands would otherwise run outside any transaction.
 type transaction struct {
 	open    bool // between MULTI and EXEC
 	aborted bool // a command could not be queued
@@ -36,13 +38,13 @@ type transaction struct {
 	watchLost bool // EXEC must fail: a WATCH failed, or a key is known to have changed
 
 	bytes int // the size of the queued commands and watched keys, which is charged to Server.budget
-	// lasting is how many of the transaction's bytes are also charged, until EXEC, to the user's share of
-	// Server.lasting. That budget bounds memory that clients can hold indefinitely.
+	// lasting is how many bytes the transaction has reserved in Server.lasting until EXEC. Server.lasting limits the
+	// memory that clients can hold indefinitely, and gives each user a share.
 	lasting int
 	owner   string
 }
 
-// invocation is a command that runs later.
+// invocation is a command together with its arguments.
 type invocation struct {
 	cmd  *command
 	args [][]byte
@@ -112,8 +114,8 @@ func runWatch(c *conn, q wire.Command) {
 		c.addReply(commands.Fails("ERR WATCH inside MULTI is not allowed"), q.Bytes)
 		return
 	}
-	// In an ordered pipeline, run the earlier commands first. A request that WATCH shared with them might return no
-	// versions.
+	// In an ordered pipeline, run the earlier commands first. WATCH's reads could otherwise be sent in one Txn with
+	// those commands, and such a Txn may not return the key versions that WATCH needs.
 	if c.batch.order.on {
 		c.executeBatch()
 	}
@@ -157,10 +159,11 @@ func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string)
 	return ""
 }
 
-// noticeKey is called with each key, including its database prefix, that the client sees to exist. If WATCH found
-// that key missing, the next EXEC fails. EXEC's own check is not enough, because it only requires the key to be
-// absent. If the key were deleted again, that check would pass, and EXEC would commit what the client has derived
-// from the key.
+// noticeKey is called whenever a reply shows the client that a key exists. If the client watches that key, and the
+// key was missing at the time of the WATCH, the next EXEC must fail. The key includes its database prefix.
+//
+// EXEC itself only checks that such a key is still missing. It would not notice that the key was created, read by
+// this client, and deleted again.
 func (c *conn) noticeKey(key []byte) {
 	if c.tx.watched[string(key)].GetCondition().GetAbsent() {
 		c.tx.watchLost = true
@@ -179,15 +182,19 @@ func (c *conn) noticeResponse(req *batchRequest, response *kvpb.Response) {
 				c.noticeKey(write.Of(w).Key)
 			}
 		}
-	// An atomic MSET may return no versions, so an applied put counts too.
+	// An applied put also proves that its key exists. showsKey can overlook that for an atomic MSET (req.group !=
+	// nil), whose responses may lack the key's version.
 	case showsKey(response), req.group != nil && response.GetPut().GetApplied():
 		c.noticeKey(req.Key)
 	}
 }
 
-// showsKey reports whether, according to a response, the key may have existed before or after the request.
+// showsKey reports whether a response suggests that the request's key existed, either before or after the request. It
+// also returns true for an error, because the key may have existed.
 func showsKey(response *kvpb.Response) bool {
-	if txn := response.GetTxn(); txn != nil { // a write with IFNE is sent as a Txn
+	// A Txn is a write with the option IFNE ("if not equal"). If its comparison has succeeded, the key exists.
+	// Otherwise check the answers to its operations.
+	if txn := response.GetTxn(); txn != nil {
 		return txn.Succeeded || slices.ContainsFunc(txn.Answers, func(a *kvpb.TxnAnswer) bool { return showsKey(write.FromTxn(a)) })
 	}
 	r := write.ResultOf(response)
@@ -201,7 +208,8 @@ func runUnwatch(c *conn, _ [][]byte) (errText string) {
 
 // enqueue keeps a command for EXEC.
 func (c *conn) enqueue(cmd *command, q wire.Command) {
-	// From here on, the command's memory is charged as part of the transaction.
+	// Release the memory reserved for this command. If the command is queued, growTransaction below reserves it again
+	// as part of the transaction.
 	c.server.budget.Release(budget.Cost(q.Bytes))
 	q.Bytes = 0
 	if cmd.notInMulti {
@@ -244,8 +252,8 @@ func (c *conn) endTransaction() {
 	c.tx, c.batch.observe = transaction{}, nil
 }
 
-// expireTransaction frees a transaction and makes its EXEC fail. A connection that is inside MULTI stays there,
-// because the client's further commands would otherwise run one by one.
+// expireTransaction frees a transaction's memory and makes its EXEC fail. It does not end an open MULTI, because the
+// client's further commands would then run outside any transaction.
 func (c *conn) expireTransaction() {
 	open := c.tx.open
 	c.endTransaction()

@@ -11,13 +11,17 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// An EXEC normally becomes a job if one of its commands could exceed a limit (X31). But a job commits only the last
-// value of a string, so an APPEND in a job causes the keyspace event of a SET. If only APPEND could exceed a limit,
-// the router therefore tries to send the EXEC as a Txn. The router checks the lengths of the strings first, and the
-// Txn compares their versions as if they were watched.
+// This file lets an APPEND inside MULTI cause the right keyspace event.
+//
+// An APPEND could make a string exceed the maximum value size. An EXEC with such a risk normally runs as a job (X31).
+// But a job commits only the final value of a string, so subscribers would see the event "set" instead of "append".
+//
+// So the router tries to send the EXEC as one Txn request, provided that no other command could exceed a limit. It
+// first checks that the strings are short enough. The Txn then applies only if those strings have not changed since.
 
-// tryAppends tries to run an EXEC with APPEND commands as a Txn. It returns true if it has done so and written the
-// reply. Otherwise it has had no effect.
+// tryAppends tries to run an EXEC with APPEND commands as one Txn request. Running it as a job would cause the
+// keyspace event "set" instead of "append". tryAppends returns true if it has written the EXEC's reply. If it returns
+// false, it has had no effect.
 func (x *execution) tryAppends(c *conn) (done bool) {
 	keys, addedBytes := x.appends(c)
 	if len(keys) == 0 {
@@ -46,8 +50,12 @@ func (x *execution) tryAppends(c *conn) (done bool) {
 	return done
 }
 
-// appends returns the key of each APPEND, and the bytes that all writes may add. It returns no keys if another
-// command may exceed a limit, or if the user lacks the permission to compare one of the keys.
+// appends returns the key of each APPEND in the EXEC, and the most bytes that all its writes may add. The caller
+// reads these keys to check that no string can grow too large. If none can, the EXEC need not run as a job.
+//
+// appends returns no keys in two cases:
+//   - A command other than APPEND could exceed a size limit, so a job is needed anyway.
+//   - The user lacks the right to read one of the keys, so the check is not allowed.
 func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
 	for _, s := range x.Steps {
 		if s.OverLimit != "" {
@@ -67,10 +75,12 @@ func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
 	return keys, addedBytes
 }
 
-// compareIfShort reads the keys, which include their database prefix. It returns a version comparison for each key
-// whose value has at most maxBytes.
+// compareIfShort reads the length and version of each key. For each key whose value has at most maxBytes, it returns
+// a Txn condition that holds while the key is unchanged. The keys include their database prefix.
 func (c *conn) compareIfShort(keys [][]byte, maxBytes int) (compares []*kvpb.Compare) {
-	c.executeBatch() // Run the earlier commands first. A request that is shared with earlier writes may return no versions.
+	// Run the earlier commands first. The reads below could otherwise be sent in one request with earlier writes, and
+	// such a request may not return the keys' versions.
+	c.executeBatch()
 	for _, key := range keys {
 		head := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 		collect := func(_ *wire.Writer, responses []*kvpb.Response) {

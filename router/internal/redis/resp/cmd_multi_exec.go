@@ -16,15 +16,18 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// execution is the plan of one EXEC. Usually its commands become one Txn, which cannot conflict. They become a job of
-// package eval instead in two cases:
+// execution describes how one EXEC will run. Usually its commands are sent as one Txn request, which needs no retries
+// after conflicts. In two cases they run as a job instead:
 //   - A command, such as a script, cannot be part of a Txn.
-//   - A limit could refuse one command, and a Txn would still apply the others (X31).
+//   - A command could exceed a limit, such as the maximum value size. If it does, the whole EXEC must write nothing
+//     (X31). A Txn would still apply the other commands.
 type execution struct {
 	eval.Transaction
 	database *commands.Database // the database in which the next queued command is planned
 	needJob  bool
-	local    bool // a queued command, such as SELECT, may change how the commands after EXEC are planned
+	// local is set if a queued command, such as SELECT, may change the connection's state. The EXEC must then finish
+	// before the next command is parsed.
+	local bool
 }
 
 // runExec serves EXEC. As in Redis, MONITOR shows the transaction's commands first and then the EXEC.
@@ -48,7 +51,7 @@ func (c *conn) startExec(q wire.Command) {
 	default:
 		tx := c.tx
 		c.server.lasting.Release(tx.owner, tx.lasting)
-		c.tx = transaction{} // the batch will release the memory of the queued commands
+		c.tx = transaction{} // Clear c.tx without releasing tx.bytes. The batch releases them after EXEC's reply.
 		x := &execution{database: c.database}
 		x.Watched = slices.Collect(maps.Values(tx.watched))
 		c.addPlan(x.plan(c, tx.queue), tx.bytes)
@@ -65,7 +68,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 	}
 	monitored := c.meter.monitors.Load() != nil
 	for _, in := range queue {
-		// The user's rights may have changed since the command was queued.
+		// Check the permissions again, because they may have changed since the command was queued.
 		if errText := c.permit(c.database, in.cmd, in.args, c.batchWait()); errText != "" {
 			return commandPlan{reply: commands.Fails(eval.AbortedBecause + errText)}
 		}
@@ -147,8 +150,8 @@ func errCrossSlot(keys [][]byte, maySplit bool) string {
 	return text + "; a higher feature level of the cluster allows any keys"
 }
 
-// asTxns plans the EXEC as a single Txn if the argument anyKeys is true, and otherwise as one Txn for each hash. Only
-// Config.SplitMulti can lead to more than one Txn.
+// asTxns converts the EXEC into Txn requests. If anyKeys is true, a single Txn holds all keys. Otherwise each
+// partition hash gets its own Txn, and there can be several only if Config.SplitMulti is set.
 func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 	var txns []commands.KeyRequest
 	index := map[partition.Hash]int{}
@@ -214,7 +217,8 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 	return commandPlan{requests: txns, reply: r, publishes: slices.ContainsFunc(x.Steps, func(s eval.Step) bool { return s.Publishes })}
 }
 
-// mayHaveRun is false for a Txn that was refused, or whose watched keys had changed.
+// mayHaveRun reports whether the commands of a Txn may have taken effect. It returns false only if the Txn was
+// refused, or if a watched key had changed.
 func mayHaveRun(result *kvpb.Response) bool {
 	if d := result.GetError(); d != nil {
 		return d.Kind != kvpb.Kind_KIND_REFUSED

@@ -7,7 +7,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// probeCommands are what key browsers and monitors send to learn about modules and snapshots. A router has neither.
+// probeCommands returns MODULE and LASTSAVE. GUIs and monitoring tools send these commands to ask about modules and
+// RDB snapshots. A router has neither.
 func probeCommands() []command {
 	return []command{
 		moduleCommand(),
@@ -21,8 +22,8 @@ func probeCommands() []command {
 	}
 }
 
-// runLastSave replies with the current time. Stores take no periodic snapshots, and any fixed time would
-// make a monitor report that saving has stopped.
+// runLastSave serves LASTSAVE, and replies with the current time. Stores write continuously, so there is no last save
+// to report. A fixed time would make monitoring tools warn that saving has stopped.
 func runLastSave(_ *conn, w *wire.Writer, _ [][]byte) { w.Int(time.Now().Unix()) }
 
 func moduleCommand() command {

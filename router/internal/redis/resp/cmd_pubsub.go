@@ -46,7 +46,7 @@ func cutNamespace(full []byte) (prefix, name []byte) {
 // family is the commands of one kind of subscription, such as PSUBSCRIBE and PUNSUBSCRIBE.
 type family struct {
 	kind        pubsub.Kind
-	prefix      string // the start of the family's command and push names, such as "p" in psubscribe
+	prefix      string // what precedes "subscribe" in the command's name, such as "p" for PSUBSCRIBE
 	noun, since string
 }
 

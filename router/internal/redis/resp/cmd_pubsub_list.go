@@ -13,8 +13,8 @@ import (
 
 var errTooManyNames = fmt.Sprintf("ERR a router has more than %d bytes of such names: give a narrower pattern, or see INFO stats", pubsub.MaxListBytes)
 
-// pubsubCommand reports on the subscriptions of all routers. It hides the channels that the user
-// may not subscribe to.
+// pubsubCommand returns the definition of PUBSUB. This command reports the subscriptions on all routers. It shows
+// only the channels to which the user may subscribe.
 func pubsubCommand() command {
 	sub := func(name string, arity int, since, summary string, run func(*conn, *wire.Writer, [][]byte)) command {
 		return command{

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// publishing holds a connection's published messages whose receivers have not been counted yet. The replies with
-// those counts are inserted into the output just before the next flush. The PUBLISH commands of a pipeline thus share
-// their round trips to the other routers.
+// publishing holds a connection's PUBLISH commands that have no reply yet. The reply is the number of receivers,
+// which the other routers must report. The connection waits for these numbers only before its next flush, and then
+// inserts them into its output. So the PUBLISH commands of a pipeline can share one round trip to each router.
 type publishing struct {
 	calls []publication
 	bytes int
@@ -19,11 +19,13 @@ type publishing struct {
 
 type publication struct {
 	call *pubsub.Call
-	at   int // offset of the reply in the connection's writer; negative for a script's message
+	// at is the offset in the connection's output buffer at which the reply to PUBLISH must be inserted. It is
+	// negative if a script has published the message, and no reply is inserted then.
+	at int
 }
 
-// publish is called when the command's reply is due, so the message goes out after the earlier writes of its
-// pipeline.
+// publish sends the message of a PUBLISH or SPUBLISH. It is called only after the replies to all earlier commands
+// have been written, so the message follows the earlier writes of its pipeline.
 func (f family) publish(c *conn, w *wire.Writer, args [][]byte) {
 	// Copy the arguments. Otherwise a small queued message would keep a whole buffer of the reader in memory.
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: f.kind, Name: bytes.Clone(c.namespace.fullChannel(args[1])), Payload: bytes.Clone(args[2])}
@@ -44,11 +46,12 @@ func (f family) previewPublish(c *conn, w *wire.Writer, args [][]byte) {
 	w.Int(c.server.config.Mesh.Start(op).Wait().Count)
 }
 
-// completePublishing waits for the number of receivers of each published message, and inserts these replies at their
-// places among the buffered replies.
+// completePublishing writes the replies to the pending PUBLISH commands. For each command, it waits until the number
+// of receivers is known. It inserts this number into the output buffer, at the command's position among the other
+// replies.
 func (c *conn) completePublishing() {
 	others, copied := bytes.Clone(c.writer.Buf), 0
-	// This writer has no Flush callback, because conn.flush itself calls this method.
+	// Use a writer that never flushes. conn.flush calls this method, so a flush from here would recurse.
 	w := wire.Writer{Buf: c.writer.Buf[:0]}
 	for _, p := range c.publishing.calls {
 		if receivers := p.call.Wait().Count; p.at >= 0 {

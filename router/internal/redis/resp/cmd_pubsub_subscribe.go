@@ -13,11 +13,14 @@ const errTooManySubscriptions = "ERR no memory for more subscriptions: unsubscri
 // subscriber is the state of a connection with subscriptions.
 type subscriber struct {
 	*pubsub.Subscriber
-	policy <-chan struct{} // policy is the result of Guard.Changed at the last permission check of the subscriptions.
+	// policy is a Go channel that is closed when the access policy changes. The rights to the subscriptions must then
+	// be checked again.
+	policy <-chan struct{}
 
 	eventNames int  // the number of subscriptions that get keyspace events
 	listening  bool // the connection is registered for keyspace events
-	// readable holds the keys that the user could read at the last check. It is used only for keyspace events.
+	// readable holds the keys that the user could read when its rights were last checked. It is used only for
+	// keyspace events.
 	readable guard.Spans
 }
 
@@ -76,7 +79,9 @@ func (f family) unsubscribe(c *conn, w *wire.Writer, args [][]byte) {
 			if removed && f.getsEvents(name) {
 				c.subscriber.eventNames--
 			}
-			// A batch that is not empty means that EXEC is writing its reply, which messages must not interrupt.
+			// Write the pending messages before confirming the UNSUBSCRIBE. Skip that if the batch is not empty,
+			// which means that the command runs inside EXEC. The messages would then land in the middle of EXEC's
+			// reply.
 			if c.batch.empty() {
 				c.writeMessages()
 			}

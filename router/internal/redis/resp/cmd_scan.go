@@ -67,7 +67,8 @@ func writeKeys(w *wire.Writer, keys [][]byte) {
 	}
 }
 
-// resumeKey returns the smallest possible key that is above the first argument and not below the second.
+// resumeKey returns the key at which a scan resumes. That is the smallest possible key above the last visited one, or
+// the start of the scanned range if that is larger.
 func resumeKey(after, start []byte) []byte {
 	next := append(after, 0)
 	if bytes.Compare(next, start) < 0 {

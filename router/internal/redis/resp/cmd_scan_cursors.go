@@ -17,15 +17,15 @@ import (
 //
 // A cursor has 52 bits, because some clients store it as a double. The first 12 bits are a hash of the ID of the
 // router that holds the cursor, so any other router knows which router to ask. The rest is random, so a cursor from
-// before a restart is rejected as unknown. A cursor of another namespace is rejected too, because its position would
-// reveal a key.
+// before a restart is rejected as unknown. A cursor of another namespace is rejected too, because it would reveal a
+// key of that namespace.
 //
-// A used cursor stays valid, because clients may retry. Eviction takes from the user that holds the most. It first
-// removes cursors whose scan has moved on, so that a fast scan cannot evict the cursor of a slow scan. It then
-// removes the least recently used cursors.
+// A used cursor stays valid, because clients may retry. When the table is full, it evicts cursors of the user who
+// holds the most. It first removes cursors whose client has since sent a newer cursor of the same scan, so that a
+// fast scan cannot evict the cursor of a slow scan. It then removes the least recently used cursors.
 type cursors struct {
 	mesh     *pubsub.Mesh
-	tag      uint64 // the leading bits of this router's cursors
+	tag      uint64 // identifies this router; it forms the leading bits of its SCAN cursors
 	max      int
 	maxBytes int
 
@@ -59,19 +59,20 @@ func cursorTagOf(router string) uint64 {
 	return uint64(crc32.ChecksumIEEE([]byte(router))) % (1 << cursorTagBits)
 }
 
-// holdersOf returns a filter for the IDs of the routers that may hold a cursor.
+// holdersOf returns a function that reports, from a router's ID, whether that router may hold the given SCAN cursor.
 func holdersOf(id uint64) func(router string) bool {
 	return func(router string) bool { return cursorTagOf(router) == id>>cursorRandomBits }
 }
 
 func (c *cursors) isOwn(id uint64) bool { return id>>cursorRandomBits == c.tag }
 
-// add stores a position and returns its new, nonzero cursor.
+// add remembers where a SCAN must resume, and returns a new, nonzero cursor for that position.
 func (c *cursors) add(owner string, p position) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p.id = c.draw()
-	// The weight has a minimum, because even a cursor with a short key counts towards the limit c.max.
+	// Eviction takes cursors from the user with the highest total weight. A cursor weighs as much as its key, but at
+	// least maxBytes/max, because even a short key takes up one of the limited entries.
 	weight := max(1, len(p.after), c.maxBytes/c.max)
 	c.byID[p.id] = c.order.Push(owner, p, weight)
 	c.bytes += len(p.after)
@@ -139,7 +140,8 @@ func (c *cursors) use(id, namespace uint64) (after []byte, ok bool) {
 	return []byte(p.after), true
 }
 
-// retire marks a cursor to be evicted before the other cursors of its user.
+// retire marks a cursor to be evicted before the other cursors of its user. It reports whether this router has the
+// cursor.
 func (c *cursors) retire(id uint64) (held bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -36,7 +36,9 @@ func runEval(c *conn, cmd *command, q wire.Command) {
 		return
 	}
 	if c.batch.tags.unclassified == call.Script() {
-		c.executeBatch() // Finish the script's first call, which shows whether its further calls may run concurrently.
+		// The batch holds this script's first call on this router, so run the batch now. Only that call can show
+		// which keys the script uses, and so whether further calls may run concurrently with other commands.
+		c.executeBatch()
 	}
 	c.addPlan(c.planJob(c.jobs.ScriptJob(call)), q.Bytes)
 }
@@ -75,14 +77,16 @@ func scriptCommand() command {
 				Name: "flush", Arity: -2, Flags: "noscript", Tips: everywhere,
 				Summary: "Remove all stored scripts",
 			},
-			alone: runScriptFlush, adminOnly: true, // SCRIPT FLUSH affects other users
+			// Only administrators may run SCRIPT FLUSH, because it affects the scripts of other users.
+			alone: runScriptFlush, adminOnly: true,
 		},
 		{
 			Row: commands.Row{
 				Name: "kill", Arity: 2, Flags: "noscript allow_busy", Tips: "request_policy:all_shards response_policy:one_succeeded",
 				Summary: "Stop the slow scripts of this router",
 			},
-			alone: runScriptKill, adminOnly: true, // SCRIPT KILL affects other users
+			// Only administrators may run SCRIPT KILL, because it affects the scripts of other users.
+			alone: runScriptKill, adminOnly: true,
 		},
 		{
 			Row: commands.Row{Name: "help", Arity: 2, Flags: "loading stale", Summary: "List the subcommands"},

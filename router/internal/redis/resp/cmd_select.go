@@ -58,10 +58,12 @@ func (c *conn) showDatabase(db *commands.Database) {
 	c.updateInfo(func(a *clientInfo) { a.db = db.DB })
 }
 
-// selectingCaller returns the caller whose permission SELECT checks. Until the router knows whether the cluster
-// supports multiple databases, the result is nil, so that SELECT succeeds. Clients send SELECT when they connect, and
-// some would ignore an error and use database 0. If the database turns out not to exist, followNamespace refuses
-// their later commands.
+// selectingCaller returns the identity to use for SELECT's permission check, normally c.caller. A nil result skips
+// the check.
+//
+// The result is nil until the router knows whether the cluster supports multiple databases. SELECT must not fail
+// during that time, because some clients would ignore the error and go on in database 0. If the selected database
+// turns out not to exist, followNamespace refuses the client's later commands.
 func (c *conn) selectingCaller() *guard.Caller {
 	if c.caller.AuthorizeDatabases("select").GetReason() == kvpb.Reason_REASON_NOT_READY {
 		return nil
@@ -78,8 +80,8 @@ func (x *execution) planSelect(c *conn, in invocation) eval.Step {
 	}
 	x.database = db
 	return eval.Step{Reply: func(w *wire.Writer, _ []*kvpb.Response) {
-		// If x.local is false, the transaction ends in the database in which it began, so the connection need not
-		// switch.
+		// Switch the connection to the selected database. This matters only if the transaction ends in a different
+		// database than it began in. In that case, execution.plan has set x.local.
 		if x.local {
 			c.planIn(db)
 		}

@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// slowLog holds the latest commands that waited long for their shards, without their values. Under overload every
-// command is slow, so recording a command must be cheap: it neither allocates nor formats.
+// slowLog holds the entries of SLOWLOG: the latest commands that waited long for their shards. It stores no values
+// from the commands' arguments. Under overload every command is slow, so recording one must be cheap: it neither
+// allocates nor formats.
 type slowLog struct {
 	mu      sync.Mutex
 	entries [maxSlowEntries]slowEntry // a ring, indexed by ID

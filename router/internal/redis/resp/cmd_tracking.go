@@ -99,9 +99,11 @@ func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []strin
 	return mode, prefixes, errText
 }
 
-// parseRedirect reads the connection ID after REDIRECT. Another user's connection counts as missing, because pushes
-// would disturb that connection's replies. A connection that has sent no command counts as missing too, because its
-// client cannot have asked for the ID.
+// parseRedirect parses the connection ID of CLIENT TRACKING ... REDIRECT. It refuses two kinds of target as if they
+// did not exist:
+//   - Another user's connection, whose client does not expect invalidations among its replies.
+//   - A connection that has not sent any command yet. Its client cannot have asked for the ID, so the ID must be a
+//     mistake.
 func (c *conn) parseRedirect(arg []byte) (id int64, errText string) {
 	id, ok := wire.ParseInt(arg)
 	if !ok {
@@ -133,7 +135,9 @@ func (c *conn) enableTracking(mode trackingMode, prefixes []string) (errText str
 		}
 		return withShare(errPrefixMemory, c.server.tracking.PrefixRoom(), owner)
 	}
-	if !c.batch.empty() { // The command is inside EXEC, whose reads have already run. Tell the client to flush its cache.
+	// If the batch still holds commands, this CLIENT TRACKING runs inside EXEC. The transaction's reads have then
+	// already run without being tracked, so tell the client to flush its cache.
+	if !c.batch.empty() {
 		c.tracker.Flush()
 	}
 	c.tracker.trackingMode = mode
@@ -173,7 +177,8 @@ func (c *conn) checkTrackingMode(mode trackingMode, prefixes []string) (errText 
 	return ""
 }
 
-// trackedPrefixes returns the prefixes as the client has sent them.
+// trackedPrefixes returns the PREFIX arguments of CLIENT TRACKING as the client has sent them, without the
+// namespace's key prefix.
 func (c *conn) trackedPrefixes() (prefixes []string) {
 	skip := len(c.namespace.Database(0).Prefix())
 	for _, full := range c.tracker.Prefixes() {
@@ -247,7 +252,7 @@ func (t *tracker) flags() []string {
 	return flags
 }
 
-// trackingInfo is what CLIENT LIST shows of a tracker.
+// trackingInfo is the CLIENT TRACKING state of a connection, as CLIENT LIST shows it.
 type trackingInfo struct {
 	letters  string // the tracking flags of CLIENT LIST, such as "tB"; empty without tracking
 	redirect int64
@@ -260,7 +265,7 @@ func (i trackingInfo) redirectID() int64 {
 	return i.redirect
 }
 
-// recordTracking updates the state for CLIENT LIST.
+// recordTracking updates what CLIENT LIST shows about this connection's CLIENT TRACKING.
 func (c *conn) recordTracking() {
 	var info trackingInfo
 	if t := c.tracker; t != nil {

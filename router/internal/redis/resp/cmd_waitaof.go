@@ -20,8 +20,8 @@ func waitAOFCommand() command {
 	}
 }
 
-// runWaitAOF returns at once, like WAIT. It reports how many disks sync a write before the write is acknowledged. The
-// first disk is reported as the local one, and the others as replicas.
+// runWaitAOF serves WAITAOF. It returns at once, with the number of disks that sync each write before it is
+// acknowledged. The reply counts one of these disks as the local AOF, and the others as replicas.
 func runWaitAOF(c *conn, w *wire.Writer, args [][]byte) {
 	needsLocal, errText := parseWaitAOF(args)
 	disks := c.server.syncedDisks()
@@ -53,8 +53,8 @@ func parseWaitAOF(args [][]byte) (needsLocal bool, errText string) {
 	return local == 1, errText
 }
 
-// syncedDisks returns how many disks have synced a write when the write is acknowledged. The result is based on the
-// durability that the placement driver has last reported as certain.
+// syncedDisks returns how many disks have synced a write by the time the write is acknowledged. That depends on the
+// durability that all stores guarantee, as last reported by the placement driver.
 func (s *Server) syncedDisks() int {
 	policy := s.config.Guard.Policy()
 	if policy == nil {

@@ -24,17 +24,18 @@ import (
 
 // conn is one client connection, served by one goroutine.
 //
-// Redis runs a pipeline one command after the other, in memory. Here a command costs a round trip
-// to a shard, so the commands of a pipeline must run concurrently. The client must still get its
-// replies in order, and must not be able to make the router buffer without bound.
+// Redis runs a pipeline one command after the other, in memory. Here a command costs a round trip to a shard, so the
+// commands of a pipeline must run concurrently. The client must still get its replies in order, and must not be able
+// to make the router buffer without bound.
 //
 // runOnce repeats four steps:
 //
-//  1. drain parses every complete command in the input. dispatch finds its row, charges its
-//     memory, checks rights and quotas, and adds its requests and its reply function to the batch.
-//  2. executeBatch starts the requests, and calls the reply functions in the order of the commands.
-//     It also runs during step 1, when a command may not join the batch. A pipeline that alternates
-//     between jobs and other commands goes through a chain instead.
+//  1. drain parses every complete command in the input. For each command, dispatch reserves memory and checks rights
+//     and quotas. It then adds the command's store requests and reply function to the batch, the set of commands that
+//     will run together.
+//  2. executeBatch starts the requests, and calls the reply functions in the order of the commands. It also runs
+//     during step 1, when a command may not join the batch. A pipeline that alternates between jobs and other
+//     commands runs entirely as jobs instead (see the type chain).
 //  3. flush sends the replies that are still buffered.
 //  4. read waits for more input.
 //
@@ -42,15 +43,15 @@ import (
 //
 // Invariants:
 //
-//   - A reply is written either by the batch or while the batch is empty. That includes errors,
-//     and so replies keep their order.
-//   - Commands on one key take effect in the order of the pipeline; see batch. Commands on
-//     different keys may take effect in any order, unless the pipelines are ordered; see totalOrder.
-//   - The keys and rights of all requests of a command are checked before the first one starts, so
-//     a command that fails these checks has no effect.
-//   - The reader charges a command's bytes to the server's budget, and every branch of dispatch
-//     releases them once: the batch after the reply, enqueue when the transaction takes them over,
-//     and the others directly.
+//   - A reply is written either by the batch or while the batch is empty. That includes errors, and so replies keep
+//     their order.
+//   - Commands on one key take effect in the order of the pipeline; see batch. Commands on different keys may take
+//     effect in any order, unless the pipelines are ordered; see totalOrder.
+//   - The keys and rights of all requests of a command are checked before the first one starts, so a command that
+//     fails these checks has no effect.
+//   - The reader reserves a command's bytes in the server's memory budget, and they are released exactly once. The
+//     batch releases them after the reply, and enqueue when MULTI queues the command. The other branches of dispatch
+//     release them directly.
 //
 // Other goroutines use a part of the connection while its own goroutine waits:
 //
@@ -67,10 +68,12 @@ type conn struct {
 	created time.Time
 	caller  *guard.Caller
 	slot    *listen.Slot
-	// jobs creates the scripts and other jobs of the connection, in its current database.
+	// The session "jobs" creates this connection's jobs, such as script calls. It is replaced when the connection
+	// changes its database.
 	jobs *eval.Session
-	// quotaWait records when the batch's commands arrived. One count of a quota's usage that begins after that time
-	// serves the quota checks of all those commands.
+	// quotaWait tells the storage quota checks when the current batch arrived. Before a check refuses a write, it
+	// waits for a new measurement of the stored data. Any measurement that began after the arrival is new enough, so
+	// one serves the whole batch.
 	quotaWait guard.Wait
 	role      connRole
 
@@ -80,8 +83,10 @@ type conn struct {
 	reader    *wire.Reader
 	readAhead readAhead
 	writer    wire.Writer
-	socket    *wire.SocketWriter // used only by the goroutine that owns c.writer
-	yielder   yielder            // used only by the goroutine that owns c.writer
+	socket    *wire.SocketWriter // socket sends output without blocking. Only the goroutine that owns c.writer may use it.
+	// yielder makes the connection yield the CPU regularly if a store runs in the same process. Only the goroutine
+	// that owns c.writer may use it.
+	yielder   yielder
 	batch     *batch
 	chain     chain
 	jobWait   jobWait
@@ -98,14 +103,16 @@ type conn struct {
 	subscriber *subscriber // nil without subscriptions
 	tracker    *tracker    // nil without CLIENT TRACKING
 	monitor    *monitor    // nil without MONITOR
-	// pushing is set while the connection's goroutine reads, and a second goroutine owns the writer to send pushes.
+	// pushing is true while a second goroutine owns c.writer in order to send pushes. The connection's own goroutine
+	// waits meanwhile, for input or in a blocking command.
 	pushing      bool
 	publishing   publishing
 	err          error // set once the connection has failed, for example in a write to the socket
 	readDeadline readDeadline
-	stall        *time.Timer   // starts to read input in the background if a write or scan blocks
-	stalled      chan struct{} // signaled when the background read has ended
-	onClose      func()        // cancels clientCtx
+	stall        *time.Timer // starts to read input in the background if a write or scan blocks
+	// stalled is signaled when the goroutine started by c.stall has stopped reading input in the background.
+	stalled chan struct{}
+	onClose func() // cancels clientCtx
 
 	// Other connections use the following fields for CLIENT LIST and CLIENT KILL.
 	killed     atomic.Bool
@@ -116,9 +123,12 @@ type conn struct {
 	mu         sync.Mutex
 	clientInfo clientInfo
 
-	// Other connections use the following fields to redirect their invalidations to this connection.
-	inbox       atomic.Pointer[inbox] // nil until an invalidation is redirected here
-	interrupted bool                  // interruptRead has cut the current read short; guarded by c.mu
+	// Other connections use the following fields to send invalidations to this one, for the REDIRECT option of CLIENT
+	// TRACKING.
+	// inbox queues the CLIENT TRACKING invalidations that other connections redirect to this one. It is nil until the
+	// first arrives.
+	inbox       atomic.Pointer[inbox]
+	interrupted bool // interruptRead has cut the current read short; guarded by c.mu
 }
 
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
@@ -151,8 +161,8 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	return c
 }
 
-// serve ends when the client leaves, breaks the protocol or says QUIT, or when
-// the server stops.
+// serve runs the connection's commands. It returns when the client leaves, violates the protocol or sends QUIT, or
+// when the server stops.
 func (c *conn) serve() {
 	defer c.onClose()
 	defer c.writer.Reset()
@@ -202,17 +212,23 @@ func (c *conn) awaitRoom() {
 	if !c.server.budget.AwaitRoom(c.ctx, c.reader.Announced) {
 		c.reader.SkipCommand(wire.ErrTooMuchHeld)
 	}
-	c.reader.Milestones++ // Restart the timeout for the rest of the command, because the client did not cause this wait.
+	// Count the wait for memory as progress, which renews the read deadline. Otherwise the client could time out
+	// because of a delay that the router has caused.
+	c.reader.Milestones++
 }
 
-// readDeadline bounds the wait for the rest of a command. A partial command holds shared
-// memory, and its client may be dead.
+// readDeadline describes the deadline for receiving the rest of a command. Without one, a client that dies in the
+// middle of a command would hold that command's memory forever.
 type readDeadline struct {
-	set       bool // there is a deadline
-	milestone int  // the value of reader.Milestones when the deadline was set; -1 between commands
+	set bool // there is a deadline
+	// milestone is the value that reader.Milestones had when the deadline was set. That counter grows as a command's
+	// bytes arrive. Once it has changed, the deadline is renewed. milestone is -1 if the deadline was set between
+	// commands.
+	milestone int
 }
 
-// read reads more input, with a deadline if a command is incomplete or the connection holds memory.
+// read reads more input, and reports whether the connection stays open. If a command is incomplete, the client must
+// send more of it in time. Between commands, a deadline only serves to free the memory of an idle connection.
 func (c *conn) read() bool {
 	begun := c.reader.Begun()
 	switch {
@@ -227,10 +243,12 @@ func (c *conn) read() bool {
 		_ = c.net.SetReadDeadline(time.Time{})
 	}
 	if c.server.stopping.Load() {
-		// Do not read. The code above may have overwritten the deadline with which Server.Stop wakes the connection.
+		// Give up before reading. Server.Stop interrupts reads by setting a deadline, but the code above may have
+		// replaced that deadline, so the read could block.
 		return false
 	}
-	// Compute this before calling c.fill, which may clear the read deadline when it writes pushes.
+	// Note whether a timeout would only mean that the connection is idle. This must happen before c.fill, which may
+	// clear c.readDeadline.
 	idle := !begun && c.readDeadline.set
 	err := c.fill()
 	if err != nil && errors.Is(err, os.ErrDeadlineExceeded) && c.resumeRead() {
@@ -247,7 +265,7 @@ func (c *conn) read() bool {
 	return err == nil
 }
 
-// drain dispatches every complete command.
+// drain parses and dispatches every command that has arrived in full.
 func (c *conn) drain() error {
 	for !c.ending() && !c.killed.Load() {
 		c.limitCommands()
@@ -287,7 +305,8 @@ func (c *conn) dispatch(q wire.Command) {
 	c.recordCommand(cmd)
 	c.planner.Name, c.planner.Caller = cmd.Name, c.caller
 	c.planner.Refusal = ""
-	// Charge the plan's memory first, because checking the rights may plan the command.
+	// Reserve memory for the command's store requests first, because the permission check below may already build
+	// those requests.
 	if errText := c.chargePlan(cmd, &q); errText != "" {
 		c.reject(q, errText)
 		return
@@ -341,15 +360,15 @@ func (c *conn) runAlone(in invocation) {
 	c.meter.addTime(in.cmd, time.Since(began))
 }
 
-// isHTTP reports whether a command is an HTTP POST or Host line. Any web page can make a
-// browser send such a request, and its body would run as commands. Redis also closes the
-// connection.
+// isHTTP reports whether a command is really the POST or Host line of an HTTP request. Any web page can make a
+// browser send such a request, and its body would run as commands. So the caller closes the connection, as Redis
+// does.
 func isHTTP(name []byte) bool {
 	return bytes.EqualFold(name, []byte("post")) || bytes.EqualFold(name, []byte("host:"))
 }
 
-// plan adds a command to the batch. The argument group is nil unless the command's requests must take effect
-// together.
+// plan builds a command's store requests and adds them to the batch. The keyGroup is nil unless the requests must
+// take effect atomically.
 func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	if cmd.Solo {
 		c.executeBatch()
@@ -371,7 +390,8 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	if c.planner.NeedsJob && c.planner.Refusal == "" {
 		step := eval.Step{Requests: c.planner.Requests, Reply: r}
 		p = c.planJob(c.jobs.CommandJob(c.database.Keys(cmd.keysOf(q.Args)), step))
-		c.planner.Requests = nil // the step now owns the requests
+		// The job keeps the slice of requests, so the planner must not reuse the slice for the next command.
+		c.planner.Requests = nil
 	}
 	c.addPlan(p, q.Bytes)
 	c.planner.Reset()
@@ -380,7 +400,8 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	}
 }
 
-// local returns the Reply that runs a command which needs no store.
+// local returns the reply function for a command that needs no store, such as PING. The command runs only when this
+// function is called to write its reply.
 func (c *conn) local(cmd *command, args [][]byte) commands.Reply {
 	return func(w *wire.Writer, _ []*kvpb.Response) { cmd.local(c, w, args) }
 }
@@ -413,7 +434,10 @@ func (c *conn) send(chunk []byte) (int, error) {
 	timeout := c.server.config.WriteTimeout
 	switch _, secure := c.net.(*tls.Conn); {
 	case c.pushing, !c.server.dropsSlowClients():
-	case secure: // TryWrite writes nothing to a TLS connection, so it is not known yet whether the socket is full.
+	// The next two cases apply while memory is short, and disconnect the client if its socket is full. Without TLS,
+	// the incomplete TryWrite above has shown that the socket is full. With TLS, TryWrite always returns 0, so detect
+	// a full socket with a short write timeout.
+	case secure:
 		timeout = fullSocketTime
 	default:
 		c.server.config.Log.Warn("disconnecting a Redis client", "client", c.net.RemoteAddr(), "cause", errOverdrawn,

@@ -24,8 +24,8 @@ const (
 const errUsersWithheld = "WRONGPASS this router cannot check credentials, because the placement driver does not trust it with the users: " +
 	"give it a node certificate, or start the placement drivers with --insecure"
 
-// needs is what a command requires apart from rights on keys and channels. The zero value
-// requires authentication.
+// needs says which checks a command must pass, apart from rights on keys and channels. With the zero value, the
+// client only has to be authenticated.
 type needs struct {
 	public    bool // the command runs without authentication
 	admin     bool
@@ -33,7 +33,8 @@ type needs struct {
 	onlyReads bool
 }
 
-// classify sets the field needs of a command and its subcommands, from their flags and options in the command table.
+// classify works out which permission and quota checks a command and its subcommands must pass, and stores that in
+// c.needs. It goes by their flags and options in the command table.
 func (c *command) classify() {
 	usesData := c.HasFlag("write") || c.HasFlag("readonly") || c.Group == "scripting"
 	c.needs = needs{
@@ -63,7 +64,8 @@ func (c *conn) handshake() error {
 	return nil
 }
 
-// limitCommands keeps a client without credentials from using the memory that all clients share.
+// limitCommands sets the largest size of the next command. A client without credentials may send only small commands,
+// so that it cannot use up the memory that all clients share.
 func (c *conn) limitCommands() {
 	c.reader.Limit = wire.MaxCommandBytes
 	c.reader.OverLimit = wire.ErrCommandTooLarge
@@ -85,12 +87,12 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 		c.quit = c.mustReconnect()
 		return errText
 	}
-	// A command such as AUTH does not count the connection for a namespace yet, because a login may still change the
-	// namespace.
+	// Count the connection against its namespace's connection limit. Skip that for commands that need no login, such
+	// as AUTH, because a login may still change the namespace.
 	if !cmd.needs.public {
 		if errText := c.claimSlot(); errText != "" {
-			// Close the connection. If the refused command was MULTI, the commands after it could otherwise run one
-			// by one.
+			// Close the connection. If the refused command was MULTI, the commands after it could otherwise run
+			// outside any transaction.
 			c.quit = true
 			return errText
 		}
@@ -101,8 +103,8 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 	if errText := c.checkRole(invocation{cmd, args}); errText != "" {
 		return errText
 	}
-	// Check the declared keys now. Otherwise a script with a forbidden key could write its other keys, or delay the
-	// scripts that may use that key.
+	// Check the rights to a script's declared keys before it runs. Otherwise a script that declares a forbidden key
+	// could still write its other keys, or delay the scripts of users who do have a right to that key.
 	if cmd.runsScript {
 		if d := c.caller.AuthorizeDeclared(cmd.Name, c.database.Keys(cmd.keysOf(args))); d != nil {
 			return commands.RefusalText(d)
@@ -120,16 +122,19 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 	return c.charge(cmd, args)
 }
 
-// mustReconnect reports whether a refusal ends the connection. Connection pools authenticate only when they connect,
-// so a connection whose credentials were revoked must end. A temporary refusal ends it too. If the refused command
-// was MULTI, the commands after it could otherwise run one by one.
+// mustReconnect reports whether the connection must close after a command has failed authentication. There are two
+// cases:
+//   - The credentials were revoked. Connection pools log in only when they connect, so they need a new connection.
+//   - The router cannot check credentials for the moment. If it refused a MULTI and then accepted the next commands,
+//     they would run outside any transaction.
 func (c *conn) mustReconnect() bool {
 	err := c.caller.Err()
 	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Outdated()
 }
 
-// charge counts a command towards the user's rate quotas, and returns the error reply or "". In a transaction, only
-// the first command that counts towards the quotas can be refused. Otherwise a long transaction could never succeed.
+// charge counts a command towards the user's rate quotas, and returns the error reply or "". Once the quotas have
+// admitted one command of a MULTI, the later commands are counted but never refused. Otherwise a long transaction
+// could never succeed, because each attempt would use up the quota halfway through.
 func (c *conn) charge(cmd *command, args [][]byte) string {
 	keys := max(1, len(cmd.keysOf(args)))
 	bytes := commands.ArgBytes(args)
@@ -140,8 +145,9 @@ func (c *conn) charge(cmd *command, args [][]byte) string {
 	return commands.RefusalText(c.caller.Charge(func() (string, int, int) { return cmd.Name, keys, bytes }))
 }
 
-// admitted reports whether the transaction has already queued a command that counts towards the rate quotas. It
-// searches from the end, so that all calls together scan a long transaction only once.
+// admitted reports whether a queued command of this transaction has already passed the rate quotas. It is called for
+// each new command that counts towards the quotas. It searches backwards and stops at the previous such command, so
+// the queue is not scanned again and again.
 func (t *transaction) admitted() bool {
 	for _, in := range slices.Backward(t.queue) {
 		if in.cmd.needs.metered {
@@ -151,8 +157,10 @@ func (t *transaction) admitted() bool {
 	return false
 }
 
-// permit checks all permissions for a command that has not been planned yet, and returns the error reply or "". Any
-// goroutine may call it, with a guard.Wait of its own.
+// permit checks all permissions for a command before its store requests are built. It returns the error reply or "".
+//
+// The argument "wait" limits how long the check of the storage quota may block. Any goroutine may call permit, but
+// each must pass its own guard.Wait.
 func (c *conn) permit(db *commands.Database, cmd *command, args [][]byte, wait *guard.Wait) string {
 	if errText := c.permitCommand(cmd); errText != "" {
 		return errText
@@ -179,7 +187,7 @@ func (c *conn) permitCommand(cmd *command) string {
 	}
 	d := c.caller.Authenticate(cmd.Name, "")
 	if d.GetReason() == kvpb.Reason_REASON_NOT_READY && cmd.HasFlag("loading") && !c.server.config.Guard.Enabled() {
-		return "" // clients poll INFO until the router is ready
+		return "" // Allow commands such as INFO, which clients poll to learn when the router is ready.
 	}
 	return commands.RefusalText(d)
 }
@@ -190,7 +198,9 @@ func (c *conn) permitRequests(name string, requests []commands.KeyRequest) strin
 	return commands.Authorize(c.caller, name, requests, false, c.batchWait())
 }
 
-// batchWait returns how the commands of the current batch wait for a quota. Only the connection's goroutine may call it.
+// batchWait returns a guard.Wait, which tells the storage quota checks when the current batch arrived. The first call
+// for a batch sets this time. The checks accept any later measurement of the stored data, so one measurement serves
+// the whole batch. Only the connection's goroutine may call batchWait.
 func (c *conn) batchWait() *guard.Wait {
 	if c.quotaWait.Arrived.IsZero() {
 		c.quotaWait.Arrived = time.Now()
@@ -222,16 +232,18 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 	defer c.recordNamespace()
 	p := c.server.config.Guard.Policy()
 	if p == nil && (credentials.User == "" || credentials.User == access.DefaultUser) {
-		// Accept the credentials now and check them later. Clients send credentials even to a cluster without
-		// authentication, and treat an error as final.
+		// The router has not received the access policy yet. Accept the credentials now, and check them when the
+		// policy arrives. Clients give up after a failed login, and some log in even if the cluster needs no
+		// authentication.
 		c.caller.LoginLater(credentials)
 		return ""
 	}
 	if p == nil || len(p.Record().Users) > 0 {
 		restore := c.caller.SaveLogin()
 		d := c.caller.Login(action, credentials)
-		// If the namespace's connection limit refuses this login, the connection stays open, because libraries repeat
-		// a failed HELLO as AUTH.
+		// If the credentials are valid, check the connection limit of the user's namespace. If the namespace is full,
+		// the login fails. The connection stays open, because after a failed HELLO, client libraries try AUTH on the
+		// same connection.
 		if d == nil {
 			return c.claimSlotOrRestore(restore)
 		}
@@ -246,11 +258,12 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 	if credentials.User != access.DefaultUser || !c.server.needsNoPassword() {
 		return errWrongPass
 	}
-	c.caller.Logout() // as in Redis, any password is accepted for a user without a password
+	c.caller.Logout() // Become the anonymous default user. As in Redis, a user without a password accepts any password.
 	return ""
 }
 
-// needsNoPassword reports whether clients without credentials are served. The policy must be known.
+// needsNoPassword reports whether clients without credentials are served. The router must already have received the
+// access policy.
 func (s *Server) needsNoPassword() bool {
 	p := s.config.Guard.Policy()
 	u := p.User(access.DefaultUser)

@@ -17,11 +17,13 @@ import (
 
 // batch executes pipelined commands concurrently, preserving order only per key.
 //
-// The router does not order requests that are in flight together: a retry can overtake a later
-// request. Waiting for each response would cost a round trip per command. So a batch has at most
-// one request in flight per key. Reads of one key share a request, and consecutive writes to one
-// key become one request that the shard applies in order. Any other command on that key ends the
-// batch. tagOrder does the same for transactions and scripts, which may use whole tags.
+// The router does not order requests that are in flight together: a request that is retried can take effect after a
+// later one. Waiting for each response would cost a round trip per command. So a batch has at most one request in
+// flight per key. Reads of one key share a request, and consecutive writes to one key become one request that the
+// shard applies in order. Any other command on that key must wait for the next batch. Transactions and scripts may
+// use any key of a hash tag, so tagOrder keeps their order per hash tag.
+//
+// The batch holds three lists, shown here for a pipeline of four commands:
 //
 //	calls   SET a 1   GET b   SET a 2   MGET b c      one per command, in order
 //	refs    0/0       1       0/1       1  2          one per request of a call: slot/nth write
@@ -29,15 +31,15 @@ import (
 //
 // A batch goes through three phases and is then reused:
 //
-//  1. add collects calls. Nothing starts yet. That makes a shared read linearizable: it starts
-//     after all of its commands have arrived.
-//  2. execute starts the slots in order, at most window ahead of the one that it waits for. It
+//  1. add collects calls. Nothing starts yet. That makes a shared read linearizable: it starts after all of its
+//     commands have arrived.
+//  2. execute sends the slots' requests in order. The constant window bounds how many are in flight. The method
 //     writes each reply as soon as that call and all earlier ones have their responses.
-//  3. clear releases the memory of the responses. Every slot belongs to a call, so by then no
-//     callback is outstanding.
+//  3. clear releases the memory of the responses. Every slot belongs to a call, so by then no callback is
+//     outstanding.
 //
-// The connection's goroutine owns the batch. A response callback, on any goroutine, writes only
-// its own slot and the atomic fields, and never blocks.
+// The connection's goroutine owns the batch. A response callback, on any goroutine, writes only its own slot and the
+// atomic fields, and never blocks.
 type batch struct {
 	executor *execute.Executor
 	client   *execute.Client
@@ -47,19 +49,21 @@ type batch struct {
 	slow     func(cmd *command, key []byte, took time.Duration)
 	meter    *meter
 	seed     maphash.Seed
-	// observe, if set, sees each response before its reply is written.
+	// observe, if set, is called with each response before its reply is written. WATCH sets it, to notice when a key
+	// that was missing appears.
 	observe func(req *batchRequest, response *kvpb.Response)
 
 	calls []call
 	refs  []ref
-	slots []*slot // slots[used:] are kept for reuse by the next batch
+	// slots[:used] holds the batch's store requests and their responses. The remaining slots are kept for reuse.
+	slots []*slot
 	used  int
-	// reserved is the number of requests for which memory is reserved in b.buffers. The first ownRequests requests of
-	// a batch need no reservation.
+	// A batch may hold a few requests without reserving memory (the constant ownRequests). "reserved" is the number
+	// of additional requests for which it has reserved memory in b.buffers.
 	reserved int
-	begun    int // how many slots have been started
-	// byKey finds the slot of a key by the key's hash. It covers only slots[:indexed]. It is filled lazily, because
-	// most batches have one command and never need it.
+	begun    int // how many of the requests in b.slots have been started
+	// byKey maps the hash of a key to the element of b.slots that holds the key's request. It covers only
+	// slots[:indexed]. It is filled lazily, because most batches have one command and never need it.
 	byKey     map[uint64]*slot
 	indexed   int
 	order     totalOrder
@@ -67,15 +71,22 @@ type batch struct {
 	owners    hashOwners
 	returning returningWrites
 	growth    batchGrowth
-	dropsJobs bool // jobs fail without running, because the client has left
-	waited    bool // the batch has waited for a response since it last read the clock
-	// lastWanted is the memory, in bytes, that was needed by the last command whose response was dropped for lack of
-	// memory.
+	dropsJobs bool // dropsJobs is set once the client has disconnected. The batch's jobs then fail without running.
+	// The flag "waited" saves reading the clock for every reply. It is true if the batch has waited for a response
+	// since it last read the clock. If it is false, little time has passed, so a command is recorded with the
+	// previous command's duration.
+	waited bool
+	// lastWanted is set whenever a command fails because its responses do not fit into memory. It is the total size
+	// of the command and all its responses.
 	lastWanted int
 
-	small      atomic.Int64 // the total size of the values in the batch's small responses
-	missing    atomic.Int64
-	wakeOnEach atomic.Bool   // the connection waits for a single response, so every response must wake it
+	// The counter "small" sums the sizes of the batch's small responses, which have at most budget.FreeBytes each.
+	// batch.hold uses the sum to decide when they start to count against the memory limits.
+	small   atomic.Int64
+	missing atomic.Int64
+	// wakeOnEach makes every response wake the connection, instead of only the batch's last one. It is set while the
+	// connection waits for one particular response.
+	wakeOnEach atomic.Bool
 	completed  chan struct{} // wakes the connection when responses have arrived; its capacity is 1
 	timer      *time.Timer
 	responses  []*kvpb.Response // a reused buffer for the responses of one call
@@ -83,16 +94,17 @@ type batch struct {
 
 // call is a command that awaits its reply.
 type call struct {
-	cmd   *command // nil for a chunk of a command with many keys
+	cmd   *command // cmd is nil if the call covers only some keys of a large command that runs in parts (runInChunks).
 	reply commands.Reply
-	refs  int // the number of the command's entries in batch.refs
+	refs  int // the number of the command's store requests; each has an element in batch.refs
 	held  int // the size of the command, which is charged to Server.budget
-	// publishes is set if writing the reply publishes a message.
+	// publishes is set for a command such as PUBLISH, whose reply function also sends the Pub/Sub message.
 	publishes bool
 }
 
-// ref locates the response to one request. It names a slot and, if the slot carries several writes, the index of the
-// write.
+// ref tells a command where to find the response to one of its requests. The slot holds a store request and its
+// response. Several requests for one key may be merged into one slot. "nth" is then the index of this command's
+// request among them.
 type ref struct {
 	slot *slot
 	nth  int
@@ -121,7 +133,8 @@ func (b *batch) add(p commandPlan, c call) bool {
 	if !b.empty() && !b.admits(&p) {
 		return false
 	}
-	// The first command of a batch runs even if its memory cannot be reserved.
+	// Reserve memory for the requests, and ignore a failure. The first command of a batch must run even if memory is
+	// short. For every later command, b.admits has already made the reservation.
 	b.reserve(min(len(p.requests), maxBatchRequests))
 	if p.job != nil {
 		c.describeTo(p.job)
@@ -133,8 +146,8 @@ func (b *batch) add(p commandPlan, c call) bool {
 	return true
 }
 
-// admits reports whether a command may join the batch. The batch must have space for the command, and none of the
-// command's requests may be able to overtake an earlier request on the same key.
+// admits reports whether a command may join the batch. It may not if the batch is full, or if the command could take
+// effect before an earlier command on the same key.
 func (b *batch) admits(p *commandPlan) bool {
 	if !b.hasRoom(p) {
 		return false
@@ -159,7 +172,8 @@ func (b *batch) hasRoom(p *commandPlan) bool {
 	return b.used+len(p.requests) <= maxBatchRequests && len(b.calls) < maxBatchCalls && b.reserve(len(p.requests))
 }
 
-// canShare reports whether a request of the same key may share the slot.
+// canShare reports whether req can be merged with the request that s already holds, so that the store gets a single
+// request for the key.
 func (b *batch) canShare(s *slot, req *batchRequest) bool {
 	switch {
 	case !bytes.Equal(s.Key, req.Key): // hash collision
@@ -167,13 +181,17 @@ func (b *batch) canShare(s *slot, req *batchRequest) bool {
 	case s.Known != nil, s.WholeTag:
 		return false
 	case s.group != req.group:
-		// The requests of an atomic command such as MSET fail together and may return no versions, so other commands
-		// cannot share them.
+		// Do not merge a request of an atomic command, such as MSET, with another command's request. Otherwise the
+		// other command would fail whenever the atomic one fails. Its response could also lack the key's version.
 		return false
 	case s.Level != req.Level && !b.executor.HasCollections():
-		return false // If the two writes were merged, a shard that lacks the feature level for one write would refuse both.
+		// Do not merge writes that need different feature levels. A shard that supports only one of the writes would
+		// refuse both.
+		return false
 	case s.Write && req.Write && req.ShowsPrevious && s.HasPrevious:
-		return false // one response cannot hold several large values
+		// Do not merge two writes that both return the key's previous value. Two large values would not fit into one
+		// response.
+		return false
 	case s.Write && req.Write:
 		return s.Bytes+req.Bytes <= maxMergedBytes && len(s.merged.GetWrites()) < window
 	case !s.Write && !req.Write && (s.Ops || req.Ops):
@@ -184,7 +202,8 @@ func (b *batch) canShare(s *slot, req *batchRequest) bool {
 	return false
 }
 
-// place assigns a request to a slot. It uses the existing slot of the request's key if that can be shared.
+// place adds a request to the batch, and returns where its response will be. If possible, it merges the request with
+// the batch's earlier request for the same key.
 func (b *batch) place(req batchRequest) ref {
 	if req.WholeTag {
 		b.tags.add(&req)
@@ -214,7 +233,8 @@ func (b *batch) place(req batchRequest) ref {
 	return ref{s, len(s.merged.Writes) - 1}
 }
 
-// find returns the slot of a key, or nil. After a hash collision the slot may belong to another key.
+// find returns the slot that holds the batch's request for a key, or nil. The lookup is by hash, so the caller must
+// check that the slot has the right key.
 func (b *batch) find(key []byte) *slot {
 	if b.used == 0 {
 		return nil
@@ -295,8 +315,8 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 			responses = append(responses, response)
 			at++
 		}
-		// Only a command that has waited for a response can count as slow, and not one that has only waited for its
-		// turn to reply.
+		// Record a command in SLOWLOG only if its own response had to be awaited. A command whose reply was merely
+		// held up by an earlier command is not slow.
 		if b.waited && c.refs > 0 {
 			b.waited = false
 			took = time.Since(began)
@@ -339,8 +359,9 @@ func (b *batch) start(upTo int) {
 	}
 }
 
-// awaitAll waits for all responses of the batch, but at most for coalesceDelay. If the batch has a single command,
-// the wait has no limit, because it delays no other reply.
+// awaitAll waits for all responses of the batch, so that the replies can be sent together. It gives up after
+// coalesceDelay, so that a slow command does not hold up the earlier replies. If the batch has only one command,
+// awaitAll waits without a limit.
 func (b *batch) awaitAll() {
 	if b.missing.Load() == 0 {
 		return
@@ -389,7 +410,7 @@ func (b *batch) await(w *wire.Writer, r ref) *kvpb.Response {
 	return commands.NthResponse(response.GetBatchWrite(), r.nth)
 }
 
-// clear resets the batch. All slots must be complete.
+// clear resets the batch for reuse. All its requests must have been answered.
 func (b *batch) clear() {
 	b.returning.adapt(b.slots[:b.used])
 	b.order.run, b.order.closed = run{}, false
@@ -403,7 +424,7 @@ func (b *batch) clear() {
 	clear(b.calls)
 	clear(b.refs)
 	clear(b.byKey)
-	// Free the memory of a large command.
+	// Shrink the reused slices if a large command has made them grow.
 	if len(b.slots) > window {
 		b.slots = append([]*slot(nil), b.slots[:window]...)
 	}

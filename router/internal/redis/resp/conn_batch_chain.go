@@ -10,53 +10,61 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// chain lets a pipeline that alternates between jobs and other commands share commits (X28).
+// chain saves commits in a pipeline that alternates between jobs and other commands (X28).
 //
-// A batch cannot order a request with a job, so each switch between the two would cost a commit. A chain runs all its
-// commands as jobs instead, which follow each other through one queue. It has three steps:
+// A batch of concurrent commands cannot keep a plain request and a job in order. Each switch between the two would
+// therefore need a new batch, and another commit. A chain runs all its commands as jobs instead. The jobs pass
+// through one queue, so they stay in order and can share a commit. There are three steps:
 //
 //  1. The method begin starts to collect commands when such a switch has ended a short batch.
-//  2. The method execute passes the commands to execute.Executor.RunChain, if they switch often enough for that to
-//     pay.
+//  2. The method execute passes the commands to execute.Executor.RunChain, if they switch often enough to make that
+//     worthwhile.
 //  3. The same method writes the replies of the commands that have run. The other commands go to the batch, as if
 //     there had been no chain. So a client never sees a refusal that its command got only because it ran as a job.
 //
 // The batch is empty while the chain has commands. The connection's goroutine owns the chain.
 type chain struct {
 	conn *conn
-	// collecting is set while new commands go to the chain instead of the batch.
+	// collecting is true while new commands are collected here in order to run them all as jobs. Otherwise they go to
+	// the connection's ordinary batch.
 	collecting bool
-	// user is the user of all commands in the chain. A new access policy can change a connection's user between two
-	// commands.
+	// user is the user under which all the collected commands run. It is checked for each command, because a new
+	// access policy can change a connection's user at any time.
 	user   string
 	links  []link
 	growth batchGrowth
-	// requests counts the requests of all commands in the chain. Their memory is charged to Server.buffers.
+	// requests counts the store requests of all the collected commands. Their memory is reserved in Server.buffers.
 	requests int
 }
 
-// link is one command of a chain.
+// link is one command of a chain. A chain is a series of pipelined commands that all run as jobs, so that they can
+// share a commit.
 type link struct {
 	plan commandPlan
 	call call
 }
 
-// follows reports whether a chain should begin with this command, which could not join the current batch.
+// follows is called when the command p cannot join the current batch. It reports whether to start a chain with p. A
+// chain runs a series of commands as jobs, so that they can share a commit. It is worth trying if the batch is short,
+// and either the batch or p has a job.
 func (ch *chain) follows(p *commandPlan) bool {
 	b := ch.conn.batch
 	hasJob := p.job != nil || b.tags.hasJobs
 	return hasJob && b.used > 0 && b.used <= maxRequestsPerSwitch
 }
 
-// begin starts to collect commands for the chain. It does not do so if the connection needs the versions of keys,
-// which the responses inside a job lack.
+// begin starts a chain, which collects the connection's next commands and runs them all as jobs. Jobs return no key
+// versions, so no chain starts while the connection needs versions. CLIENT TRACKING needs them, and so does a WATCH
+// on a missing key.
 func (ch *chain) begin() {
 	c := ch.conn
 	ch.collecting = c.tracker == nil && c.batch.observe == nil && !c.batch.order.inDoubt && !c.server.runner.Confined()
 	ch.user = c.caller.Name()
 }
 
-// add appends a command. If it returns false, the chain has ended, and the command belongs in the batch.
+// add appends a command to the chain, a series of pipelined commands that will all run as jobs. If the command cannot
+// join, add executes the chain and returns false. The caller must then add the command to the connection's ordinary
+// batch.
 func (ch *chain) add(p commandPlan, c call) bool {
 	if ch.requests+len(p.requests) > window || len(ch.links) == maxBatchCalls {
 		if ranAll := ch.execute(); ranAll {
@@ -73,14 +81,17 @@ func (ch *chain) add(p commandPlan, c call) bool {
 	return true
 }
 
-// admits reports whether a command has the same reply and effects in a job as in the batch.
+// admits reports whether a command may join the chain. A chain runs a series of pipelined commands as jobs. So admits
+// refuses any command that would have a different reply or effect as a job.
 func (ch *chain) admits(p *commandPlan, cmd *command) bool {
 	switch {
 	case ch.conn.caller.Name() != ch.user, len(p.requests) > window, !ch.growth.admits(ch.conn.caller, p, len(ch.links) == 0):
 		return false
 	case p.job != nil, len(p.requests) == 0:
 		return true
-	case cmd.Plan == nil && !cmd.runsQueue: // WATCH needs the versions of keys, which a job does not return
+	// Do not run WATCH as a job. WATCH needs the versions of its keys, and a job does not return them. No other
+	// command matches this case.
+	case cmd.Plan == nil && !cmd.runsQueue:
 		return false
 	}
 	var ops []*kvpb.TxnOp
@@ -95,15 +106,16 @@ func (ch *chain) admits(p *commandPlan, cmd *command) bool {
 			ops = append(ops, write.ToTxn(req.Request))
 		}
 	}
-	// A job commits only the last value of a string, as a SET. Keyspace events would thus differ for a command that
-	// writes a key twice or edits a string, so such a command stays out of the chain.
+	// Do not run a command as a job if that would change its keyspace events. A job commits only the final value of a
+	// string, as one SET. That matters if the command writes a key twice, or edits a string as APPEND does.
 	c := ch.conn
 	return !overwrites(&kvpb.TxnRequest{ThenOps: ops}) &&
 		(!slices.ContainsFunc(ops, execute.EditsString) || !c.server.eventClassesOf(c.namespace.Name).enabled())
 }
 
-// execute ends the chain, and reports whether all its commands have run. The commands that have not run are moved to
-// the batch.
+// execute ends the chain, which is a series of collected commands. If running them all as jobs saves enough commits,
+// execute does so. Commands that have not run move to the connection's ordinary batch. The result is true if no
+// remaining command needs a store.
 func (ch *chain) execute() (ranAll bool) {
 	c, links, requests := ch.conn, ch.links, ch.requests
 	*ch = chain{conn: c}
@@ -139,8 +151,9 @@ func (ch *chain) moveToBatch(l link) {
 	}
 }
 
-// answer writes the reply of a command that has run in the chain. The reply goes through the batch, which counts and
-// records each reply. The time waited is attributed only to the chain's first command.
+// answer writes the reply to one command of a chain (pipelined commands that have run together as jobs). It passes
+// the reply through the connection's batch, which updates the statistics and SLOWLOG. Only the chain's first command
+// can appear in SLOWLOG.
 func (ch *chain) answer(l link, began time.Time, first bool) {
 	c, b := ch.conn, ch.conn.batch
 	c.executeBatch()
@@ -152,14 +165,15 @@ func (ch *chain) answer(l link, began time.Time, first bool) {
 	}
 	b.calls = append(b.calls, l.call)
 	b.begun, b.waited = b.used, first
-	// Keep b.returning from adapting its limit to this batch, because these slots have not recorded the size of their
-	// responses.
+	// A zero count keeps the batch from adjusting its limit on writes that return values, such as GETDEL. The
+	// adjustment needs the sizes of the responses, which were not recorded here.
 	b.returning.count = 0
 	b.writeReplies(&c.writer, began)
 }
 
-// switchesOf estimates how often a sequence of commands switches between jobs and other commands. Without a chain,
-// each switch would end a batch.
+// switchesOf estimates how often a series of commands alternates between jobs and other commands. For example, EVAL,
+// SET, EVAL has two switches. To keep the commands in order, each switch normally starts a new batch with its own
+// commit.
 func switchesOf(links []link) (n int) {
 	var last *commandPlan
 	for i := range links {
@@ -182,8 +196,8 @@ func sameKind(a, b *commandPlan) bool {
 	return a.job.Exclusive() == b.job.Exclusive() && a.job.DeclaresKeys() == b.job.DeclaresKeys()
 }
 
-// run runs the chain's commands as jobs. For each command that has run, it stores the responses in the Known fields
-// of the command's requests.
+// run executes the given pipelined commands as jobs, in order. The result says for each command whether it has run.
+// run writes no replies for them. It saves each response in KeyRequest.Known, where chain.answer finds it.
 func (ch *chain) run(links []link) []execute.Link {
 	c, all := ch.conn, make([]execute.Link, len(links))
 	for i, l := range links {

@@ -10,31 +10,34 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// tagOrder keeps a pipeline's transactions and scripts in order with its other commands (X19).
+// tagOrder keeps a pipeline's transactions and scripts in order with its other commands (X19). It does so by deciding
+// which of them may share a batch, and so run at the same time.
 //
-// A transaction shares a batch only with commands of other hashes. The same holds for a concurrent job, which is a
-// job that is expected to stay within one hash. Concurrent jobs of the same hash and user may share a batch, because
-// the runner keeps their order. If such a job needs another hash after all, hashOwners decides whether it may use
-// that hash.
+// A transaction shares a batch only with commands whose keys have other partition hashes. The same holds for a job
+// that is expected to stay within one hash, which is called a concurrent job. Concurrent jobs of the same hash and
+// user may share a batch, because optimistic.Runner keeps their order. If such a job needs another hash after all,
+// hashOwners decides whether it may use that hash.
 //
 // Any other job is exclusive, and may use every key. It shares a batch only with the exclusive jobs next to it in the
-// pipeline, and they all go in order through one queue of the runner. A job that declares no key has no queue until
-// it has run, so it runs alone.
+// pipeline, and they all go in order through one job queue. A job that declares no key has no queue until it has run,
+// so it runs alone.
 //
-// A batch of plain commands computes no hashes.
+// No hashes are computed for a batch without transactions and jobs.
 type tagOrder struct {
-	active  bool // the batch has a transaction or job (KeyRequest.WholeTag)
+	active  bool // the batch has a transaction or job, so its order must be checked
 	unknown bool // the batch has a transaction or job whose hash tag is unknown
 	hasJobs bool // the batch has a job
-	// user is the user of the batch's jobs. A new access policy can change a connection's user between two commands.
+	// All jobs of a batch must belong to the same user, whose name this field holds. Each new job is checked, because
+	// a new access policy can change a connection's user between two commands.
 	user string
-	// lastExclusive is the batch's last job that may use any key. If it is set, the batch has only such jobs.
+	// lastExclusive is the batch's last exclusive job, or nil. An exclusive job may use any key, and shares a batch
+	// only with other exclusive jobs.
 	lastExclusive *eval.Job
-	// unclassified is the batch's first script that counts as using any key only because it has never run on this
-	// router.
+	// unclassified is the first script in the batch that has never run on this router, or nil. Until such a script
+	// has run, it is treated as if it could use any key.
 	unclassified *eval.Script
 	uses         map[partition.Hash]tagUse
-	indexed      int // how many slots have been entered into o.uses
+	indexed      int // how many of the batch's requests have been recorded in o.uses
 }
 
 type tagUse uint8
@@ -59,7 +62,8 @@ func (req *batchRequest) tagUnknown() bool { return req.WholeTag && len(req.Key)
 
 func (req *batchRequest) exclusive() bool { return req.job != nil && req.job.Exclusive() }
 
-// keys yields a key for each hash that the request declares. It is not meant for a job that may use any key.
+// keys yields at least one key for each partition hash that the request is expected to use. Do not call it for a job
+// that may use any key.
 func (req *batchRequest) keys() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		if !req.AnyKeys || !req.WholeTag {
@@ -74,7 +78,7 @@ func (req *batchRequest) keys() iter.Seq[[]byte] {
 	}
 }
 
-// admits reports whether a request may run concurrently with the requests in the given slots.
+// admits reports whether a request may run concurrently with the given earlier requests of the batch.
 func (o *tagOrder) admits(slots []*slot, req *batchRequest) bool {
 	switch {
 	case !o.active && !req.WholeTag, len(slots) == 0:
@@ -100,7 +104,8 @@ func (o *tagOrder) admits(slots []*slot, req *batchRequest) bool {
 	return true
 }
 
-// add records a transaction or job that joins the batch.
+// add is called when a transaction or job joins the batch. It records what tagOrder.admits needs to decide whether
+// later commands may join too.
 func (o *tagOrder) add(req *batchRequest) {
 	o.active = true
 	o.unknown = o.unknown || req.tagUnknown()
@@ -121,21 +126,25 @@ func (o *tagOrder) add(req *batchRequest) {
 	}
 }
 
-// hashOwners decides whether a job in a running batch may use a hash that it has not declared. The batch's other
-// commands may have taken effect already, so it is too late to order the job with them. The job may therefore use
-// only a hash that no other command has declared or begun to use. The jobs' goroutines share the table.
+// hashOwners keeps a job from overtaking other commands of its pipeline when it uses undeclared keys. It is safe for
+// concurrent use.
+//
+// A command's home hash is the partition hash of its declared keys. Commands of a batch with different home hashes
+// run in no defined order, so they must not share keys. Each partition hash therefore belongs to the commands of one
+// home hash. A job may take over another hash only if that hash has no owner yet.
 type hashOwners struct {
 	mu sync.Mutex
-	// owners maps each hash in use to its owner. An owner is identified by the hash that its commands have declared.
-	// The map is nil until a job needs an undeclared hash.
+	// A command's home hash is the partition hash of its declared keys. If owners[x] is y, only commands with the
+	// home hash y may use keys with the hash x. The map is nil until a job first needs a key outside its home hash.
 	owners map[partition.Hash]partition.Hash
 }
 
 var errOutOfOrder = kvpb.Errorf(kvpb.Reason_REASON_BUSY,
 	"the script used a key that it had not declared, with the tag of another command of its pipeline; nothing was written: send it again")
 
-// enter reserves a further hash (the last argument) for the jobs that have declared the hash in the argument home. It
-// fails if any other command of the batch uses the further hash.
+// enter is called when a running job needs a key outside "home", the partition hash of its declared keys. It reserves
+// the new key's partition hash for the batch's commands with this home. It fails if a command with a different home
+// already uses the new hash.
 func (h *hashOwners) enter(slots []*slot, home, hash partition.Hash) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -154,7 +163,7 @@ func (h *hashOwners) enter(slots []*slot, home, hash partition.Hash) error {
 	return nil
 }
 
-// hasOtherHash reports whether a request in the slots has declared any hash other than the given one.
+// hasOtherHash reports whether any of the given requests names a key outside the given partition hash.
 func hasOtherHash(slots []*slot, home partition.Hash) bool {
 	for _, s := range slots {
 		for key := range s.keys() {

@@ -23,42 +23,45 @@ const (
 
 // totalOrder makes a connection's commands take effect in the order sent (X28).
 //
-// Requests that are in flight together have no order, because a retry can overtake. So a batch holds
-// only one of these, and the next batch starts when it is answered:
+// Requests that are in flight together may take effect in any order, because some may be retried. So a batch starts
+// only when the previous batch has been answered, and holds only one of the following:
 //
-//   - A run: consecutive commands for one shard. They leave as one Txn whose operations fail singly.
-//     The shard applies it at one index, and at most once however often it is sent.
-//   - Jobs that follow each other through one queue of the runner; see tagOrder.
+//   - Consecutive commands for one shard (the type run). They are sent as one Txn, in which an operation can fail
+//     without affecting the others. The shard applies the Txn at one log index, and at most once however often it is
+//     sent.
+//   - Jobs that pass through the same job queue, which keeps their order; see tagOrder.
 //   - Any other command, alone.
 //
-// Commands without requests join any batch. PUBLISH acts when its reply is written, and so after the earlier
-// writes have committed. Later writes may be part of that commit.
+// Commands that need no store may join any batch. PUBLISH sends its message when its reply is written, and so after
+// the earlier writes have committed. Writes that follow the PUBLISH may have committed together with them.
 //
-// A write with an unknown outcome may still take effect, after any later command. So the connection
-// runs no further command, and closes.
+// A write with an unknown outcome may still take effect, after any later command. After such a write the connection
+// therefore runs no further command, and closes.
 type totalOrder struct {
 	on       bool
 	shardOf  func(key []byte) ident.ShardID
-	confined func() bool // reports whether the feature level limits a Txn to one hash
+	confined func() bool // reports whether the cluster's feature level limits a Txn to one partition hash
 	inDoubt  bool        // a write has had an unknown outcome
 
 	run    run
 	closed bool // the batch takes no further requests
 }
 
-// run describes the requests of a batch that share a Txn.
+// run is a series of consecutive commands in an ordered pipeline that will be sent as one Txn request. The struct
+// tracks only their total size and their partition hashes.
 type run struct {
 	commands, operations, bytes int
-	first                       []byte // the first key of the shared Txn
+	first                       []byte // the first key that the commands use
 	hash                        partition.Hash
 	manyHashes                  bool
 }
 
-// notRun is the response to each request that follows a write with an unknown outcome.
+// notRun is the error for a request that is skipped to keep a pipeline in order (PipelinesOrdered). Requests are
+// skipped after a write with an unknown outcome, because they could overtake that write.
 var notRun = commands.Refused(kvpb.Reason_REASON_BUSY, "the outcome of an earlier command is unknown, so this one did not run: connect again")
 
-// addInOrder is the form of batch.add for an ordered pipeline. Each request gets a slot of its own, unless it repeats
-// a read.
+// addInOrder implements batch.add when commands must take effect in the order sent (PipelinesOrdered). It does not
+// merge requests for the same key, except for a read that repeats the previous read.
 func (b *batch) addInOrder(p commandPlan, c call) bool {
 	o := &b.order
 	if o.inDoubt && len(p.requests) > 0 {
@@ -80,9 +83,12 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	if shares {
 		o.run = longer
 	}
-	leads := c.publishes && b.used+len(p.requests) == 0 // A message that no request precedes need not wait for any commit.
+	// If a PUBLISH comes before the batch's first store request, make later store requests go to the next batch.
+	// Otherwise the message would have to wait until they commit.
+	leads := c.publishes && b.used+len(p.requests) == 0
 	o.closed = o.closed || leads || len(p.requests) > 0 && !shares
-	// The first command of a batch runs even if its memory cannot be reserved.
+	// Reserve memory for the requests, and ignore a failure. The first command of a batch must run even if memory is
+	// short. For every later command, b.hasRoom has already made the reservation.
 	b.reserve(min(len(p.requests), maxBatchRequests))
 	if p.job != nil {
 		c.describeTo(p.job)
@@ -102,8 +108,8 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	return true
 }
 
-// repeatsLastRead reports whether a request and the batch's last request both read a part of the same string, as
-// GETBIT does. Each request would fetch the whole string, so they share one response.
+// repeatsLastRead reports whether a request can reuse the response to the batch's last request. That is possible if
+// both read a part of the same string, as GETBIT does, because the store returns the whole string anyway.
 func (b *batch) repeatsLastRead(req *batchRequest) bool {
 	if req.Extract == nil || req.Known != nil || b.used == 0 {
 		return false
@@ -112,9 +118,12 @@ func (b *batch) repeatsLastRead(req *batchRequest) bool {
 	return last.Extract != nil && b.canShare(last, req)
 }
 
-// withoutRunning changes a command so that it does not run. The command then replies with the error notRun.
+// withoutRunning changes a command so that it fails without running. Its error reply, notRun, says that an earlier
+// write has an unknown outcome.
 func withoutRunning(p commandPlan, c call) (commandPlan, call) {
-	if p.job != nil { // End the job, so that its reply frees any memory that is left from an earlier run in a chain.
+	// If the command is a job, complete it with an error, so that it frees its memory. It may hold memory from an
+	// earlier attempt to run it (chain.run).
+	if p.job != nil {
 		p.job.Prepare(func(*kvpb.Response) {}).Done(kvpb.Error(notRun.GetError()))
 		c.refs = 0
 		return commandPlan{}, c
@@ -132,9 +141,11 @@ func (b *batch) followsJobs(p *commandPlan) bool {
 	return first.job != nil && b.tags.admits(b.slots[:b.used], &req) && (req.exclusive() || partition.Of(req.Key) == partition.Of(first.Key))
 }
 
-// extend returns the description of the batch's shared Txn with one more command, and whether one Txn can still hold
-// all the commands. If the argument needsVersions is true, the Txn must stay within one hash, because a transaction
-// over several hashes returns no versions.
+// extend checks whether one more command fits into the Txn request that will carry all the batch's commands. It
+// returns how large the Txn would be with that command, and does not change o.
+//
+// If needsVersions is true, the Txn must stay within one partition hash, because a transaction over several hashes
+// returns no key versions.
 func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool) {
 	if p.job != nil || len(p.requests) == 0 {
 		return r, false
@@ -157,8 +168,8 @@ func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool)
 	return r, !r.manyHashes || !needsVersions && !o.confined()
 }
 
-// addTxn counts the operations of an EXEC towards the batch's shared Txn. It returns false if they do not fit, or if
-// the EXEC has comparisons, as after WATCH.
+// addTxn tries to add an EXEC to r, a series of pipelined commands that will share one Txn request. It returns false
+// if the shared request cannot take the EXEC's operations, or if the EXEC has conditions, as it does after WATCH.
 func (o *totalOrder) addTxn(r *run, txn *kvpb.TxnRequest) bool {
 	if len(txn.Compare) > 0 {
 		return false
@@ -187,8 +198,9 @@ func (o *totalOrder) addOperation(r *run, key []byte, bytes int) bool {
 	return r.operations <= shardcmd.MaxBatch && r.bytes <= maxMergedBytes
 }
 
-// sendRun sends all slots as one Txn, and gives them their responses. It returns false if the Txn was refused without
-// effect, but the commands may still succeed one by one.
+// sendRun sends the batch's run of consecutive commands as one Txn, and stores the response to each request. It
+// returns false if the Txn was refused but the commands might succeed separately. The caller should then execute them
+// one by one.
 func (b *batch) sendRun() bool {
 	slots := b.slots[:b.used]
 	txn, writes, ops := joinSlots(slots, b.order.run.operations)
@@ -265,7 +277,8 @@ func overwrites(txn *kvpb.TxnRequest) bool {
 	return false
 }
 
-// executeOneByOne runs each of the batch's commands in a batch of its own, instead of in one shared Txn.
+// executeOneByOne runs the batch's commands one after another. It is the fallback if the single Txn request that
+// combined them was refused.
 func (b *batch) executeOneByOne(w *wire.Writer) {
 	calls, refs := slices.Clone(b.calls), b.refs
 	plans := make([]commandPlan, len(calls))
@@ -289,8 +302,9 @@ func (b *batch) executeOneByOne(w *wire.Writer) {
 	}
 }
 
-// beginReply records whether a write has had an unknown outcome. After such a write it keeps later commands from
-// publishing.
+// beginReply is called before each reply. If the command has a write with an unknown outcome, it sets o.inDoubt. From
+// then on, beginReply makes every PUBLISH fail. The write may still take effect later, and a message must not
+// overtake it.
 func (o *totalOrder) beginReply(c *call, refs []ref) {
 	if !o.on {
 		return

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Two different read ops on one key cannot share a response. If they were sent concurrently, the second op might see
-// an older state than the first. So they share a slot, and are sent as one Txn that reads a single snapshot (X12).
+// This file merges pipelined read ops on one collection, such as two HGETs, into one Txn that reads a single snapshot
+// (X12). If the ops were sent concurrently as separate requests, the second might see an older state than the first.
 
 // addRead adds a read op to a slot that already holds a read op on the same key.
 func (s *slot) addRead(req *commands.KeyRequest) ref {
@@ -20,8 +20,9 @@ func (s *slot) addRead(req *commands.KeyRequest) ref {
 	return ref{s, len(s.reads.ThenOps) - 1}
 }
 
-// nthRead returns the response to one of the read ops that share a slot. If the op had to be sent again by itself,
-// the memory of its response is charged to the slot.
+// nthRead returns the response to the nth of several read ops that were merged into one request. If that request was
+// refused, for example because its response was too large, nthRead may send the op again alone. It then reserves
+// memory for the new response.
 func (b *batch) nthRead(s *slot, all *kvpb.Response, n int) *kvpb.Response {
 	response, ranAlone := b.executor.NthRead(b.client, s.reads, all, n)
 	if !ranAlone {

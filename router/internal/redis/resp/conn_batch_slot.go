@@ -11,14 +11,19 @@ import (
 // slot holds one request that the batch sends to a store, and later its response.
 type slot struct {
 	batchRequest
-	at       int                     // the slot's index in batch.slots
-	merged   *kvpb.BatchWriteRequest // set if the slot carries several writes to one key
-	reads    *kvpb.TxnRequest        // set if the slot carries several read ops on one key
+	at int // the slot's index in batch.slots
+	// merged is the request that combines several pipelined writes to one key. It is nil unless writes were combined.
+	merged *kvpb.BatchWriteRequest
+	// The Txn "reads" combines several pipelined read ops on one key, such as two HGETs. It is nil unless ops were
+	// combined.
+	reads    *kvpb.TxnRequest
 	response atomic.Pointer[kvpb.Response]
-	held     int // the bytes that are charged to s.heldIn for the response
-	wanted   int // the bytes that the response needed, even if that memory was not available
-	heldIn   *budget.Budget
-	respond  func(*kvpb.Response)
+	held     int // how many bytes are reserved for the response in the memory budget s.heldIn
+	// wanted is the size of the values in the response, in bytes. It is set even if the response was dropped for lack
+	// of memory.
+	wanted  int
+	heldIn  *budget.Budget
+	respond func(*kvpb.Response)
 }
 
 // valueBytes returns the memory that the values in a response take.

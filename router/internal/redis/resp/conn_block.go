@@ -15,20 +15,20 @@ import (
 const errTooManyBlocked = "TRYAGAIN this router's memory limit for blocked clients is reached: " +
 	"block on fewer keys, use more routers, or raise --redis-max-held-bytes"
 
-// blockedCall is a blocking command outside MULTI and scripts, from its first try to its reply (C19, C20).
+// blockedCall is one call of a blocking command, such as BLPOP, outside MULTI and scripts (C19, C20).
 //
-// Stores only say that a key has changed. The connection's goroutine pops, by trying the command's
-// ordinary plan, whenever waitQueues gives it a wakeup. It does nothing else meanwhile, which gives these
-// guarantees:
+// Stores do not pop for a blocked client. They only report that a key has changed. waitQueues then wakes the
+// connection's goroutine, which attempts the command again without blocking. That goroutine does nothing else until
+// the command ends, which gives these guarantees:
 //
-//   - One try is in flight, however many keys wake, so the command takes at most one result.
-//   - A timeout, CLIENT UNBLOCK or a shutdown is noticed only between tries, so none drops an element.
-//   - Every reply but null ends the command, errors too. After an unknown outcome another try would
-//     hide that an element may be lost.
+//   - Only one attempt is in flight, however many keys change, so the command takes at most one result.
+//   - A timeout, CLIENT UNBLOCK or a shutdown is noticed only between attempts, so it cannot lose a popped element.
+//   - Every reply except null ends the command, even an error. After an unknown outcome, another attempt would hide
+//     from the client that an element may be lost.
 //   - Later commands of the connection wait.
 //
-// A try writes to memory, and the waiter leaves its queues before the reply is sent. So a client that
-// does not read holds up no other.
+// The reply is buffered, and is sent only after the command has left the wait queues. So a client that does not read
+// its reply delays no other client.
 type blockedCall struct {
 	*commands.Blocking
 	conn *conn
@@ -40,13 +40,16 @@ type blockedCall struct {
 	waiter  waiter
 
 	output   *wire.Writer // holds the command's reply in memory
-	versions []uint64     // the version of each key that the last attempt saw; nil if unknown
+	versions []uint64     // each key's version when the command was last tried; nil if unknown
 	expired  <-chan time.Time
-	policy   <-chan struct{} // closed when the rights must be checked again
+	// The channel "policy" is closed when the access policy changes. The user's right to run the command must then be
+	// checked again.
+	policy <-chan struct{}
 
-	// CLIENT UNBLOCK uses the following fields from other connections.
-	unblock   chan string   // receives the error to reply with, or "" for a null reply; its capacity is 1
-	ended     chan struct{} // closed when the outcome is known
+	// unblock receives another connection's CLIENT UNBLOCK request: the error to reply with, or "" for a null reply.
+	// Its capacity is 1. That connection then learns the result from the next two fields.
+	unblock   chan string
+	ended     chan struct{} // closed when the blocking command has ended
 	unblocked bool          // CLIENT UNBLOCK has ended the command; valid once b.ended is closed
 }
 
@@ -94,8 +97,8 @@ func storableKeys(db *commands.Database, keys [][]byte) [][]byte {
 	return full
 }
 
-// runWhileConnected runs the command under a context that ends when the client disconnects. A disconnect cancels a
-// request that still waits in the router. A request that has reached a store is still awaited.
+// runWhileConnected runs the blocking command until it ends or the client disconnects. A disconnect cancels a request
+// that has not left the router yet. If the request has reached a store, the method waits for the response.
 func (b *blockedCall) runWhileConnected(commandBytes int) {
 	c := b.conn
 	ctx := c.ctx
@@ -105,7 +108,7 @@ func (b *blockedCall) runWhileConnected(commandBytes int) {
 	stop()
 	c.ctx, c.batch.client.Context = ctx, ctx
 	if c.clientCtx.Err() != nil {
-		c.quit = true // skip the rest of the pipeline too
+		c.quit = true // The client has disconnected, so do not run the rest of its pipeline.
 	}
 }
 
@@ -117,7 +120,8 @@ func (b *blockedCall) run(commandBytes int) {
 		b.expired = timer.C
 	}
 	b.policy = c.server.config.Guard.Changed()
-	// An attempt may use only the first key, so check the rights for all keys now.
+	// Check the rights to all keys now. The command is first tried with its first key alone, and if that succeeds,
+	// nothing else would check the other keys.
 	if b.FirstAlone != nil && b.refuse(c.permit(c.database, b.cmd, b.args, c.batchWait())) {
 		return
 	}
@@ -145,9 +149,11 @@ func (b *blockedCall) run(commandBytes int) {
 	}
 }
 
-// reserveWaiter charges the memory of a blocked command. Such commands may wait forever, so together they get only a
-// part of Server.budget. The command's own size, the last argument, counts towards that part, but is already charged
-// to Server.budget itself.
+// reserveWaiter reserves the memory that a blocked command needs while it waits. The memory counts against the
+// server's overall limit. Blocked commands may wait forever, so they also have a limit of their own, s.waits.bytes.
+//
+// commandBytes is the size of the command itself. It is added only to s.waits.bytes, because the overall limit
+// already includes it.
 func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, commandBytes int) (release func(), errText string) {
 	places := len(keys)*placeBytes + 2*commands.ArgBytes(keys)
 	if s.waits.bytes.Exceeds(owner, places+commandBytes) {
@@ -176,7 +182,11 @@ func (b *blockedCall) refuse(errText string) (refused bool) {
 	return errText != ""
 }
 
-// try runs the command without blocking, and reports whether it has a reply.
+// try attempts the command without blocking. It returns true if the command has a result or an error, and false if it
+// must go on waiting.
+//
+// Pass true if the command's first key probably has an element. The method then starts with a cheaper attempt on that
+// key alone.
 func (b *blockedCall) try(firstKeyIsLikely bool) (done bool) {
 	if b.FirstAlone != nil && firstKeyIsLikely && b.tryWith(b.FirstAlone) {
 		return true
@@ -207,7 +217,8 @@ func (b *blockedCall) tryWith(args [][]byte) (done bool) {
 	return true
 }
 
-// execute runs a plan like a command that is alone in its batch, and keeps the reply.
+// execute calls the given function to build store requests, runs those requests at once, and stores the reply in
+// b.output.
 func (b *blockedCall) execute(args [][]byte, plan func(*commands.Planner, [][]byte) commands.Reply) {
 	c, row := b.conn, *b.cmd
 	row.Plan = plan
@@ -219,19 +230,21 @@ func (b *blockedCall) execute(args [][]byte, plan func(*commands.Planner, [][]by
 	c.batch.execute(b.output)
 }
 
-// tryAgain runs the command again after a wakeup, like b.try. The argument holds the positions of the keys that may
-// have changed.
+// tryAgain retries the blocked command after some of its keys may have changed, and reports whether the command has
+// ended. The argument holds the indexes of those keys in b.Keys.
 func (b *blockedCall) tryAgain(wakeups []int) (done bool) {
 	done = b.try(wakeups[0] == 0)
 	if !done || b.NeedsKey || !bytes.HasPrefix(b.output.Buf, []byte("-WRONGTYPE")) {
 		return done
 	}
-	// As in Redis, only a key of the right type ends the wait, even if another key then fails the command.
+	// The retry has failed with WRONGTYPE. Check the types of the keys that woke the command. If they all have the
+	// wrong type, keep waiting, as Redis does. Otherwise try the command once more, and let even WRONGTYPE be its
+	// reply.
 	return b.anyHasType(wakeups) && b.try(false)
 }
 
-// anyHasType reports whether a key at one of the given positions has, or may have, the type that the command waits
-// for.
+// anyHasType reads the keys at the given indexes of b.Keys. It reports whether any of them has the type that the
+// command needs, such as a list for BLPOP. It also returns true if a read fails.
 func (b *blockedCall) anyHasType(wakeups []int) (found bool) {
 	b.execute(b.args, func(p *commands.Planner, _ [][]byte) commands.Reply {
 		for _, nth := range wakeups {
@@ -243,12 +256,14 @@ func (b *blockedCall) anyHasType(wakeups []int) (found bool) {
 			})
 		}
 	})
-	return found || len(b.output.Buf) > 0 // any output means that the reads were refused
+	// If b.output is not empty, it holds an error, because the reads were refused. The keys' types are then unknown,
+	// so assume that some key has the right type.
+	return found || len(b.output.Buf) > 0
 }
 
-// versionsSeen returns the version of each key that an attempt of a blocking command has seen, or nil if the versions
-// are unknown. The attempt was either one op on one key, or a job. A job's first response is its reply, and is
-// followed by one response for each key that it reads.
+// versionsSeen extracts the version of each key from the responses to one attempt of a blocking command. It returns
+// nil if the versions are unknown. An attempt that ran as a single op has one response. An attempt that ran as a job
+// has the job's reply first, and then one response for each key.
 func versionsSeen(responses []*kvpb.Response, keys int) (versions []uint64) {
 	switch {
 	case commands.Failure(responses) != nil:

@@ -15,32 +15,34 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// waitQueues decides which blocked client tries its command again, and when (C19).
+// waitQueues decides which blocked client retries its command, and when (C19).
 //
-// Each key has one Wait at the leader of its shard, however many clients block on it. When the Wait
-// ends, every queue of the key is due. A queue that is due gives the wakeup to its first waiter:
+// The blocked clients, called waiters, stand in queues for each of their keys. For each key the router sends one Wait
+// request, which the shard's leader answers when the key may have changed. Every queue of the key is then marked as
+// due, and wakes its first waiter:
 //
-//   - If that waiter finds nothing, the others would not either, so the queue waits again.
-//   - If it leaves, served or not, the queue is due again and the next waiter gets the wakeup.
+//   - If that waiter finds nothing, the others would not either, so the queue waits for the next change.
+//   - If that waiter leaves, with or without an element, the queue wakes the next waiter.
 //
-// A try pops from the first key that has an element, which may not be the key whose wakeup has come.
-// So the waiter first yields to those ahead of it in the queues of its earlier keys, until one of
-// them finds nothing. It only yields to waiters that joined before it, so there is no cycle.
+// A command such as "BLPOP k1 k2" pops from k1 if it can, even if it was woken for k2. To be fair, it first lets the
+// earlier waiters for k1 retry, until one of them finds nothing. A waiter only ever waits for earlier ones, so there
+// is no deadlock.
 //
-// Two rules ensure that no write is missed. First, a waiter joins its queues before its first try, so a Wait
-// that ends during the try gives it a wakeup. Second, the version that is recorded for a key dates from before
-// the last try of each queue that is not due. So the next Wait ends at once if the key has changed since that
-// try.
+// Two rules ensure that no write is missed:
 //
-// The mutex guards all keys, queues and places. No request starts under it.
+//   - A waiter joins its queues before its first attempt, so a change during that attempt wakes it.
+//   - A Wait request carries a version of the key, and the leader answers at once if the key has changed since. That
+//     version is no newer than the last attempt of any queue, except queues that are due anyway.
+//
+// The mutex guards all keys, queues and queue entries. No request is started while it is held.
 type waitQueues struct {
 	store Store
 	bytes budget.Shared // the memory of blocked commands and their queue entries
 
-	blocked    atomic.Int64 // the number of blocked clients, whose first attempt has found nothing
+	blocked    atomic.Int64 // the number of clients that are waiting in a blocking command
 	emptyTries atomic.Int64 // how often a blocked client was woken and found nothing
 	failures   atomic.Int64 // how many Wait requests to the stores have failed
-	abandoned  atomic.Int64 // how many blocking commands took an element while their client left
+	abandoned  atomic.Int64 // how many blocking commands popped an element just as their client disconnected
 
 	mu   sync.Mutex
 	keys map[string]*waitKey
@@ -50,38 +52,50 @@ type waitKey struct {
 	name    []byte
 	queues  map[commands.QueueID]*waitQueue
 	version uint64
-	cancel  context.CancelFunc // cancels the key's Wait request; nil if none is in flight
+	// cancel cancels the request that waits at the shard's leader for the key to change. It is nil if no such request
+	// is in flight.
+	cancel context.CancelFunc
 }
 
 type waitQueue struct {
 	key    *waitKey
 	id     commands.QueueID
 	places list.List
-	due    bool   // the key may have changed since the last wakeup began
-	wakeup *place // the entry of the waiter whose turn it is to retry, or nil
+	// due is set if the first blocked client in the queue must retry, because the key may have changed since the last
+	// retry began.
+	due    bool
+	wakeup *place // the queue entry of the blocked client whose turn it is to retry, or nil
 
-	begun     int64           // counts the retries that this queue's wakeups have started
-	lastEmpty int64           // the sequence number of the last retry that found nothing
-	yielding  map[*place]bool // the waiters to wake when a retry of this queue finds nothing
+	// begun counts how often this queue has let a blocked command retry. The count also serves as the number of the
+	// latest retry.
+	begun int64
+	// The queue numbers the retries of its blocked commands from 1. lastEmpty is the number of the latest retry that
+	// found no element.
+	lastEmpty int64
+	// For fairness, a blocked client may have to let the clients ahead of it retry first. "yielding" holds the
+	// clients that wait for this reason. They are woken as soon as a retry in this queue finds no element.
+	yielding map[*place]bool
 }
 
-// waiter is a blocked command. It has at most one attempt in flight, which answers all wakeups that it had received
-// when the attempt began.
+// waiter represents a blocked command in the queues of its keys. It runs one retry at a time. If several keys wake it
+// before a retry begins, that one retry serves for all of them.
 type waiter struct {
-	caller *guard.Caller // the user who is charged for the waiter's Wait requests
+	// caller identifies the blocked command's user. The router acts as this user when it waits for the command's keys
+	// to change.
+	caller *guard.Caller
 	places []*place
 	woken  chan struct{} // signaled when the waiter is woken; its capacity is 1
 }
 
-// place is the entry of one waiter in one queue.
+// place is the entry of one blocked command in the queue for one of its keys.
 type place struct {
 	waiter  *waiter
 	nth     int // the position of the queue's key among the command's keys
 	queue   *waitQueue
 	element *list.Element
-	trying  bool // the waiter's attempt in flight is in response to this queue's wakeup
-	// awaits is the sequence number of a retry by another waiter in this queue, which must go before this waiter. It
-	// is 0 if there is no such retry.
+	trying  bool // the blocked command is being retried now, because this queue has woken it
+	// The field "awaits" is nonzero while this blocked client lets the clients ahead of it retry first. The queue
+	// numbers its retries. If "awaits" is 5, this client may go on once retry 5 or a later one has found no element.
 	awaits int64
 }
 
@@ -92,17 +106,18 @@ func (w *waiter) wake() {
 	}
 }
 
-// join puts a waiter at the end of a queue of each key. The caller must then try the command, so that no earlier
-// write is missed.
+// join appends a blocked command to a queue for each of its keys. A write from before this call might not wake the
+// command. So the caller must try the command once after joining.
 func (t *waitQueues) join(w *waiter, keys [][]byte, id commands.QueueID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for nth, name := range keys {
-		if commands.InvalidKey(name) { // an invalid key will never exist
+		if commands.InvalidKey(name) { // Do not wait for an invalid key, because it can never exist.
 			continue
 		}
 		q := t.queue(name, id)
-		if last := q.places.Back(); last != nil && last.Value.(*place).waiter == w { // the key is repeated
+		// Skip a key that the command names twice.
+		if last := q.places.Back(); last != nil && last.Value.(*place).waiter == w {
 			continue
 		}
 		p := &place{waiter: w, nth: nth, queue: q}
@@ -123,8 +138,9 @@ func (t *waitQueues) queue(name []byte, id commands.QueueID) *waitQueue {
 	return k.queues[id]
 }
 
-// begin starts an attempt of the blocked command, and returns the positions of the keys that have woken the waiter.
-// It returns nil if no key has, or if earlier waiters must go first. The waiter is then woken again later.
+// begin is called when a blocked command wants to retry. It returns the indexes of the command's keys that may have
+// changed. It returns nil if there are none, or if clients that blocked earlier must retry first. The command must
+// then wait until it is woken again.
 func (t *waitQueues) begin(w *waiter) (wakeups []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -142,9 +158,9 @@ func (t *waitQueues) begin(w *waiter) (wakeups []int) {
 	return wakeups
 }
 
-// yield lets earlier waiters go first. A command pops from its first non-empty key, which may come before the keys
-// that have woken this waiter. For each such earlier key, the method wakes the key's queue if another waiter is ahead
-// there. It returns true if this waiter must wait, because one of those other waiters may still find an element.
+// yield keeps this blocked client from taking an element ahead of clients that have waited longer. For example,
+// "BLPOP k1 k2" pops from k1 if it can, even if it was woken for k2. So if other clients are ahead in the queue for
+// k1, yield makes them retry first. It returns true if this client must still wait for them.
 func (w *waiter) yield() (waits bool) {
 	beforeWakeup := false
 	for _, p := range slices.Backward(w.places) {
@@ -165,8 +181,9 @@ func (w *waiter) yield() (waits bool) {
 	return waits
 }
 
-// foundNothing ends an attempt that has found no element. The last argument holds the version that the attempt saw
-// for each key, or is nil if the versions are unknown.
+// foundNothing records that a blocked command was tried and found no element, and resumes waiting for its keys to
+// change. The last argument holds the version that the command saw for each key, or is nil if the versions are
+// unknown.
 func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 	var starts []func()
 	t.mu.Lock()
@@ -180,7 +197,10 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 		if q.wakeup != nil || k.cancel != nil {
 			continue
 		}
-		if versions != nil && len(k.queues) == 1 { // Recording the version avoids a Wait request that would return at once.
+		// Ask the store to answer once the key's version differs from k.version. First update k.version to what the
+		// command has just seen, or the store might answer at once. Skip the update if the key has other queues.
+		// Their clients may not have seen the new version, and must still be woken for it.
+		if versions != nil && len(k.queues) == 1 {
 			k.version = versions[p.nth]
 		}
 		ctx, cancel := context.WithCancel(guard.With(context.Background(), w.caller))
@@ -194,8 +214,8 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 	}
 }
 
-// releaseYielding wakes the waiters that have let this queue's first waiter go before them. It is called after an
-// attempt has found nothing.
+// releaseYielding is called when the first blocked client in the queue has retried and found no element. It wakes the
+// clients that have postponed their own retry to let that client go first.
 func (q *waitQueue) releaseYielding() {
 	q.lastEmpty = q.begun
 	for p := range q.yielding {
@@ -211,8 +231,8 @@ func (q *waitQueue) offerWakeup() {
 	}
 }
 
-// startWait asks the key's leader to report when the key's version may differ from the given version, and then wakes
-// the key's queues. It does not block, and the wait ends with ctx.
+// startWait asks the leader of the key's shard to answer once the key's version may differ from the given one. The
+// answer wakes the clients that are blocked on the key. The call does not block, and ctx cancels the request.
 func (t *waitQueues) startWait(ctx context.Context, k *waitKey, seen uint64) {
 	t.store.StartWait(ctx, k.name, seen, func(changed bool, version uint64, err *kvpb.ErrorDetail) {
 		switch {
@@ -229,7 +249,8 @@ func (t *waitQueues) startWait(ctx context.Context, k *waitKey, seen uint64) {
 	})
 }
 
-// wake is called when a key's Wait request has ended. It records the key's version, and wakes each queue of the key.
+// wake is called when a key may have changed. It records the key's version, and wakes the first blocked client in
+// each of the key's queues.
 func (t *waitQueues) wake(k *waitKey, version uint64) {
 	t.mu.Lock()
 	cancel := k.cancel
@@ -242,7 +263,8 @@ func (t *waitQueues) wake(k *waitKey, version uint64) {
 	cancel()
 }
 
-// leave removes a waiter from its queues. Where it was this waiter's turn to retry, the next waiter is woken instead.
+// leave removes a blocked client from the queues of its keys. If it was that client's turn to retry in a queue, the
+// next client in the queue is woken.
 func (t *waitQueues) leave(w *waiter) {
 	var cancels []context.CancelFunc
 	t.mu.Lock()

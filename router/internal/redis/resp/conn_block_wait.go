@@ -9,7 +9,8 @@ import (
 
 const errUnblocked = "UNBLOCKED client unblocked via CLIENT UNBLOCK"
 
-// announce shows the client as blocked until the returned function is called.
+// announce marks the client as blocked, for INFO, CLIENT LIST and CLIENT UNBLOCK, until the returned function is
+// called.
 func (b *blockedCall) announce() (end func()) {
 	c := b.conn
 	b.unblock = make(chan string, 1)
@@ -23,7 +24,8 @@ func (b *blockedCall) announce() (end func()) {
 	}
 }
 
-// awaitWakeup returns the positions of the keys to try, or nil if the command has ended.
+// awaitWakeup waits until the blocked command should be retried, and returns the indexes of its keys that may have
+// changed. It returns nil if the command has ended, for example by its timeout.
 func (b *blockedCall) awaitWakeup() (wakeups []int) {
 	c, queues := b.conn, &b.conn.server.waits
 	for wakeups == nil {
@@ -50,8 +52,8 @@ func (b *blockedCall) allKeys() []int {
 	return positions
 }
 
-// await waits for a wakeup, a new access policy, or an event that ends the command, such as its timeout. It reports
-// whether the command goes on.
+// await waits until the blocked command is woken for a retry or the access policy changes, and then returns true. It
+// returns false if the command ends first, for example by its timeout.
 func (b *blockedCall) await() (goesOn bool) {
 	c := b.conn
 	select {
@@ -75,10 +77,13 @@ func (b *blockedCall) await() (goesOn bool) {
 	return false
 }
 
-// mayTry reports whether the client is still there, and still has its rights.
+// mayTry reports whether the blocked command may be retried. The client must still be connected, and its user must
+// still have permission to run the command.
 func (b *blockedCall) mayTry() bool {
 	c := b.conn
-	if c.err != nil || c.hungUp() { // watchHangUp may not have noticed the disconnect yet
+	// Check right now whether the client has disconnected. The background check, watchHangUp, may not have noticed it
+	// yet.
+	if c.err != nil || c.hungUp() {
 		c.onClose()
 	}
 	if c.clientCtx.Err() != nil {
@@ -99,9 +104,11 @@ func (b *blockedCall) mayTry() bool {
 	return true
 }
 
-// pushWhileBlocked hands the writer to a second goroutine, which sends pushes. The returned function stops that
-// goroutine and waits for it. If the client is not reading the pushes, the function calls its argument onStall before
-// it waits any longer.
+// pushWhileBlocked starts a goroutine that sends pushes while the connection waits in a blocking command. The
+// goroutine owns c.writer meanwhile.
+//
+// The returned function stops the goroutine and waits for it. This can take long if the client does not read. After
+// stallTime, the function calls onStall and goes on waiting. It returns true if it has called onStall.
 func (c *conn) pushWhileBlocked() (stop func(onStall func()) (stalled bool)) {
 	if c.subscriber == nil && c.tracker == nil && c.inbox.Load() == nil {
 		return func(func()) bool { return false }
@@ -150,9 +157,9 @@ func runClientUnblock(c *conn, w *wire.Writer, args [][]byte) {
 	w.Truth(unblocked)
 }
 
-// unblock ends a blocking command. If an attempt of the command is in flight, the method waits for the attempt, and
-// returns false if the attempt has completed the command. Any goroutine but the connection's own may call this
-// method.
+// unblock ends the connection's blocking command for CLIENT UNBLOCK, and reports whether it has done so. It first
+// waits for a retry that is in flight, and returns false if that retry completes the command. The connection's own
+// goroutine must not call this method.
 func (c *conn) unblock(errText string) bool {
 	b := c.blocked.Load()
 	if b == nil {

@@ -8,21 +8,22 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 )
 
-// Combined configures a server that shares its process with a store. Redis clients could make that store lose its
-// leaderships or run out of memory, so two further rules apply.
+// Combined configures a server that shares its process with a store. Busy Redis clients could make that store lose
+// its leaderships or run out of memory. The server protects the store in two ways.
 //
 // First, connections yield the CPU often. Go has no priorities, and lets a goroutine run for 10 ms. Behind a hundred
-// connections that never block, each step of Raft would wait for a second.
+// busy connections, each step of Raft would otherwise wait a second for the CPU.
 //
-// Second, the values that writes return are bounded. Such values cannot be refused once they arrive, so they can push
-// memory above Config.MaxHeldBytes. Once the excess reaches half of MaxOverdraftBytes, commands like GETDEL are
-// refused before they run. Above MaxOverdraftBytes, a client whose socket is full is disconnected, as by Redis's
-// maxmemory-clients.
+// Second, the server limits its overdraft, which is the memory that it holds beyond Config.MaxHeldBytes. An overdraft
+// comes from writes that return a value, such as GETDEL. The value cannot be dropped, because the write has already
+// taken effect. At half of MaxOverdraftBytes, such writes are refused before they run. Above MaxOverdraftBytes, a
+// client whose socket is full is disconnected, as with Redis's maxmemory-clients.
 type Combined struct {
 	MaxOverdraftBytes int64
 }
 
-// A connection yields after 64 commands or 64 KiB of replies, which take some tens of microseconds.
+// A connection that shares its process with a store yields the CPU after 64 commands or 64 KiB of replies. That much
+// work takes some tens of microseconds.
 const (
 	yieldAfterBytes  = 64 << 10
 	commandWorkBytes = yieldAfterBytes / 64

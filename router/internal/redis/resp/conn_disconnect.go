@@ -16,17 +16,19 @@ var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and
 
 var errClientGone = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the client disconnected while the command waited; nothing was written")
 
-// jobWait measures how long the jobs in a connection's buffered input have waited for each other. The runner drops a
-// waiting job whose client has left, but the runner does not see a job until the earlier batches have ended. So
-// between batches the connection itself must check whether the client has left.
+// jobWait stops a long pipeline of jobs once its client has left. It records when the pipeline's first job began.
+// After a grace period, the connection checks before each batch that the client is still there. Within one batch,
+// optimistic.Runner drops the abandoned jobs instead.
 type jobWait struct{ began time.Time }
 
-// clientIsGone reports, before a batch with jobs, whether the client has left. It tests the connection by
-// sending the replies so far. Reading would not tell: a hang-up can be stuck behind unread input, and a client
-// that has closed only its sending side still wants its replies.
+// clientIsGone reports whether the client has left. It is called before each batch with jobs, and returns false until
+// the pipeline has run for the duration halfCloseGrace. After that it sends the buffered replies, and sees whether
+// the write fails. Looking for EOF would not work: unread input can hide it, and a client that has closed only its
+// sending side still wants its replies.
 //
-// After CLIENT REPLY OFF nothing is sent, so the client never counts as gone. Such a client may leave right after
-// its last command, and Redis too runs all that it has received. The buffers of the connection bound that work.
+// After CLIENT REPLY OFF nothing is sent, so the client never counts as gone. That is intended: such a client may
+// leave right after its last command, and Redis would still run all its commands. The size of the connection's
+// buffers limits that remaining work.
 func (w *jobWait) clientIsGone(c *conn) bool {
 	if w.began.IsZero() {
 		w.began = time.Now()
@@ -42,14 +44,16 @@ func (w *jobWait) clientIsGone(c *conn) bool {
 // skippedRead is the response to a read that was not sent, because its client has disconnected.
 var skippedRead = kvpb.ErrorResponse(kvpb.DetailOf(errClientGone))
 
-// clientIsGone sends the replies so far, and reports whether that has failed. Reads that are too large to run
-// together run one at a time, which can take minutes. The batch therefore asks before each of them.
+// clientIsGone reports whether the client has left. It finds out by trying to send the buffered replies. The batch
+// calls this method between large reads that run one at a time. Without the check, the batch could spend minutes on
+// reads for a client that has left.
 func (b *batch) clientIsGone(w *wire.Writer) bool {
 	b.flush()
 	return w.Broken
 }
 
-// startReadAhead begins to read input in the background once stallTime has passed, until stopReadAhead is called.
+// startReadAhead is called before the connection may block, for example in a write. If it is still blocked after
+// stallTime, a goroutine buffers the client's input until stopReadAhead is called.
 func (c *conn) startReadAhead() {
 	c.clearReadDeadline()
 	c.stall.Reset(stallTime)
@@ -72,7 +76,9 @@ func (c *conn) stopReadAhead() {
 	_ = c.net.SetReadDeadline(time.Time{})
 }
 
-// handleReadAheadEnd handles the error that ended read-ahead.
+// handleReadAheadEnd is called when the background read of the socket ends. If the client has disconnected, it
+// cancels c.clientCtx. After EOF it first waits for halfCloseGrace, because the client may have closed only its
+// sending side.
 func (c *conn) handleReadAheadEnd(err error) {
 	switch {
 	case err == nil, errors.Is(err, os.ErrDeadlineExceeded): // not a disconnect
@@ -83,14 +89,15 @@ func (c *conn) handleReadAheadEnd(err error) {
 	}
 }
 
-// whileConnected calls a function with a context that is canceled if the client disconnects. Otherwise a client that
-// times out and reconnects would fill all scan slots with abandoned scans.
+// whileConnected runs a scan with a context that is canceled if the client disconnects. The cancellation matters
+// because only a limited number of scans may run at once. A client that keeps timing out and reconnecting could
+// otherwise reach that limit with abandoned scans.
 func (c *conn) whileConnected(do func(context.Context) error) error {
 	c.startReadAhead()
 	err := do(c.clientCtx)
 	c.stopReadAhead()
 	if err != nil && c.clientCtx.Err() != nil {
-		c.quit = true // skip the rest of the pipeline too
+		c.quit = true // The client has disconnected, so do not run the rest of its pipeline.
 		return errHalfClosed
 	}
 	return err

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hungUp reports whether the client has closed the connection, or its sending side. Unlike
-// read-ahead it consumes no input and needs no buffer, so any goroutine may call it.
+// hungUp reports whether the client has closed the connection, or its sending side. It consumes no input and needs no
+// buffer, so any goroutine may call it.
 func (c *conn) hungUp() bool {
 	raw := c.rawConn()
 	if raw == nil {
@@ -48,10 +48,12 @@ func peerClosed(fd uintptr) bool {
 	}
 }
 
-// watchHangUp cancels c.clientCtx when the client hangs up. It begins to watch once stallTime has passed, and ends
-// when the returned function is called. The connection must not read meanwhile. Reading in the background would
-// notice a hang-up too, but would need a buffer for each of thousands of blocked clients. If interruptRead is called
-// meanwhile, watchHangUp calls the given callback.
+// watchHangUp watches the socket during a blocking command, and cancels c.clientCtx if the client disconnects. The
+// watch starts after stallTime, and lasts until the returned function is called. Meanwhile the connection must not
+// read. If another goroutine wakes the connection with c.interruptRead, the given callback is called.
+//
+// The watch consumes no input. A background read would notice a disconnect too, but would need a buffer for each of
+// thousands of blocked clients.
 func (c *conn) watchHangUp(interrupted func()) (stop func()) {
 	raw := c.rawConn()
 	if raw == nil {
@@ -85,7 +87,7 @@ func (c *conn) watchHangUp(interrupted func()) (stop func()) {
 		}
 		c.mu.Lock()
 		stopping = true
-		_ = c.net.SetReadDeadline(time.Now()) // wakes the watcher
+		_ = c.net.SetReadDeadline(time.Now()) // wakes the goroutine that watches the socket
 		c.mu.Unlock()
 		<-stopped
 		_ = c.net.SetReadDeadline(time.Time{})

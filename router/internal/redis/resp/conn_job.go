@@ -26,8 +26,9 @@ func (c *call) describeTo(j *eval.Job) {
 	}
 }
 
-// yieldToScripts delays the batch, at most once, if the batch writes to a hash that scripts have claimed after
-// repeated conflicts.
+// yieldToScripts gives scripts time to commit after they have had repeated conflicts. Such scripts claim the
+// partition hashes of their keys. If the batch writes to a claimed hash, the method waits briefly. It waits only once
+// for the whole batch.
 func (c *conn) yieldToScripts() {
 	if !c.server.runner.HasClaims() {
 		return
@@ -41,7 +42,7 @@ func (c *conn) yieldToScripts() {
 	c.server.runner.Yield(written...)
 }
 
-// kindInScript says how a script runs the command.
+// kindInScript returns the category that tells package eval how to execute the command when a script calls it.
 func (c *command) kindInScript() eval.Kind {
 	switch {
 	case c.selects:
@@ -58,12 +59,12 @@ func (c *command) kindInScript() eval.Kind {
 	return eval.Forbidden
 }
 
-// inJob returns the invocation as package eval takes it.
+// inJob converts a command and its arguments to the type that package eval uses.
 func (in invocation) inJob() eval.Invocation {
 	return eval.Invocation{Command: &in.cmd.inJob, Args: in.args}
 }
 
-// invocationOf is the reverse of invocation.inJob.
+// invocationOf converts a command and its arguments from package eval's type back to this package's type.
 func (t *table) invocationOf(in eval.Invocation) invocation {
 	return invocation{t.rows[in.Command.Index], in.Args}
 }
@@ -101,8 +102,8 @@ func (jc jobConn) Preview(w *wire.Writer, in eval.Invocation) {
 
 func (jc jobConn) List(j *eval.Job, db *commands.Database, w *wire.Writer, in eval.Invocation) (refusal string, err error) {
 	l := &listing{conn: jc.conn, database: db, name: in.Command.Name, job: j}
-	// A job without declared keys joins a queue only when it uses its first key, so read a placeholder key before
-	// scanning.
+	// The job must be in one of the router's job queues before it scans. A job without declared keys joins a queue
+	// only when it first uses a key, so read an arbitrary key.
 	if !j.DeclaresKeys() {
 		l.exists(db.Key([]byte{0}))
 	}
@@ -114,7 +115,9 @@ func (jc jobConn) List(j *eval.Job, db *commands.Database, w *wire.Writer, in ev
 
 func (jc jobConn) EnterHash(home, hash partition.Hash) error {
 	b := jc.conn.batch
-	if b.empty() { // The batch is empty if the job runs in a chain, so no other command of the pipeline runs concurrently.
+	// If the batch is empty, this job is part of a chain, a series of commands that run strictly in order. It cannot
+	// overtake another command, so it may use any partition hash.
+	if b.empty() {
 		return nil
 	}
 	return b.owners.enter(b.slots[:b.used], home, hash)

@@ -10,19 +10,19 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// This file charges the memory of a command's requests and their responses. The protocol reader charges the bytes of
-// the command itself, and the reply writer needs no more than its buffer.
+// This file counts a command's store requests and their responses against the server's memory limits. The bytes of
+// the command itself are counted by wire.Reader. Writing a reply needs no memory beyond the writer's buffer.
 
 const (
 	errTooManyKeys     = "ERR so many keys need more memory than this router has for commands: send fewer at once, or raise --redis-max-held-bytes"
 	errIdleTransaction = "ERR it was idle for %v while other clients needed its memory: send it without pauses"
 )
 
-// fullKeyBytes is the most memory that a copy of a declared key with its database prefix takes, in addition to the
-// key's own length.
+// fullKeyBytes is the maximum memory overhead of each key in a script's KEYS, in addition to the key's own bytes. The
+// overhead arises because the keys are copied in order to add the database prefix.
 const fullKeyBytes = 128
 
-// chargePlan charges the memory of the requests that a command will become. It estimates their number from the
+// chargePlan reserves memory for a command's store requests before they are built. It estimates their number from the
 // command's keys, and returns the error reply or "".
 func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
 	held, keys := &q.Bytes, cmd.countKeys(q.Args)
@@ -37,16 +37,20 @@ func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
 	case cmd.runsScript && c.database.Keyspace != (keyspace.Keyspace{}):
 		keys = (len(cmd.keysOf(q.Args))*fullKeyBytes + commands.ArgBytes(cmd.keysOf(q.Args))) / requestBytes
 	case cmd.Summarize != nil && !c.tx.open:
-		return "" // planMultiKey charges the memory, or runs the command in chunks
+		// Reserve nothing here for a command such as MGET. planMultiKey will reserve the memory for its requests, or
+		// run the command in small parts.
+		return ""
 	}
-	// The command of an unauthenticated caller is not planned, and so needs no memory for requests.
+	// Reserve no memory in two cases. A command with few keys needs no reservation. And if authentication has failed,
+	// the command will be refused before any requests are built.
 	if keys <= ownRequests || c.caller.Err() != nil {
 		return ""
 	}
 	return c.chargeKeys(held, keys)
 }
 
-// chargeKeys charges the memory of one request per key, and adds it to the command's total in *held.
+// chargeKeys reserves memory for one store request per key, and returns the error reply or "". On success it adds
+// those bytes to *held, the memory that the command holds.
 func (c *conn) chargeKeys(held *int, keys int) string {
 	total := *held + keys*requestBytes
 	switch {
@@ -59,19 +63,21 @@ func (c *conn) chargeKeys(held *int, keys int) string {
 	return ""
 }
 
-// takesWhole reports whether a command with this many keys may be planned at once instead of in chunks. If so, memory
-// may have been reserved, and the caller must add the command to the batch.
+// takesWhole reports whether the batch has room for a command with this many keys, and reserves memory for their
+// requests if necessary. If it returns true, the caller must add the command to the batch. The memory is released
+// only when the batch has run.
 func (b *batch) takesWhole(keys int) bool {
 	return keys <= ownRequests || keys <= maxBatchRequests && b.reserve(keys)
 }
 
-// reserve reserves memory for more requests until the batch has run, and reports whether it could.
+// reserve tries to reserve memory for the given number of further requests, and reports whether it could. The memory
+// is released when the batch has run.
 func (b *batch) reserve(requests int) bool {
 	missing := len(b.refs) + requests - ownRequests - b.reserved
 	if missing <= 0 {
 		return true
 	}
-	// Reserve for several requests at once, so that a pipeline seldom touches the shared counter of b.buffers.
+	// Reserve for several requests at once. That reduces contention on b.buffers, which all connections share.
 	missing = max(missing, ownRequests)
 	if !b.buffers.TryAcquire(missing * requestBytes) {
 		return false
@@ -80,8 +86,8 @@ func (b *batch) reserve(requests int) bool {
 	return true
 }
 
-// hold charges n bytes of memory for the values in a slot's response, and reports whether it could. It may run on any
-// goroutine.
+// hold reserves n bytes of memory for the values that a store has returned for the request in s, and reports whether
+// it could. It may run on any goroutine.
 func (b *batch) hold(s *slot, n int) bool {
 	if n == 0 {
 		return true
@@ -95,7 +101,8 @@ func (b *batch) hold(s *slot, n int) bool {
 			return true
 		}
 	}
-	if s.Write { // A write's response must not be dropped, because it has the only copy of the replaced value.
+	// Keep the response of a write such as GETDEL even if memory is short. It has the only copy of the old value.
+	if s.Write {
 		b.budget.ForceAcquire(n)
 	} else if !b.budget.TryAcquire(n) {
 		return false
@@ -104,19 +111,20 @@ func (b *batch) hold(s *slot, n int) bool {
 	return true
 }
 
-// returningWrites limits the writes of a batch that return values, such as GETDEL. Their responses cannot be dropped
-// for lack of memory, and their size is not known in advance. So a connection starts with a low limit, and adapts it
-// to the size of the responses that it has seen.
+// returningWrites limits how many value-returning writes, such as GETDEL, one batch may hold. The response to such a
+// write has the only copy of the value, so it must be kept even if memory is short. Its size is not known in advance
+// either. So a connection starts with a low limit, and adapts it to the response sizes that it sees.
 type returningWrites struct {
 	count int
-	extra int // how many such writes a batch may have in addition to minReturningWrites
+	extra int // extra raises the batch's limit on writes such as GETDEL: the limit is minReturningWrites + extra.
 }
 
 func (req *batchRequest) returnsValues() bool { return req.Write && (req.HasPrevious || req.WholeTag) }
 
 func (r *returningWrites) full() bool { return r.count >= minReturningWrites+r.extra }
 
-// adapt sets the next batch's limit on writes that return values, from the size of this batch's responses.
+// adapt sets how many value-returning writes, such as GETDEL, the next batch may hold. The smaller this batch's
+// responses were, the more it allows.
 func (r *returningWrites) adapt(answered []*slot) {
 	if r.count == 0 {
 		return

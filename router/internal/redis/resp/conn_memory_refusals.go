@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// A command that is refused for lack of memory gets TRYAGAIN only if it could fit once other commands have ended.
+// This file chooses the error for a command that is refused for lack of memory. The error is TRYAGAIN only if the
+// command could fit once other commands have ended.
 
 // noMemory is the error that replaces a response for which there is no memory.
 var noMemory = commands.Refused(kvpb.Reason_REASON_BUSY, wire.TooMuchHeld)
@@ -24,8 +25,8 @@ func neverFits(cmd *command, what string, limit int64) string {
 	return fmt.Sprintf("%s needs more memory than this router has for %s (%d bytes): use less at once, or raise --redis-max-held-bytes", subject, what, limit)
 }
 
-// errNoRoom returns the error reply for a command that could not get the given total of memory. The reply advises a
-// retry only if that total can ever fit into Server.budget.
+// errNoRoom returns the error reply for a command that needs the given number of bytes and could not reserve them.
+// The reply advises a retry, unless the command needs more than the server's whole memory budget.
 func (s *Server) errNoRoom(cmd *command, bytes int) string {
 	if s.budget.Exceeds(bytes) {
 		return "ERR " + neverFits(cmd, "commands and replies", s.budget.Max)
@@ -33,8 +34,9 @@ func (s *Server) errNoRoom(cmd *command, bytes int) string {
 	return wire.ErrTooMuchHeld
 }
 
-// explainRefusals checks a command that got the response noMemory, which advises a retry. If the command's responses
-// together can never fit into b.budget, the first noMemory is replaced with a permanent error.
+// explainRefusals keeps a client from retrying a command that can never fit into memory. If a response is dropped for
+// lack of memory, the client normally gets noMemory, an error that advises a retry. This method substitutes a
+// permanent error if the command and its responses need more than the server's whole memory limit.
 func (b *batch) explainRefusals(c *call, refs []ref, responses []*kvpb.Response) {
 	first := slices.Index(responses, noMemory)
 	if first < 0 {

@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// runInChunks runs a command such as MGET for some of its keys at a time, and keeps only a summary of the responses.
-// Planning all keys at once would be costly, because a request takes twenty times the memory of a short key.
+// runInChunks runs a command with many keys, such as MGET, in parts. From each part's responses it keeps only what
+// the reply needs. Building the requests for all keys at once would be costly, because a request takes twenty times
+// the memory of a short key.
 func (c *conn) runInChunks(cmd *command, q wire.Command) {
 	c.executeBatch()
 	if errText := c.checkChunks(cmd, q.Args); errText != "" {
@@ -21,7 +22,8 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 	}
 	began, firstKey := time.Now(), q.Args[1]
 	held, writes := q.Bytes, cmd.HasFlag("write")
-	// The values reuse the array of arguments. Each value overwrites a key that is no longer needed.
+	// To save memory, collect the values in the backing array of q.Args. This overwrites only keys that are no longer
+	// needed, because their values have arrived.
 	s := &commands.Summary{Values: q.Args[1:1]}
 	collect := func(_ *wire.Writer, responses []*kvpb.Response) { s.Add(responses) }
 	chunkKeys := func() int {
@@ -38,7 +40,8 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 		c.batch.add(commandPlan{requests: requests}, chunk)
 		c.executeBatch()
 		if !c.server.budget.TryGrow(held, q.Bytes+s.ValueBytes) {
-			// Only reads return values, so this refusal cannot follow a write.
+			// It is safe to refuse the command halfway, because it has written nothing. Only a read such as MGET
+			// collects values, and so can run out of memory here.
 			c.addReply(commands.Fails(c.server.errNoRoom(cmd, q.Bytes+s.ValueBytes)), held)
 			return
 		}
@@ -60,7 +63,8 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 	c.server.budget.Release(budget.Cost(held))
 }
 
-// checkChunks checks all keys before the first chunk runs, so that a refusal has no effect.
+// checkChunks checks the arguments and permissions of a large command that will run in parts. It checks all keys in
+// advance, so that the command does not fail these checks after some keys were written.
 func (c *conn) checkChunks(cmd *command, args [][]byte) (errText string) {
 	if len(args[1:])%cmd.Keys.Step != 0 {
 		return commands.ErrArity(cmd.Name)
@@ -76,7 +80,8 @@ func (c *conn) checkChunks(cmd *command, args [][]byte) (errText string) {
 	return ""
 }
 
-// planChunks yields the requests of each chunk of keys. The requests are valid only until the next chunk.
+// planChunks splits the keys of a large command, such as MGET, into chunks of chunkKeys() keys. It yields the store
+// requests for one chunk at a time. The yielded slice is reused for the next chunk.
 func (c *conn) planChunks(cmd *command, args [][]byte, chunkKeys func() int) iter.Seq[[]commands.KeyRequest] {
 	return func(yield func([]commands.KeyRequest) bool) {
 		defer c.planner.Reset()

@@ -12,14 +12,15 @@ const (
 
 // keyGroup makes a command such as MSET or MGET atomic (X15).
 //
-// The command is planned as one request per key, and each request takes a slot of the batch as usual. So the code for
-// ordering, permissions, memory, WATCH and tracking needs no special case. The only difference is that the slots
-// start together, as one execute.Command.
+// The command still adds one request per key to the batch. So the code for ordering, permissions, memory, WATCH and
+// tracking needs no special case. The only difference is that the group's requests are executed together, as one
+// execute.Command.
 type keyGroup struct {
-	slots []*slot // the slots of the command's requests, which are consecutive in the batch
+	slots []*slot // the consecutive elements of batch.slots that hold the command's requests
 }
 
-// planMultiKey plans a command whose keys are independent.
+// planMultiKey starts a command such as MGET, MSET or DEL, which applies one operation to each of its keys. It
+// decides whether the command is atomic, and whether it runs as a whole or in parts.
 func (c *conn) planMultiKey(cmd *command, q wire.Command) {
 	server, keys := c.server, cmd.countKeys(q.Args)
 	var group *keyGroup

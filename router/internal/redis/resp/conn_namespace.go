@@ -5,8 +5,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// A connection works in the namespace of its user. This file keeps the connection's namespace and database up to
-// date when a login or a new policy changes them. commands.Database translates the keys.
+// A connection works in the namespace of its user. A login or a new access policy can change that namespace. This
+// file then updates c.namespace, and also c.database, which adds the namespace's prefix to keys.
 
 const (
 	errReservedName     = "ERR names that begin with __ns: or {__ns: belong to namespaces: use another, or log in as a user of that namespace"
@@ -20,8 +20,13 @@ func (c *conn) followNamespace(cmd *command) string {
 	mustNotMove := n.ID != c.namespace.ID && (c.namespace.settled || c.holdsNames())
 	switch {
 	case !known && (cmd.needs.metered || cmd.Group == "pubsub"):
-		return errLoading // the command must not fall back to the root namespace
-	case !known, mustNotMove && cmd.needs.public: // Do not refuse the command, because a login or RESET may follow.
+		// Refuse the command until the user's namespace is known. Otherwise it could run in the root namespace.
+		return errLoading
+	// Run the command without switching namespaces in two cases:
+	//   - The user's namespace is not known yet.
+	//   - The user's namespace has changed, but the connection must not follow. Commands such as AUTH and RESET still
+	//     run, so that the client can recover.
+	case !known, mustNotMove && cmd.needs.public:
 		return ""
 	case mustNotMove:
 		c.quit = true
@@ -39,16 +44,17 @@ func (c *conn) followNamespace(cmd *command) string {
 		c.quit = true
 		return errNamespaceChanged
 	}
-	// The database was selected before this router knew that the cluster has only database 0.
+	// Refuse data commands if the selected database does not exist. SELECT may have accepted it before this router
+	// knew that the cluster has only database 0.
 	if c.database.DB > 0 && !c.database.HasOthers() && cmd.needs.metered {
 		return commands.RefusalText(c.caller.AuthorizeDatabases(cmd.Name))
 	}
 	return ""
 }
 
-// holdNamespace delays the namespace's removal until the connection next waits for input. The delay also covers
-// requests that the router sends under its own identity, such as the commit of a script. It returns false if the
-// namespace is gone.
+// holdNamespace keeps the connection's namespace from being removed while the current commands run. The hold lasts
+// until the connection next waits for input. By then all requests have ended, including internal ones such as a
+// script's commit. The method returns false if the namespace is already gone.
 func (c *conn) holdNamespace() (held bool) {
 	if c.namespace.IsRoot() || c.hold.Held() {
 		return true
@@ -57,7 +63,8 @@ func (c *conn) holdNamespace() (held bool) {
 	return held
 }
 
-// holdsNames reports whether the connection has state that names keys or channels of its namespace.
+// holdsNames reports whether the connection still refers to keys or channels of its namespace, through subscriptions,
+// CLIENT TRACKING, WATCH or MULTI.
 func (c *conn) holdsNames() bool {
 	return c.subscribed() || c.tracker != nil || len(c.tx.watched) > 0 || len(c.tx.queue) > 0
 }
@@ -83,15 +90,16 @@ func (c *conn) use(db *commands.Database) {
 	c.showDatabase(db)
 }
 
-// recordNamespace updates the namespace for CLIENT LIST right after a login. Otherwise the former namespace
-// would list the connection until its next command.
+// recordNamespace updates the connection's namespace for CLIENT LIST right after a login. Otherwise clients of the
+// former namespace would still see the connection until its next command.
 func (c *conn) recordNamespace() {
 	c.namespace.settled = false
 	n, _ := c.caller.Namespace()
 	c.updateInfo(func(a *clientInfo) { a.namespace = n.ID })
 }
 
-// inNamespace reports whether the caller is known to have a namespace other than the root.
+// inNamespace reports whether the connection's user belongs to a namespace other than the root. It returns false
+// while the namespace is unknown.
 func (c *conn) inNamespace() bool {
 	n, known := c.caller.Namespace()
 	return known && !n.IsRoot()

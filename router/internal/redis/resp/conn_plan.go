@@ -10,18 +10,22 @@ import (
 // commandPlan is a command that is ready to join a batch.
 type commandPlan struct {
 	requests []commands.KeyRequest
-	job      *eval.Job // if set, this job runs instead of the plan's only request, which is a placeholder
-	group    *keyGroup // if set, the requests take effect together
-	reply    commands.Reply
-	// publishes is set if writing the reply publishes a message.
+	// job is set if the command runs as a job. The slice "requests" then holds a single placeholder, which is not
+	// sent to a store.
+	job   *eval.Job
+	group *keyGroup // if set, the requests take effect together
+	reply commands.Reply
+	// publishes is set for a command such as PUBLISH, whose reply function also sends the Pub/Sub message.
 	publishes bool
 }
 
-// addReply puts a command without requests into the batch.
+// addReply queues the reply to a command that needs no request to a store. The reply is written after those of the
+// earlier commands.
 func (c *conn) addReply(r commands.Reply, held int) { c.addPlan(commandPlan{reply: r}, held) }
 
-// addPlan puts a command into the batch or the chain. If the command could overtake an earlier command there, the
-// earlier commands are executed first.
+// addPlan queues a command for execution. The command normally goes to c.batch. It goes to c.chain while the
+// connection collects commands in order to run them all as jobs. If the command could overtake one that is already
+// queued, the queued commands are executed first.
 func (c *conn) addPlan(p commandPlan, held int) {
 	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held, publishes: p.publishes}
 	if c.chain.collecting && c.chain.add(p, next) || c.batch.add(p, next) {
@@ -37,7 +41,8 @@ func (c *conn) addPlan(p commandPlan, held int) {
 	}
 }
 
-// executeBatch runs all commands that the connection has collected in c.chain and c.batch, and writes their replies.
+// executeBatch runs all pipelined commands that the connection has collected, and writes their replies. The commands
+// are in c.batch, or in c.chain if they were collected to run as jobs.
 func (c *conn) executeBatch() {
 	if c.chain.collecting {
 		c.chain.execute()
@@ -50,7 +55,8 @@ func (c *conn) executeBatch() {
 	}
 }
 
-// batchRequest is one request of a commandPlan.
+// batchRequest is one store request of a command. The field "job" is set if the command runs as a job. The field
+// "group" is set if the command's requests must take effect atomically.
 type batchRequest struct {
 	commands.KeyRequest
 	job   *eval.Job
@@ -59,8 +65,8 @@ type batchRequest struct {
 
 func (p *commandPlan) request(i int) batchRequest { return batchRequest{p.requests[i], p.job, p.group} }
 
-// command returns the slot's request as an execute.Command. If the slot belongs to an atomic command such as MSET,
-// the result includes the requests of all that command's slots.
+// command converts the request in s to an execute.Command. If the request is part of an atomic command such as MSET,
+// the result includes all requests of that command.
 func (s *slot) command(needsVersions bool) execute.Command {
 	switch {
 	case s.job != nil:

@@ -11,16 +11,19 @@ import (
 
 var errRevoked = errors.New("the user has lost the right to a subscription")
 
-// fill reads input. If the connection gets pushes, a second goroutine owns the writer during the read and sends the
-// pushes. So no push lands inside a reply, and connections without pushes need no lock.
+// fill reads input. If the connection gets pushes, such as Pub/Sub messages, a second goroutine owns the writer
+// during the read and sends them. No reply is written meanwhile, so a push cannot land inside a reply, and the writer
+// needs no lock.
 func (c *conn) fill() error {
 	if c.subscriber != nil && !c.subscriber.Subscribed() {
-		if c.writer.Proto == 3 { // an UNSUBSCRIBE inside EXEC may have left messages
+		// Pub/Sub messages may still be queued after an UNSUBSCRIBE inside EXEC. Send them to a RESP3 client. Drop
+		// them for a RESP2 client, which would mistake them for replies.
+		if c.writer.Proto == 3 {
 			c.writeMessages()
 			c.flush()
 		}
 		c.endSubscriptions()
-		return c.err // no input was read, so the caller will call this method again
+		return c.err // Return without reading. The connection's loop finds no new command, and calls fill again.
 	}
 	if c.subscriber == nil && c.tracker == nil && c.monitor == nil && c.inbox.Load() == nil {
 		return c.reader.Fill()
@@ -36,15 +39,15 @@ func (c *conn) fill() error {
 	close(stop)
 	select {
 	case <-stopped:
-	// The pushes are stuck, perhaps because the client sends a whole pipeline before it reads. Buffer its input
-	// meanwhile.
+	// If the goroutine that sends pushes has not stopped by now, it is blocked in a write. Some clients read nothing
+	// until they have sent their whole pipeline, so buffer the input to avoid a deadlock.
 	case <-time.After(stallTime):
 		c.startReadAhead()
 		<-stopped
 		c.stopReadAhead()
 	}
 	c.pushing = false
-	c.writePushes() // pushes that were due before a command precede its reply
+	c.writePushes() // send the pending pushes before the replies to the commands that were just read
 	if err != nil {
 		c.flush()
 	}
@@ -102,7 +105,8 @@ func (c *conn) writePushes() {
 	}
 }
 
-// checkSubscriptions fails the connection if a new policy forbids one of its subscriptions.
+// checkSubscriptions checks the connection's subscriptions again if the access policy has changed. If one is no
+// longer allowed, it sets c.err, which closes the connection.
 func (c *conn) checkSubscriptions() {
 	policy := c.server.config.Guard.Changed()
 	if policy == c.subscriber.policy {
@@ -115,8 +119,8 @@ func (c *conn) checkSubscriptions() {
 	c.checkEventRights()
 }
 
-// requireSubscribe fails the connection and writes an audit line, unless the user may subscribe to all the names. The
-// names include the namespace's prefix.
+// requireSubscribe checks that the user may still subscribe to all the given channels or patterns. If not, it writes
+// an audit line and fails the connection. The names include the namespace's prefix.
 func (c *conn) requireSubscribe(f family, names [][]byte) {
 	c.awaitIdentity()
 	forbidden := func(full []byte) bool { return !c.namespace.owns(full) || f.permitSubscription(c, full) != "" }
@@ -125,16 +129,17 @@ func (c *conn) requireSubscribe(f family, names [][]byte) {
 	}
 }
 
-// awaitIdentity waits up to 5 s while the router is too busy hashing passwords to authenticate the user again.
-// That state must not be mistaken for revoked credentials.
+// awaitIdentity waits up to 5 s while the router is too busy hashing passwords to verify the user's credentials. Call
+// it before checking the rights of a connection that is already logged in. Otherwise the temporary error ErrBusy
+// could be mistaken for revoked credentials.
 func (c *conn) awaitIdentity() {
 	for tries := 0; tries < 50 && c.err == nil && errors.Is(c.caller.Err(), access.ErrBusy); tries++ {
 		wait(c.ctx, 100*time.Millisecond)
 	}
 }
 
-// writeMessages writes the queued messages. It checks the permission for each message, because rights can change
-// without a new policy: a token can expire, and AUTH can change the user.
+// writeMessages writes the queued Pub/Sub messages. It checks the user's permission for each message. Checking only
+// when the access policy changes would not be enough: a token can expire, and AUTH can change the user.
 func (c *conn) writeMessages() {
 	mode := c.setReplyMode(repliesOn)
 	defer c.setReplyMode(mode)

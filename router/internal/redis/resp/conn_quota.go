@@ -2,11 +2,14 @@ package resp
 
 import "github.com/miruvor/miruvor/router/internal/tenant/guard"
 
-// batchGrowth ends a batch before its writes would together exceed a quota of storage by much.
+// batchGrowth keeps a batch of pipelined writes from far exceeding a storage quota. The ordinary quota check is not
+// enough, because it accepts any request as long as some space is left. So batchGrowth sums the data that the writes
+// may add. When the sum gets too large, further writes must wait for the next batch.
 type batchGrowth struct{ sum guard.PipelineGrowth }
 
-// admits counts a command's writes, and reports whether the command may join the batch. The first command of a batch
-// always may. The writes of a job are not known yet, so they are not counted.
+// admits adds the size of a command's writes to the batch's total, and reports whether the storage quota lets the
+// command join the batch. The first command of a batch always may. The writes of a job are not known yet, so they are
+// not counted.
 func (g *batchGrowth) admits(caller *guard.Caller, p *commandPlan, isFirst bool) bool {
 	if isFirst {
 		g.sum.Reset()

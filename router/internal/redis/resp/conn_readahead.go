@@ -15,7 +15,7 @@ type readAhead struct {
 	chunks [][]byte
 }
 
-// fill reads until an error, such as a deadline, or until the buffer is full.
+// fill buffers input from the connection until the buffer is full or a read fails, for example at its deadline.
 func (e *readAhead) fill() error {
 	for {
 		last := len(e.chunks) - 1

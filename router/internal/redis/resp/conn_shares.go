@@ -11,16 +11,16 @@ import (
 // "".
 func (c *conn) claimSlot() string {
 	if d := c.caller.ClaimConnection(c.slot); d != nil {
-		n, _ := c.caller.Namespace() // c.namespace may not have been updated yet
+		n, _ := c.caller.Namespace() // Use the caller's namespace, because c.namespace is out of date right after a login.
 		c.server.activityOf(n.ID).rejected.Add(1)
 		return commands.ErrMaxClients + ": " + d.Message
 	}
 	return ""
 }
 
-// claimSlotOrRestore counts the connection against its namespace's connection limit after a login. If the new
-// namespace is at its limit, the method restores the former user, and counts the connection for that user's namespace
-// again.
+// claimSlotOrRestore is called after a login, and counts the connection against the connection limit of the new
+// user's namespace. If that namespace is full, it undoes the login and returns the error reply. The connection then
+// counts for its previous namespace again.
 func (c *conn) claimSlotOrRestore(restoreLogin func()) string {
 	wasClaimed := c.slot.Claimed()
 	errText := c.claimSlot()
@@ -29,15 +29,16 @@ func (c *conn) claimSlotOrRestore(restoreLogin func()) string {
 	}
 	restoreLogin()
 	if wasClaimed {
-		// If another connection has taken the place meanwhile, this call fails, and the next command gets the
-		// refusal.
+		// Count the connection for its previous namespace again. That fails if the namespace has reached its
+		// connection limit meanwhile. The error can be ignored, because the next command repeats the check.
 		c.claimSlot()
 	}
 	return errText
 }
 
-// acquireLasting charges Server.budget with memory that a client can hold indefinitely. The memory must also fit into
-// the user's share of Server.lasting.
+// acquireLasting reserves n bytes that a client may hold indefinitely, as a blocked command does, and reports whether
+// it could. Two limits apply: s.budget for all commands, and s.lasting for such long-held memory, of which each user
+// gets a share.
 func (s *Server) acquireLasting(owner string, n int) bool {
 	if !s.lasting.TryAcquire(owner, n) {
 		return false
@@ -49,8 +50,8 @@ func (s *Server) acquireLasting(owner string, n int) bool {
 	return true
 }
 
-// withShare inserts a description of the user's share of a memory budget into an error reply of the form "cause:
-// remedy", after the cause.
+// withShare extends an error reply with a note that says how much of a memory limit the user may take. The reply must
+// have the form "cause: remedy", and the note goes after the cause.
 func withShare(errText string, room *budget.Shared, owner string) string {
 	return strings.Replace(errText, ": ", room.Explain(owner, "bytes")+": ", 1)
 }

@@ -15,26 +15,29 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// tracker is the state of a connection with CLIENT TRACKING on. tracking.Table explains why no cached value stays
-// stale. That guarantee needs two things from the connection. It must track a command's keys during planning, before
-// any request starts. And it must write invalidations only while its batch is empty.
+// tracker is the state of a connection with CLIENT TRACKING on. So that no stale value stays in the client's cache,
+// the connection must follow two rules, which tracking.Table explains:
+//   - It registers a command's keys before it sends any of the command's requests.
+//   - It writes invalidations only while its batch is empty, that is, while no command awaits a reply.
 type tracker struct {
 	*tracking.Client
 	trackingMode
 
-	caching        bool // CLIENT CACHING has reversed the default of OPTIN or OPTOUT
+	// caching is set by CLIENT CACHING. The next command's keys are then tracked in OPTIN mode, and not tracked in
+	// OPTOUT mode.
+	caching        bool
 	afterClient    bool // the previous command was CLIENT
 	redirectBroken bool
 
 	readable guard.Spans // the keys that the user could read at the last check of permissions
-	// policy is the result of Guard.Changed at the last check of permissions. It is nil if the user had no rights at
-	// all.
+	// policy is closed when the access policy changes, and t.readable must then be computed again. It is nil if the
+	// user's rights could not be determined.
 	policy <-chan struct{}
 }
 
-// beginTracking turns CLIENT TRACKING on. It succeeds even while a shard is unavailable, because libraries treat an
-// error as a failure to connect. Until the router follows the changes of keys, every key that the client reads is
-// invalidated at once.
+// beginTracking turns CLIENT TRACKING on. It succeeds even while a shard is unavailable, because client libraries
+// treat an error as a failure to connect. During such an outage the router could miss changes, so it invalidates each
+// key as soon as the client has read it.
 func (c *conn) beginTracking(broadcast bool) (errText string) {
 	f := &c.server.follower
 	f.acquire()
@@ -58,8 +61,9 @@ func (c *conn) endTracking() (mayCache bool) {
 	return mayCache
 }
 
-// closeTracking runs when the connection ends. With REDIRECT it tells the target connection to flush its cache. That
-// cache outlives this connection, and its client may not know that the keys are no longer tracked.
+// closeTracking ends CLIENT TRACKING when the connection closes. With the option REDIRECT, it also sends an
+// invalidation of all keys to the target connection. Without this message, the client might keep using cached keys
+// that are no longer tracked.
 func (c *conn) closeTracking() {
 	if t := c.tracker; c.endTracking() && t.redirect != 0 {
 		c.server.redirect(t.redirect, nil)
@@ -67,8 +71,8 @@ func (c *conn) closeTracking() {
 	c.closeInbox()
 }
 
-// beginCommand is called before each command, and ends the effect of an earlier CLIENT CACHING. As in Redis, that
-// effect lasts through other CLIENT commands and through a transaction.
+// beginCommand is called before each command, and ends the effect of CLIENT CACHING once one command has used it. As
+// in Redis, the effect lasts across other CLIENT commands, and through a whole transaction.
 func (t *tracker) beginCommand(args [][]byte, inMulti bool) {
 	t.caching = t.caching && (t.afterClient || inMulti)
 	t.afterClient = len(args) > 0 && bytes.EqualFold(args[0], []byte("client"))
@@ -76,8 +80,8 @@ func (t *tracker) beginCommand(args [][]byte, inMulti bool) {
 
 func (t *tracker) tracksReads() bool { return (!t.optIn || t.caching) && (!t.optOut || !t.caching) }
 
-// track records the keys of a planned command for CLIENT TRACKING. It returns the Reply to use in place of the given
-// Reply.
+// track registers a command's keys for CLIENT TRACKING. It returns a wrapper of the reply function r, which the
+// caller must use instead. The wrapper also tells the tracker what the command has read or written.
 func (c *conn) track(cmd *command, requests []commands.KeyRequest, r commands.Reply) commands.Reply {
 	t := c.tracker
 	c.checkTrackingPolicy()
@@ -109,7 +113,8 @@ func (c *conn) track(cmd *command, requests []commands.KeyRequest, r commands.Re
 	}
 }
 
-// recordWrite handles the response to a request of a command that writes.
+// recordWrite tells CLIENT TRACKING which keys the connection's own request may have changed, judging by the
+// response.
 func (t *tracker) recordWrite(req *commands.KeyRequest, response *kvpb.Response) {
 	failure := response.GetError()
 	switch result := write.ResultOf(response); {
@@ -120,20 +125,23 @@ func (t *tracker) recordWrite(req *commands.KeyRequest, response *kvpb.Response)
 				t.wrote(write.Of(w).Key, 0)
 			}
 		}
-	// A write with IFNE is a Txn that writes if its comparison fails.
+	// Treat the key as written if the outcome is unknown. Do the same for a Txn whose comparison has failed, because
+	// a command with the option IFNE ("if not equal") writes in exactly that case.
 	case failure != nil, req.WholeTag && !response.GetTxn().GetSucceeded():
 		t.wrote(req.Key, 0)
 	case !result.Applied, result.Op == shardcmd.Delete && !result.Existed:
 	case t.noLoop && (result.Op == shardcmd.SetBit || result.Op == shardcmd.SetRange || result.Op == shardcmd.Collection):
-		// Ignore the version of these ops. If they change nothing, they return the version of the key's previous
-		// write, which may be another client's.
+		// Record nothing, so that the client gets an invalidation despite NOLOOP. NOLOOP recognizes the client's own
+		// change by the key version in the response. But these writes may change nothing, and then return the version
+		// from another client's change. NOLOOP would wrongly suppress the invalidation for that change.
 	default:
 		t.wrote(req.Key, result.Version)
 	}
 }
 
-// wrote handles a write by the connection itself. NOLOOP can suppress the invalidation only if the write's version is
-// known. Otherwise the change cannot be told from that of another client.
+// wrote tells CLIENT TRACKING that this connection has written a key. The client gets an invalidation, unless it has
+// set NOLOOP. NOLOOP needs the key's new version, to distinguish this write from those of other clients. If the
+// version is zero (unknown), the client gets the invalidation anyway.
 func (t *tracker) wrote(key []byte, version uint64) {
 	switch {
 	case !t.noLoop:
@@ -143,9 +151,9 @@ func (t *tracker) wrote(key []byte, version uint64) {
 	}
 }
 
-// scriptTracking collects the keys that a run of a script uses, for CLIENT TRACKING. Scripts share their reads and
-// may use undeclared keys, so a key may have been read before the script asks for it. All keys are therefore tracked
-// as if they had been read before the job was submitted.
+// scriptTracking collects the keys that one run of a script uses, for CLIENT TRACKING. The script may get a value
+// that was read earlier for another script, so the exact time of each read is unknown. To miss no change, all keys
+// are tracked as if they had been read just before the script was submitted.
 type scriptTracking struct {
 	table       *table
 	tracker     *tracker
@@ -155,7 +163,8 @@ type scriptTracking struct {
 	read, written map[string]bool
 }
 
-// newScriptTracking returns the eval.Tracker for one call of a script. The connection must have a tracker.
+// newScriptTracking returns the object that records the keys of one script call for CLIENT TRACKING. Tracking must be
+// on.
 func (c *conn) newScriptTracking() *scriptTracking {
 	c.checkTrackingPolicy()
 	return &scriptTracking{table: &c.server.table, tracker: c.tracker, since: c.tracker.Now(), tracksReads: c.tracker.tracksReads()}
@@ -163,7 +172,8 @@ func (c *conn) newScriptTracking() *scriptTracking {
 
 func (s *scriptTracking) BeginRun() { s.read, s.written = map[string]bool{}, map[string]bool{} }
 
-// Record notes the keys of a command, and charges their memory to the job.
+// Record remembers, for CLIENT TRACKING, the keys of a command that the script calls. The remembered keys count
+// towards the job's memory.
 func (s *scriptTracking) Record(j *eval.Job, db *commands.Database, in eval.Invocation) error {
 	cmd := s.table.rows[in.Command.Index]
 	keys := s.read
@@ -200,8 +210,8 @@ func (c *conn) readableKeys() (policy <-chan struct{}, readable guard.Spans) {
 	policy = c.server.config.Guard.Changed()
 	readable, err := c.caller.ReadableSpans()
 	if err != nil {
-		// Return no channel, so that the rights are checked again next time. The error may go away without a new
-		// policy.
+		// Return a nil channel, which makes the caller check the rights again next time. It must not wait for the
+		// access policy to change, because the error may go away without such a change.
 		return nil, nil
 	}
 	return policy, readable
@@ -213,8 +223,8 @@ func (c *conn) checkTrackingPolicy() {
 	}
 }
 
-// checkTrackingRights flushes the client's cache if the user may read fewer keys than before. The client would get no
-// more invalidations for the keys that it may no longer read.
+// checkTrackingRights tells the client to flush its cache if the user has lost the right to read some keys. The
+// client gets no more invalidations for those keys, so their cached values would otherwise go stale.
 func (c *conn) checkTrackingRights() {
 	t := c.tracker
 	if t == nil {
@@ -266,7 +276,9 @@ func (c *conn) sendInvalidation(keys []string) {
 		c.writeInvalidation(keys, false)
 		return
 	}
-	c.flush() // the replies must be sent before the invalidation goes to the other connection
+	// Send this connection's buffered replies first. Otherwise the REDIRECT connection could get the invalidation
+	// before the client has the value to invalidate.
+	c.flush()
 	if c.server.redirect(t.redirect, keys) {
 		return
 	}

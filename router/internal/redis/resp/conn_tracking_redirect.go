@@ -14,7 +14,7 @@ type inbox struct {
 
 	mu       sync.Mutex
 	messages [][]string
-	bytes    int  // the size of the queued messages, which is charged to b.buffers
+	bytes    int  // the size of the queued messages, which counts against the memory limit inbox.buffers
 	all      bool // if set, one invalidation of all keys replaces the messages
 	closed   bool
 }
@@ -71,8 +71,9 @@ func (b *inbox) take() (messages [][]string, bytes int) {
 	return messages, bytes
 }
 
-// writeRedirected writes the invalidations that other connections have redirected here. It checks the right to read
-// their keys, because AUTH may have changed the user since REDIRECT was checked.
+// writeRedirected writes the invalidations that other connections have redirected to this one. An AUTH may have
+// changed this connection's user since the redirection was set up. So if the user may not read one of the keys, the
+// method invalidates all keys without naming any.
 func (c *conn) writeRedirected(b *inbox) {
 	messages, bytes := b.take()
 	defer b.buffers.Release(bytes)
@@ -97,8 +98,9 @@ func (c *conn) closeInbox() {
 	b.messages, b.bytes = nil, 0
 }
 
-// interruptRead ends a read that began while the connection expected no pushes. The next read then starts the
-// goroutine that sends pushes.
+// interruptRead makes the connection restart its read of the socket. It is called when CLIENT TRACKING first
+// redirects an invalidation to this connection. Without the restart, the invalidation would not be sent, because the
+// goroutine that sends pushes is started only when a read begins.
 func (c *conn) interruptRead() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,8 +108,8 @@ func (c *conn) interruptRead() {
 	_ = c.net.SetReadDeadline(time.Now())
 }
 
-// resumeRead is called after a read has timed out. It reports whether interruptRead was the cause, and if so
-// clears the read deadline.
+// resumeRead is called after a read has timed out. It reports whether another goroutine has caused the timeout on
+// purpose, with interruptRead. If so, it clears the deadline, so that the caller can read again.
 func (c *conn) resumeRead() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,13 +17,13 @@ const (
 	keyspacePrefix = "__keyspace@"
 	keyeventPrefix = "__keyevent@"
 	eventInfix     = "__:"
-	// eventPatternPrefix is the prefix that a pattern must have to receive keyspace events. A program that subscribes
-	// to * wants only what clients publish. Such a program must not get an event for every write in the cluster, nor
-	// be disconnected when events were lost.
+	// eventPatternPrefix is the prefix that a PSUBSCRIBE pattern must have to receive keyspace events. This rule
+	// protects programs that subscribe to *, and want only what clients publish. Without it, they would get an event
+	// for every write in the cluster, and be disconnected whenever events are lost.
 	eventPatternPrefix = "__key"
 )
 
-// keyEvent is a name that Redis gives to a change.
+// keyEvent is a kind of keyspace event, such as "del" or "expired", with its class in notify-keyspace-events.
 type keyEvent struct {
 	name  string
 	class eventClasses
@@ -60,7 +60,8 @@ func eventsOf(c *kvpb.Change) [2]keyEvent {
 	return [2]keyEvent{written}
 }
 
-// eventsOfOp returns the event of an op on a collection, followed by del if the op has removed the last element.
+// eventsOfOp returns the keyspace event of an op on a collection. If the op has removed the last element, the event
+// "del" follows.
 func eventsOfOp(c *kvpb.Change) (events [2]keyEvent) {
 	if c.Event != "" {
 		events[0] = keyEvent{c.Event, classOfOp(c)}
@@ -108,7 +109,8 @@ func writeEventName(cause kvpb.ChangeCause) string {
 	}
 }
 
-// publishEvents queues the events of changes for this router's subscribers (F15).
+// publishEvents turns changes of keys into keyspace events, and queues the events for this router's subscribers
+// (F15).
 func (s *Server) publishEvents(changes []*kvpb.Change) {
 	listening := s.follower.listeningNamespaces()
 	if len(listening) == 0 {
@@ -130,8 +132,8 @@ func (s *Server) publishEvents(changes []*kvpb.Change) {
 	s.stats.events.Add(delivered)
 }
 
-// publishEventsOf publishes the events of one change in the namespace of the changed key. The argument prefixBytes is
-// the length of the key's database prefix.
+// publishEventsOf publishes the keyspace events for one change of a key. Only subscribers in the key's namespace
+// receive them. prefixBytes is the length of the key's database prefix.
 func (s *Server) publishEventsOf(change *kvpb.Change, k keyspace.Keyspace, prefixBytes int, classes eventClasses) (delivered int64) {
 	hub, namespace := s.config.Mesh.Hub(), string(k.Namespace.Prefix())
 	channel := func(prefix string, name []byte) []byte {
@@ -153,7 +155,7 @@ func (s *Server) publishEventsOf(change *kvpb.Change, k keyspace.Keyspace, prefi
 	return delivered
 }
 
-// getsEvents reports whether a subscription can match the channel of an event.
+// getsEvents reports whether a subscription to the given channel or pattern can receive keyspace events.
 func (f family) getsEvents(name []byte) bool {
 	literal := name
 	if f.kind == pubsub.Pattern {
@@ -182,7 +184,7 @@ func (c *conn) beginListening() string {
 	return ""
 }
 
-// endListeningIfUnused unregisters the connection from keyspace events once none of its subscriptions gets any.
+// endListeningIfUnused unregisters the connection from keyspace events if it has no subscription to them left.
 func (c *conn) endListeningIfUnused() {
 	if s := c.subscriber; s != nil && s.listening && s.eventNames == 0 {
 		s.listening = false
@@ -190,8 +192,9 @@ func (c *conn) endListeningIfUnused() {
 	}
 }
 
-// checkEventRights fails a connection that gets keyspace events if its user has lost the right to read some keys.
-// Otherwise the events of those keys would stop without the client noticing.
+// checkEventRights checks whether a subscriber of keyspace events has lost the right to read some keys. If so, it
+// sets c.err, which closes the connection. If the connection stayed open, the client would not notice that the events
+// of those keys have stopped.
 func (c *conn) checkEventRights() {
 	s := c.subscriber
 	if !s.listening || c.err != nil {
@@ -206,8 +209,8 @@ func (c *conn) checkEventRights() {
 	s.readable = readable
 }
 
-// mayReceiveEvent reports whether the user may read the key of a keyspace event. The caller checks the right to the
-// channel, as for any message.
+// mayReceiveEvent reports whether the user may read the key that a keyspace event is about. It does not check the
+// permission for the event's channel. writeMessages does that for every message.
 func (c *conn) mayReceiveEvent(key []byte) bool {
 	if c.caller.MayRead(key) {
 		return true

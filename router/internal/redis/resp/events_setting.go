@@ -68,16 +68,17 @@ func (c eventClasses) enabled() bool {
 	return c&(classKeyspace|classKeyevent) != 0 && c&sent != 0
 }
 
-// eventSetting is this router's copy of notify-keyspace-events for the namespaces that have no stored value
-// (events_stored.go). It starts as the value of --redis-notify-keyspace-events.
+// eventSetting is this router's default value of notify-keyspace-events. It starts as the value of
+// --redis-notify-keyspace-events. A namespace can override it with a value in the access policy (events_stored.go).
 //
-// CONFIG SET changes this copy only if the cluster's feature level is below level.Settings. A client may then change
-// the setting on one router and subscribe on another. So routers exchange their copies, and the copy that was set
-// last wins.
+// Such an override needs a feature level of at least level.Settings. In a cluster below that level, CONFIG SET
+// changes the default instead. A client may send CONFIG SET to one router and subscribe on another. So routers
+// exchange their defaults, and the newest wins.
 type eventSetting struct {
 	mu    sync.Mutex
 	value eventClasses
-	// stamp orders the CONFIG SETs of all routers. It is zero while the value comes from the command-line flag.
+	// stamp is the time of the CONFIG SET that set the value. Routers compare it to find the newest value. It is zero
+	// while the value comes from the command-line flag.
 	stamp uint64
 }
 
@@ -87,8 +88,9 @@ func (s *eventSetting) classes() eventClasses {
 	return s.value
 }
 
-// set stores a new value. The value gets a higher timestamp than every copy that this router has seen, even if the
-// routers' clocks differ.
+// set stores a new value of notify-keyspace-events. Routers exchange their values, and the highest timestamp wins.
+// The new value must win even if this router's clock is behind. So set chooses a timestamp above any that this router
+// has seen.
 func (s *eventSetting) set(value eventClasses) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -106,8 +108,9 @@ func (s *eventSetting) encode() []byte {
 	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, s.stamp), uint16(s.value))
 }
 
-// adopt takes another router's copy of the setting if that was set later than the local copy. It reports whether
-// subscribers may have missed events, because the copy turns on further classes and has arrived late.
+// adopt takes over another router's value of notify-keyspace-events if it is newer than the local value. It returns
+// true if the new value enables more kinds of events and has arrived more than maxSettingDelay late. This router did
+// not send those events in the meantime, so its subscribers may have missed some.
 func (s *eventSetting) adopt(encoded []byte) (missed bool) {
 	if len(encoded) < encodedSettingBytes {
 		return false

@@ -16,8 +16,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// From level.Settings on, the notify-keyspace-events value of each namespace, including the root, is stored in the
-// access policy. The value therefore reaches all routers, survives their restarts, and is in backups.
+// This file stores a value of notify-keyspace-events for each namespace, including the root. The values are kept in
+// the access policy, beside the users and their rights. So they reach all routers, survive restarts, and are included
+// in backups. The cluster's feature level must be at least level.Settings.
 
 // eventClassesOf returns a namespace's value of notify-keyspace-events. The empty name means the root namespace.
 func (s *Server) eventClassesOf(namespace string) eventClasses {
@@ -33,8 +34,8 @@ func (s *Server) eventClassesUnder(p *access.Policy, namespace string) eventClas
 	return classes
 }
 
-// syncEventsOf exchanges the value of notify-keyspace-events with the other routers, unless each given namespace has
-// its own value in the access policy.
+// syncEventsOf exchanges the default value of notify-keyspace-events with the other routers, so that all have the
+// newest. It does nothing if each given namespace overrides the default in the access policy.
 func (s *Server) syncEventsOf(namespaces ...string) {
 	p := s.config.Guard.Policy()
 	lacksValue := func(namespace string) bool {
@@ -46,9 +47,11 @@ func (s *Server) syncEventsOf(namespaces ...string) {
 	}
 }
 
-// NoticePolicy is called with the previous policy when a new policy has replaced it. The second argument is how long
-// the router had not heard from the placement driver. After a long silence, subscribers may have missed the events
-// that the new policy turns on, so they are disconnected.
+// NoticePolicy must be called after the access policy has changed. "old" is the previous policy, and "silence" is how
+// long the router had not heard from the placement driver.
+//
+// After a long silence, the new policy may have arrived late. If it enables further keyspace events, the subscribers
+// may have missed some. NoticePolicy then disconnects those subscribers, so that they notice the gap.
 func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
 	if silence > maxPolicySilence {
 		s.follower.reportGap(func(namespace string) bool {
@@ -57,10 +60,13 @@ func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
 	}
 }
 
-// eventStore writes the values of CONFIG SET notify-keyspace-events to the access policy, one at a time.
+// eventStore saves the value of CONFIG SET notify-keyspace-events in the access policy. It makes only one such change
+// at a time.
 type eventStore struct {
-	turn chan struct{} // a semaphore that allows one write at a time, and guards the field fullAt
-	// fullAt maps a namespace's ID to the time at which its rate limit allows a full burst of changes again.
+	// The channel "turn" is a lock that allows one change of the setting at a time. It also guards fullAt.
+	turn chan struct{}
+	// fullAt limits how often a namespace may change notify-keyspace-events. It maps a namespace's ID to the time at
+	// which its token bucket is full again.
 	fullAt map[uint64]time.Time
 }
 
@@ -73,7 +79,9 @@ func (e *eventStore) set(c *conn, classes eventClasses) string {
 		own, _ := parseEventClasses(text)
 		return stored && own.String() == classes.String()
 	}
-	if isStored() { // Setting the same value again, as applications do at each start, needs no placement driver.
+	// If the value is unchanged, do not contact the placement driver. Applications set the same value each time they
+	// start.
+	if isStored() {
 		return ""
 	}
 	select {
@@ -88,7 +96,8 @@ func (e *eventStore) set(c *conn, classes eventClasses) string {
 	if !e.admit(n.ID, time.Now()) {
 		return fmt.Sprintf("TRYAGAIN %s changes too often: wait %v", eventsSetting, settingInterval)
 	}
-	// The user may have no rights at the placement driver, so the router acts in its own name.
+	// Edit the access policy under the router's own identity, because the user may lack the right to do so at the
+	// placement driver.
 	err := config.EditAccess(c.ctx, tlsconfig.NodeName, c.net.RemoteAddr().String(), storeEvents(n, classes.String()))
 	c.caller.AuditAction("config|set", fmt.Sprintf("%s %q", eventsSetting, classes), err)
 	switch {

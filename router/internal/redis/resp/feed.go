@@ -11,47 +11,53 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Feed follows the changes of all keys, without their values. It returns when ctx ends, or when it may have missed a
-// change. It calls the callback from one goroutine. Every change that is committed after the first call of the
-// callback is delivered. That first call may have no changes. An error with REASON_UNIMPLEMENTED means that the
-// feature level is too low.
+// Feed streams the changes of all keys, without their values, to the callback. It returns when ctx ends, or when it
+// may have missed a change. An error with REASON_UNIMPLEMENTED means that the feature level is too low.
+//
+// All calls of the callback come from one goroutine. The first call, which may be empty, marks the start of the
+// stream: every change that commits after it is delivered.
 type Feed func(ctx context.Context, send func([]*kvpb.Change)) error
 
 func noFeed(context.Context, func([]*kvpb.Change)) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "this server has no change feed")
 }
 
-// follower runs the Feed while a connection needs it, and passes the changes to the tracking table and to the
-// subscribers of keyspace events. Each router runs a Feed for its own connections only.
+// follower receives the stream of all key changes (the Feed) while any connection of this router needs it. It passes
+// the changes on to CLIENT TRACKING and to the subscribers of keyspace events. It is unrelated to a Raft follower.
 //
-// After a failure the Feed restarts at the present, so changes are lost. Clients must learn of that. Both at the
-// failure and at the restart, their caches are therefore flushed and the subscribers are disconnected.
+// Changes that happen while the stream is down are never delivered. Clients must learn of this gap. So tracking
+// clients are told to flush their caches, and subscribers are disconnected. The follower does both when the stream
+// fails, and again when it resumes.
 type follower struct {
 	server        *Server
 	interruptions atomic.Int64
 
 	mu    sync.Mutex
 	users int
-	run   *feedRun // the latest run; it is ending if no connection needs the feed
+	// run is the state of the latest feed (the stream of key changes). The field stays set after that feed has been
+	// stopped.
+	run *feedRun
 	// listeners maps each subscriber of keyspace events to its namespace. Each subscriber keeps the feed running.
 	listeners map[*conn]string
-	// listening counts the subscribers of keyspace events in each namespace. The map is replaced, and never changed.
+	// listening counts the subscribers of keyspace events in each namespace. It is copied on write, so a reader may
+	// keep using the map after unlocking f.mu.
 	listening map[string]int
 }
 
-// feedRun is one period in which connections need the change feed, from the first call of follower.acquire to the
-// last call of follower.release. The mutex follower.mu guards its state.
+// feedRun is the state of the stream of key changes during one period of use. The period starts when a first
+// connection needs the stream, and ends when none does. follower.mu guards the fields.
 type feedRun struct {
 	cancel func()
 	began  time.Time
 	ended  chan struct{}
 
 	following bool
-	err       error         // the error of the last attempt to follow the changes; nil while the feed runs
-	changed   chan struct{} // closed and replaced whenever the state changes
+	err       error         // why the stream of key changes last failed; nil while it works
+	changed   chan struct{} // closed and replaced whenever the stream of key changes starts or fails
 }
 
-// acquire keeps the change feed running until f.release is called, and starts the feed if necessary.
+// acquire keeps the feed (the stream of all key changes) running until f.release is called. It starts the feed if
+// necessary.
 func (f *follower) acquire() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,7 +72,9 @@ func (f *follower) acquire() {
 	go func() {
 		defer close(r.ended)
 		if previous != nil {
-			<-previous.ended // wait for the previous run of the feed, or both runs would send events
+			// Wait until the previous stream of key changes has ended. If two streams ran at once, events would be
+			// sent twice.
+			<-previous.ended
 		}
 		var ticking sync.WaitGroup
 		ticking.Go(func() { f.tick(ctx) })
@@ -110,8 +118,8 @@ func (f *follower) follow(ctx context.Context, r *feedRun) {
 	s.tracking.SetCurrent(false)
 }
 
-// setState records that the feed has started, or with an error that it has failed. It returns true for the first
-// error of a series.
+// setState records that the stream of key changes has started, or that it has failed if err is not nil. It returns
+// true for the first of a series of failures, and false otherwise.
 func (f *follower) setState(r *feedRun, err error) (first bool) {
 	following := err == nil
 	f.server.tracking.SetCurrent(following)
@@ -161,15 +169,17 @@ func (f *follower) tick(ctx context.Context) {
 
 var errFeedLate = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "not every shard has answered yet: try again")
 
-// await waits until the change feed runs, or returns the reason why the feed does not run. The caller must have
-// called f.acquire. If the second argument is false, the method waits only for the first attempt to start the feed.
+// await waits until the stream of key changes is running, or returns the reason why it is not. The caller must have
+// called f.acquire. If "needed" is false, await waits only for the first attempt to start the stream.
 func (f *follower) await(ctx context.Context, needed bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.awaitLocked(ctx, needed)
 }
 
-// awaitLocked is like f.await, but the caller holds f.mu. The mutex is released during the wait.
+// awaitLocked waits until the stream of key changes is running, or returns the reason why it is not. If "needed" is
+// false, it waits only for the first attempt to start the stream. The caller holds f.mu, which is released during the
+// wait.
 func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
 	r := f.run
 	deadline := r.began.Add(feedStartTime)
@@ -196,9 +206,11 @@ func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
 	return nil
 }
 
-// addListener registers a subscriber of keyspace events, and returns once no later event can be missed silently. It
-// fails if events are enabled and a shard is unavailable. If the feature level is too low for the feed, it succeeds,
-// so that SUBSCRIBE still works.
+// addListener registers a connection for keyspace events. From then on, the connection is closed if it may have
+// missed an event.
+//
+// If events are enabled but the stream of key changes does not start, addListener fails. The exception is a cluster
+// whose feature level is too low for events. SUBSCRIBE must still work in such a cluster.
 func (f *follower) addListener(c *conn) error {
 	f.acquire()
 	needed := f.server.eventClassesOf(c.namespace.Name).enabled()
@@ -226,8 +238,8 @@ func (f *follower) removeListener(c *conn) {
 	f.release()
 }
 
-// countListener changes the number of a namespace's listeners. It replaces the map, which others read without
-// the lock. The caller holds f.mu.
+// countListener adjusts the number of a namespace's subscribers of keyspace events. It changes a copy of the map,
+// because other goroutines read the old map without the lock. The caller holds f.mu.
 func (f *follower) countListener(namespace string, change int) {
 	f.listening = maps.Clone(f.listening)
 	f.listening[namespace] += change

@@ -26,123 +26,140 @@ const (
 	maxRejecting = 64
 	// rejectTimeout bounds the time for sending the max-clients error to one connection.
 	rejectTimeout = time.Second
-	// maxNameBytes bounds each text that a connection keeps about its client.
+	// maxNameBytes bounds the length of each name that a client sets, as with CLIENT SETNAME or CLIENT SETINFO.
 	maxNameBytes = 1 << 10
-	// maxReadAhead bounds the input that one connection buffers in the background, in chunks of wire.MaxReadBytes.
+	// maxReadAhead limits the input that one connection buffers in the background to 64 MiB. It is a number of chunks
+	// of wire.MaxReadBytes each.
 	maxReadAhead = 64 << 20 / wire.MaxReadBytes
-	// stallTime is how long a connection may block, for example in a write, before it starts to buffer its input in
-	// the background.
+	// Some clients read no reply until they have sent their whole pipeline, which could deadlock both sides. So a
+	// connection that has been blocked for stallTime, for example in a write, starts to buffer its input in the
+	// background.
 	stallTime = 20 * time.Millisecond
-	// halfCloseGrace is how long a scan continues after the client's input has ended. Usually the client is gone by
-	// then, but some clients close only their sending side after the last command, and wait for the reply.
+	// halfCloseGrace is how long a scan continues after the connection has read EOF. EOF usually means that the
+	// client has left. But some clients close only their sending side after the last command, and wait for the reply.
 	halfCloseGrace = time.Second
 	// idleTime is how long a connection must be without input before it frees the buffers of its last pipeline.
 	idleTime = time.Second
-	// fullSocketTime is how long a write to a TLS connection must block before the socket counts as full.
+	// While memory is short, the server may disconnect a client whose socket is full. With TLS, a socket counts as
+	// full once a write has blocked for fullSocketTime.
 	fullSocketTime = 50 * time.Millisecond
 )
 
-// Pipelines, and the memory that they are charged.
+// Limits for pipelines, and estimates of the memory that they use.
 const (
 	// window is how many requests of one connection are in flight at once.
 	window = 256
-	// yieldEvery is the number of reads after which a pipeline yields the CPU. If a store in this process answers the
-	// reads at once, the connection never blocks. It would then keep the store's workers off the core for Go's whole
-	// time slice of 10 ms.
+	// yieldEvery is the number of read requests after which a connection yields the CPU. A store in the same process
+	// can answer reads without ever blocking the connection. Without yielding, the connection would keep the store's
+	// workers off the core for Go's whole time slice of 10 ms.
 	yieldEvery = 32
-	// maxBatchRequests bounds the requests of a batch. A command with more keys runs in chunks, or gets its own
-	// batch.
+	// maxBatchRequests bounds the store requests of the pipelined commands that run together in one batch. A single
+	// command with more keys than this is split into parts, or runs alone.
 	maxBatchRequests = 1024
-	// maxBatchCalls bounds the commands of a batch, including those without requests. Each may be a job, which holds
-	// 1 KiB without a charge (package eval).
+	// maxBatchCalls is the most commands in one batch, including those that need no store. The limit also bounds
+	// memory. Each command may be a job, and each job may use 1 KiB outside the memory budgets.
 	maxBatchCalls = 1024
-	// Size limit for merging consecutive writes to one key.
+	// maxMergedBytes limits the size of a store request that merges several pipelined writes or read ops on one key.
 	maxMergedBytes = 256 << 10
-	// coalesceDelay is how long finished replies wait so that they can be sent with the rest of their batch. After
-	// that time, a command on a slow shard delays only the replies of later commands.
+	// coalesceDelay is how long finished replies wait for the rest of their batch, so that all can be sent together.
+	// After that time they are sent anyway, so a slow command does not hold up the replies before it.
 	coalesceDelay = 5 * time.Millisecond
-	// minSwitches is how often a pipeline must alternate between jobs and other commands before it is worth running
-	// all its commands as jobs (the type chain). Each switch costs a commit, but a chain usually takes two commits
-	// too.
+	// minSwitches is how many times a pipeline must alternate between jobs and other commands before it pays to run
+	// all of them as jobs (the type chain). Normally each such switch costs a commit. Running everything as jobs
+	// usually takes two commits in total.
 	minSwitches = 2
-	// maxRequestsPerSwitch bounds a pipeline's requests per switch between jobs and other commands. A pipeline with
-	// more requests does not run all its commands as jobs, because a job takes more CPU time than a request.
+	// A pipeline may switch often between jobs and other commands. Running all its commands as jobs saves one commit
+	// per switch, but costs CPU time for each request. So the router does this only if the average number of requests
+	// per switch is at most maxRequestsPerSwitch.
 	maxRequestsPerSwitch = 32
-	// minReturningWrites is how many writes that return values, such as GETDEL, a batch may always have. The type
-	// returningWrites allows more if the values are small.
+	// minReturningWrites is how many value-returning writes, such as GETDEL, a batch may always hold. It may hold
+	// more if recent values were small (see returningWrites).
 	minReturningWrites = 4
 	// requestBytes is roughly the memory of one planned request, including its slot in the batch and a response
 	// without a value.
 	requestBytes = 768
-	// ownRequests is how many requests a batch may have without a charge to the memory budget.
+	// ownRequests is how many store requests each batch may hold without reserving memory for them.
 	ownRequests = 32
-	// maxFreeBytes is how many bytes of small values a batch may hold without a charge to the memory budget for
-	// commands.
+	// Small responses, of at most budget.FreeBytes each, need not count against the memory limit Server.budget.
+	// maxFreeBytes limits the total size of these exempt responses in one batch.
 	maxFreeBytes = 1 << 20
 	// entryOverhead is roughly the memory that a watched or tracked key takes in addition to its name.
 	entryOverhead = 256
 )
 
-// maxAppendedBytes bounds the strings that an EXEC appends to without becoming a job. It is only half of the maximum
-// value size, because commands can add more bytes than their arguments have, such as the digits of a sum.
+// Before an EXEC with APPENDs runs, the router estimates how long each string will become. If an estimate exceeds
+// maxAppendedBytes, the EXEC runs as a job instead of as one Txn. The threshold is only half of the maximum value
+// size, because the estimate can be too low. For example, INCR can add more bytes than its arguments have.
 const maxAppendedBytes = commands.MaxValueBytes / 2
 
 // Limits for blocking commands.
 const (
-	// placeBytes is roughly the memory that a blocked command takes for each key, including the key's Wait request.
+	// placeBytes is roughly the memory that a blocked command takes for each key. It includes the request that waits
+	// for the key to change.
 	placeBytes = 1 << 10
-	// waitPause is the least time after a key's Wait request has failed before the blocked commands are tried again.
+	// While commands are blocked on a key, the router asks the key's shard to report changes. If this request fails,
+	// the router pauses for at least waitPause, and then retries the commands.
 	waitPause = 200 * time.Millisecond
 )
 
-// Published messages, tracking and keyspace events.
+// Limits for Pub/Sub messages, CLIENT TRACKING and keyspace events.
 const (
-	// maxPublishingBytes is how much a connection publishes before it waits for the other routers.
+	// maxPublishingBytes bounds a connection's published messages that are in flight. At this size, the connection
+	// waits until the other routers have reported how many clients received them.
 	maxPublishingBytes = 64 << 10
 	// maxPrefixes bounds the CLIENT TRACKING prefixes of one connection, because each prefix is compared with every
 	// other.
 	maxPrefixes = 1024
-	// maxInboxBytes bounds the redirected invalidations that wait for one connection. Above this size they are
-	// replaced by one invalidation of all keys.
+	// maxInboxBytes bounds the invalidations that are queued for a connection which is the target of CLIENT TRACKING
+	// ... REDIRECT. Above this size they are replaced by one invalidation of all keys.
 	maxInboxBytes = 1 << 20
-	// inboxKeyBytes is the memory overhead of a key in a redirected invalidation, assuming one message per key.
+	// With the REDIRECT option of CLIENT TRACKING, invalidations are queued in another connection's inbox.
+	// inboxKeyBytes is the memory overhead of each queued key. It assumes the worst case of one key per invalidation.
 	inboxKeyBytes = 64
-	// feedStartTime is how long a connection waits for the change feed to start, if the connection can also go on
-	// without the feed.
+	// feedStartTime is how long a command such as CLIENT TRACKING ON waits for the feed (the stream of key changes)
+	// to start. If the feed takes longer, the command goes on without it.
 	feedStartTime = 2 * time.Second
-	// feedWaitTime is how long a subscriber of keyspace events waits for the change feed to run. It is long enough
-	// for a Raft election.
+	// feedWaitTime is how long a subscription to keyspace events waits for the feed (the stream of key changes) to
+	// start. It is long enough for a Raft election.
 	feedWaitTime = 5 * time.Second
-	// The pause after a failure of the change feed starts at minFeedPause, and doubles up to maxFeedPause.
+	// If the feed (the stream of key changes) fails, it is restarted after a pause. The pause starts at minFeedPause,
+	// and doubles up to maxFeedPause.
 	minFeedPause = 50 * time.Millisecond
 	maxFeedPause = 2 * time.Second
-	// feedTick is the interval at which clients' caches are flushed while the feed is down, and at which routers
-	// compare their event settings.
+	// feedTick is the interval at which a router repeats two tasks:
+	//   - If its stream of key changes is down, it tells clients with CLIENT TRACKING to flush their caches.
+	//   - It compares its value of notify-keyspace-events with those of the other routers.
 	feedTick = 5 * time.Second
-	// maxSettingDelay is how long CONFIG SET waits for another router before it replies.
+	// CONFIG SET sends a new value of notify-keyspace-events to the other routers, and by default waits this long for
+	// them. If the value takes longer than maxSettingDelay to reach a router, that router assumes that its
+	// subscribers have missed events.
 	maxSettingDelay = time.Second
-	// maxPolicySilence is the time in which the placement driver normally confirms the policy three times. A policy
-	// that arrives after a longer silence may be late.
+	// A new access policy can enable keyspace events. If it reaches a router late, the router's subscribers miss
+	// events. A policy counts as late if it follows more than maxPolicySilence without contact to the placement
+	// driver. A router normally hears from the driver three times in that period.
 	maxPolicySilence = 3 * time.Second
-	// A namespace may change notify-keyspace-events settingBurst times at once, and then once per settingInterval.
-	// Each change costs a write to etcd, and a new policy for all routers.
+	// These constants limit how often a namespace may change notify-keyspace-events. It may make settingBurst changes
+	// at once, and then one per settingInterval. The limit exists because each change writes to etcd and sends a new
+	// access policy to all routers.
 	settingBurst    = 10
 	settingInterval = time.Second
 )
 
 // Limits for commands on a whole database or on the server.
 const (
-	// Size limit of one SCAN call, regardless of COUNT.
+	// maxScanBytes limits a SCAN reply. The scan stops once the matching keys have this total size, even if COUNT
+	// asks for more.
 	maxScanBytes = 1 << 20
 	// Size limit of a KEYS reply.
 	maxKeysBytes = 64 << 20
-	// RANDOMKEY reads a page of keys at a random point, then moves to the next page with
-	// probability 1/2, a bounded number of times.
+	// RANDOMKEY starts at a random position in key order, and reads pages of randomPage keys. After each page it
+	// stops with probability 1/2, and picks a key from that page. It reads at most randomPages pages.
 	randomPage  = 64
 	randomPages = 16
-	// maxCommandNames bounds the names in one COMMAND INFO or COMMAND DOCS of a script.
+	// maxCommandNames bounds how many commands a script may ask about in one COMMAND INFO or COMMAND DOCS.
 	maxCommandNames = 256
-	// maxPatterns is the number of grants that a user can have.
+	// maxPatterns is the most key and channel patterns that ACL SETUSER may give one user. Each pattern becomes a
+	// permission entry, and the access policy allows this many entries per user.
 	maxPatterns = 256
 	// The limits of SLOWLOG equal Redis's defaults.
 	slowAfter      = 10 * time.Millisecond
@@ -156,15 +173,17 @@ const (
 	// codes. Those beyond the limit count as ERR.
 	maxErrorCodes     = 128
 	maxErrorCodeBytes = 32
-	// INFO waits this long for a new count of the keys, and then shows the previous count. Libraries send INFO
-	// without arguments whenever they connect, so that form waits less than an INFO that names its sections.
+	// These limit how long INFO waits for a new count of the keys, before it shows the previous count. plainCountWait
+	// applies to INFO without arguments, and is short because libraries send that whenever they connect.
+	// namedCountWait applies if INFO names its sections.
 	plainCountWait = 20 * time.Millisecond
 	namedCountWait = time.Second
 	// maxMonitors bounds the MONITOR connections of one namespace, because each command is passed to all of them.
 	maxMonitors = 16
-	// maxMonitorBytes bounds the lines that wait for one monitor. Further ones are skipped.
+	// maxMonitorBytes bounds the output that is queued for one MONITOR client. Lines beyond this size are dropped.
 	maxMonitorBytes = 1 << 20
-	// These bound the arguments that a line of MONITOR shows, and the bytes of each argument.
+	// MONITOR shows at most maxMonitoredArgs arguments of a command, and at most maxMonitoredArgBytes of each
+	// argument.
 	maxMonitoredArgs, maxMonitoredArgBytes = 32, 256
 	// monitorLineBytes is the memory that a line of MONITOR takes in addition to its text, keys and channel.
 	monitorLineBytes = 128

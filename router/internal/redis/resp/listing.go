@@ -20,23 +20,25 @@ type listing struct {
 	database *commands.Database
 	name     string // the command's name
 	// job is the job in which the command runs (listing_job.go). It is nil outside MULTI and scripts.
-	job     *eval.Job
-	err     error  // an error of the job's transaction or scan; it ends the job's run
+	job *eval.Job
+	// Inside MULTI or a script, the command runs as part of a job. If one of its reads, writes or scans fails, err
+	// holds the error, and the job's run is aborted.
+	err     error
 	refusal string // the error reply if a FLUSHDB or FLUSHALL is not allowed
 }
 
 // keyRange is a range of a database's keys. Its bounds do not include the database's prefix.
 type keyRange struct {
-	start, end []byte // end is exclusive; an empty bound is open
+	start, end []byte // The range is [start, end). If either is empty, that side has no bound.
 	reverse    bool
 	limit      int // how many keys are probably needed; zero means all
 }
 
-// visitFunc gets one key after the other, until it returns false.
+// visitFunc is called for each key of a scan. It returns false to stop the scan.
 type visitFunc func(key []byte, t collection.Type) bool
 
-// scan visits keys in key order. It skips the keys that the user may not read instead of refusing the command,
-// because Redis clients expect SCAN to work without a prefix.
+// scan visits keys in key order. It silently skips the keys that the user may not read. Refusing the command instead
+// would break Redis clients, which expect to be able to SCAN a whole database.
 func (l *listing) scan(r keyRange, visit visitFunc) error {
 	spans, d := l.conn.caller.Readable(l.name)
 	if d != nil {
@@ -54,11 +56,12 @@ func (l *listing) scan(r keyRange, visit visitFunc) error {
 	})
 }
 
-// scanSpans visits the stored keys, with their database prefix, in the given sorted spans. Of the keyRange it uses
-// only the direction and the limit.
+// scanSpans visits the stored keys, with their database prefix, in the given sorted spans. It uses only the direction
+// and the limit of r.
 //
-// When it meets a key of another database, it skips the range that is reserved for such keys. Cutting those ranges
-// out in advance would make every scan of the root namespace's database 0 ask all shards several times.
+// Database 0 of the root namespace has no prefix, so its spans can include the key ranges that are reserved for other
+// databases. The scan skips such a range when it meets a key in it. Splitting the spans in advance would make every
+// scan of that database ask all shards several times.
 func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange, visit visitFunc) error {
 	for more := true; more && len(spans) > 0; {
 		at := 0
@@ -83,8 +86,9 @@ func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange,
 	return nil
 }
 
-// beyond takes a key of another database at which a scan has stopped. It returns the part of the span that remains
-// after skipping the reserved range around that key. A nil key means that the scan has ended, and nothing remains.
+// beyond returns the part of the span s that remains to be scanned. The scan has stopped at the key "hidden", which
+// lies in a range reserved for other databases. The result continues on the other side of this range. If "hidden" is
+// nil, the scan has reached the end of s, and the result is nil.
 func beyond(s guard.Span, hidden []byte, reverse bool) []guard.Span {
 	if hidden == nil {
 		return nil
@@ -97,8 +101,8 @@ func beyond(s guard.Span, hidden []byte, reverse bool) []guard.Span {
 	return s.Within([]guard.Span{{Start: skipped.End}})
 }
 
-// count counts the keys that the user may read. Users who may read all of the root namespace's database 0 share a
-// scan.
+// count counts the keys that the user may read. In database 0 of the root namespace, concurrent calls by users who
+// may read all keys can share one scan.
 func (l *listing) count() (n int64, err error) {
 	spans, d := l.conn.caller.Readable(l.name)
 	if d != nil {
@@ -121,15 +125,17 @@ func (l *listing) count() (n int64, err error) {
 	return n, err
 }
 
-// readCounter returns the number of keys from the shards' counters, which saves a scan. That works only for a
-// user who may read a whole database of a namespace. A job must scan too, because it has to count its own
-// uncommitted writes.
+// readCounter returns the number of keys in the database. It reads counters that the shards keep, which saves a scan.
+// It returns ErrNoCounters if a scan is necessary:
+//   - The database is in the root namespace.
+//   - The user may read only some of the keys.
+//   - The command runs in a job, whose uncommitted writes must be counted too.
 func (l *listing) readCounter(readable guard.Spans) (int64, error) {
 	k, read := l.database.Keyspace, l.conn.server.config.Counters
 	if l.job != nil || k.Namespace.IsRoot() || read == nil || !readable.Covers(spansOf(k)) {
 		return 0, guard.ErrNoCounters
 	}
-	// The read gets the router's default deadline, although this context has none.
+	// Pass a context without a deadline. The router then applies its default timeout.
 	counters := read(context.Background(), k.Namespace)[0]
 	return int64(counters.Counters[k.DB].Keys), counters.Err
 }

@@ -18,12 +18,14 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// In MULTI and scripts, a command such as SCAN scans the stores, and corrects the result with the keys that its
-// transaction has used. The keys in its reply become reads of the transaction, so they exist for the later commands.
+// This file runs commands such as SCAN inside MULTI and scripts. Such a command scans the stores, and corrects the
+// result with what the transaction has already read or written. The transaction then reads each key that the command
+// returns, so that its later commands find those keys too.
+//
 // The commit does not check the scanned ranges, so the command may miss a key that another client creates meanwhile.
 
-// exceed writes the error reply of a command that a limit refuses. In a job it also records the refusal with
-// Job.NoteLimit.
+// exceed writes the error reply of a command that has exceeded a limit. If the command runs in a job, the job will
+// commit nothing.
 func (l *listing) exceed(w *wire.Writer, errText string) {
 	if l.job != nil {
 		l.job.NoteLimit(errText)
@@ -46,8 +48,11 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 	}
 	slices.SortFunc(used, func(a, b optimistic.UsedKey) int { return compare(a.Key, b.Key) })
 	more := true
-	// visitUsed visits the keys that the transaction has used, up to and including the given key from the stores.
-	// With nil it visits all remaining keys. It reports whether the given key was among the visited keys.
+	// Merge the keys from the stores with the sorted slice "used", which holds the keys that the transaction has read
+	// or written. If a key is in both, the transaction's state wins.
+	//
+	// visitUsed is called with each key from the stores. It advances through the slice up to and including this key,
+	// and returns true if the slice has the key too. A final call with nil visits the rest of the slice.
 	visitUsed := func(stored []byte) (found bool) {
 		for ; more && len(used) > 0 && (stored == nil || compare(used[0].Key, stored) <= 0); used = used[1:] {
 			found = bytes.Equal(used[0].Key, stored)
@@ -68,7 +73,7 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 }
 
 // scanStores scans the stores for a job. The scan has a time limit, because the other jobs of the round wait for it.
-// A failure ends the job, because the job's other commands must not commit without the scanning command.
+// If the scan fails, the whole job fails, so that it does not commit only some of its commands.
 func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) (err error) {
 	j, limit := l.job, l.conn.server.config.RunTime
 	ctx, cancel := context.WithTimeout(j.Context(), limit)
@@ -86,8 +91,8 @@ func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) 
 	return err
 }
 
-// confirm reads the given keys in the job's transaction, and returns those that exist. Outside a job it returns all
-// the keys.
+// confirm makes the result of a scan consistent with the later commands of the same job. It reads the given keys in
+// the job's transaction, and returns those that still exist. Outside a job it returns all the keys.
 func (l *listing) confirm(keys [][]byte) [][]byte {
 	if l.job == nil || l.err != nil {
 		return keys
@@ -105,11 +110,12 @@ func (l *listing) exists(full []byte) bool {
 	return response.GetGet().GetFound()
 }
 
-// deleteInJob deletes the keys in the given spans as part of the job's transaction, whose size limits apply. The
-// caller has checked the user's rights.
+// deleteInJob deletes the keys in the given spans, as part of the job's transaction. It fails if they are too many
+// for one transaction. The caller must have checked the user's rights.
 func (l *listing) deleteInJob(spans []guard.Span) error {
 	all := *l
-	// This Database filters out no keys, because the spans hold only keys that must be deleted.
+	// A scan normally hides the keys of other databases. Turn that off, because every key in the spans must be
+	// deleted.
 	all.database = commands.NewDatabase(l.database.Keyspace, false)
 	var keys [][]byte
 	err := all.scanInJob(spans, false, func(full []byte, _ collection.Type) bool {
@@ -120,8 +126,9 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 	if err != nil {
 		return err
 	}
-	// The scan has stopped at the limit, so the list of keys may be incomplete. Refuse here, because a job that is
-	// allowed more keys would delete the listed keys and leave the rest.
+	// Fail if the scan above has stopped early, at optimistic.MaxKeys. The transaction does not always fail by
+	// itself, because it may use more keys in a one-shard namespace. It would then delete only some of the keys and
+	// report success.
 	if len(keys) > optimistic.MaxKeys {
 		l.err = l.job.Tx().TooManyKeys(optimistic.MaxKeys)
 		return l.err

@@ -7,8 +7,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// The dispatcher samples most requests for the load statistics. This file samples the two kinds that it cannot: jobs,
-// whose reads and commit are shared with other jobs, and published messages, which reach no store.
+// This file samples jobs and published messages for the load statistics. Other requests are sampled when the router
+// sends them to a store. A job cannot be sampled there, because it shares its reads and its commit with other jobs. A
+// message never goes to a store.
 
 // sampleInJob samples a request of a script or another job for the load statistics. If the job runs again after a
 // conflict, its requests count again.
@@ -18,7 +19,8 @@ func (s *Server) sampleInJob(caller *guard.Caller, key []byte, r *kvpb.Request, 
 	}
 }
 
-// sampleMessage counts a published message as a write of its user.
+// sampleMessage samples a published message for the load statistics, where it counts as a write by the connection's
+// user.
 func (c *conn) sampleMessage(args [][]byte) {
 	recorder := c.server.config.Recorder
 	if pick, ok := recorder.Pick(1); ok {

@@ -36,7 +36,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 		counter("script_predictions",
 			"Times that the undeclared keys of waiting scripts were derived from an earlier call, and read in one step.",
 			s.runner.Predictions.Load),
-		// A released metric must keep its name, because dashboards may query it.
+		// This metric is obsolete. It stays because it has been released, and dashboards may query it.
 		counter("script_scouting_passes", "Deprecated: always 0. Use miruvor_router_redis_script_predictions_total.", func() int64 { return 0 }),
 		gauge("blocked_clients", "Clients that wait in a blocking command.", s.waits.blocked.Load),
 		gauge("blocking_keys", "Keys for which clients wait in a blocking command.", s.waits.countKeys),

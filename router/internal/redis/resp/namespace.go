@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// namespace adds and removes a namespace's prefix for a connection's channels, and for the keys in its pushes.
-// The permission checks, the hub and the tracking table all work with full names, which include the prefix.
+// namespace converts between the channel and key names that a client sees, and full names, which start with the
+// namespace's prefix. Permission checks, Pub/Sub and CLIENT TRACKING all work with full names.
 type namespace struct {
 	guard.Namespace
 	guard *guard.Guard
@@ -17,13 +17,15 @@ type namespace struct {
 	settled bool
 }
 
-// owns reports whether a full key or channel belongs to the namespace.
+// owns reports whether a key or channel belongs to the namespace. The name must include its namespace prefix, if it
+// has one.
 func (n namespace) owns(full []byte) bool {
 	_, ok := n.Cut(full)
 	return ok || n.IsRoot() && !n.guard.HasKeyspaces()
 }
 
-// reservesName reports whether a client in the root has sent a name that begins with the prefix of a namespace.
+// reservesName reports whether a key or channel name is forbidden because it begins with another namespace's prefix.
+// That can happen only in the root namespace, whose names get no prefix of their own.
 func (n namespace) reservesName(name []byte) bool { return n.IsRoot() && !n.owns(name) }
 
 // nameOf returns a stored key without the prefix of its namespace and database.
@@ -58,8 +60,8 @@ func (n namespace) channelName(full []byte) []byte {
 	return name
 }
 
-// fullPrefixes adds the key prefix of the namespace's database 0 to each prefix of CLIENT TRACKING, as the tracking
-// table requires.
+// fullPrefixes converts the PREFIX arguments of CLIENT TRACKING to the form that tracking.Table expects. It puts the
+// key prefix of the namespace's database 0 in front of each.
 func (n namespace) fullPrefixes(prefixes []string) (full []string) {
 	for _, prefix := range prefixes {
 		full = append(full, string(n.Database(0).Key([]byte(prefix))))

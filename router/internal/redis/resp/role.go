@@ -7,9 +7,12 @@ import (
 	"sync/atomic"
 )
 
-// Every router serves every key, but a client's writes stay in order only if it sends them all to one router.
-// StackExchange.Redis remembers former masters, and alternates between all servers that call themselves a master. So
-// Sentinel announces a separate port, which calls itself a master on only one router at a time:
+// This file decides whether a router presents itself to Redis clients as a master or as a replica.
+//
+// Every router serves every key, but a client's writes stay in order only if it sends them all to one router. The
+// client library StackExchange.Redis remembers former masters, and alternates between all servers that call
+// themselves a master. So Sentinel announces a separate port, which calls itself a master on only one router at a
+// time:
 //
 //	port          calls itself a master                     for the clients that
 //	Redis port    always                                    choose their routers themselves
@@ -21,12 +24,13 @@ import (
 
 const errReplaced = "READONLY another router has become the master, and the command has not run: ask Sentinel, and connect again"
 
-// Masters knows which router Sentinel names for each namespace.
+// Masters knows which router is announced to Redis Sentinel clients as the master of each namespace.
 type Masters interface {
-	// Master returns the address of a namespace's master, or "" if there is none. The second result says whether this
-	// router is the master. The call may block.
+	// Master returns the address of the router that Sentinel announces as a namespace's master, or "" if there is
+	// none. The second result is true if that is this router. The call may block.
 	Master(namespace string) (addr string, own bool)
-	// MasterPorts returns the master port of each router that serves clients.
+	// MasterPorts returns one address for each router that serves clients: the address that Sentinel would announce
+	// if that router were the master.
 	MasterPorts() []string
 	// Changes returns a channel that receives a value whenever the result of Master may have changed.
 	Changes() <-chan struct{}
@@ -34,18 +38,23 @@ type Masters interface {
 
 // port says which listener has accepted a connection. The zero value is the Redis port.
 type port struct {
-	followsSentinel bool   // true on the port that Sentinel announces as the master's
-	replicaOf       string // on the replica port, the address of the master that the port reports
+	// followsSentinel is true for the port that Sentinel gives to clients who ask for the master. On this port, the
+	// router calls itself a master only while Sentinel announces it as one.
+	followsSentinel bool
+	// replicaOf is set on the port where the router always presents itself as a Redis replica. It is the master
+	// address that ROLE and INFO report there.
+	replicaOf string
 }
 
-// connRole is what a connection knows of its router's role.
+// connRole is a connection's state for presenting the router to the client as a Redis master or replica.
 type connRole struct {
 	port
 
 	// readsAnywhere is set by READONLY. In cluster mode, reads are then not redirected to the master.
 	readsAnywhere bool
-	// assumed is the role that the client believes this router to have. It is nil unless the client is connected to
-	// the master port and relies on a role.
+	// assumed records whether the client believes this router to be a Redis master or a replica. It is set once the
+	// client has asked for the role, or has used the router as its master. It stays nil unless the client has
+	// connected to the port that Sentinel announces for masters.
 	assumed atomic.Pointer[assumedRole]
 }
 
@@ -54,12 +63,13 @@ type assumedRole struct {
 	master    bool
 }
 
-// FollowMasters prepares the port that Sentinel announces as the master's. The second argument is the address at
-// which clients reach that port. Call this method before the server accepts any connection.
+// FollowMasters tells the server how to look up which router Sentinel announces as the master. The argument self is
+// the address that Sentinel announces for this router. Call this method before the server accepts any connection.
 func (s *Server) FollowMasters(m Masters, self string) { s.masters, s.masterAddr = m, self }
 
-// ServeAsMaster is like Serve, but for the port that Sentinel announces as the master's. When the master changes, it
-// closes the connections whose clients rely on the old role.
+// ServeAsMaster is like Serve, but for the port to which Sentinel sends clients while this router is the master.
+// Whenever the router's role changes between master and replica, it disconnects the clients that still assume the old
+// role.
 func (s *Server) ServeAsMaster(ctx context.Context, l net.Listener) error {
 	ended := make(chan error, 1)
 	go func() { ended <- s.accept(ctx, l, port{followsSentinel: true}) }()
@@ -81,8 +91,9 @@ func (s *Server) ServeAsReplica(ctx context.Context, l net.Listener, master stri
 	return s.accept(ctx, l, port{replicaOf: master})
 }
 
-// closeIfOutdated closes the connection if its client relies on a role that this router no longer has. It leaves
-// the connections of a stopping server to Stop, which lets their commands end.
+// closeIfOutdated closes the connection if this router's Redis role, master or replica, is no longer the one that the
+// client assumes. It does nothing while the server stops, because Server.Stop lets the commands finish before it
+// closes the connection.
 func (c *conn) closeIfOutdated() {
 	assumed := c.role.assumed.Load()
 	if assumed == nil {
@@ -93,11 +104,14 @@ func (c *conn) closeIfOutdated() {
 	}
 }
 
-// checkRole is called before each command, and returns the error reply or "". If this process was paused and another
-// router became the master meanwhile, old commands may still wait in its sockets. checkRole refuses them, because
-// they could overwrite what their clients have since written through the new master.
+// checkRole refuses a command if its client believes that this router is the master, but Sentinel now announces
+// another router. It returns the error reply or "".
+//
+// This matters after the router's process was paused, because old commands may still wait in its sockets. They must
+// not overwrite what their clients have since written through the new master.
 func (c *conn) checkRole(in invocation) string {
-	// Commands such as AUTH are not checked, because a login may change the namespace, and with it the master.
+	// Let commands such as AUTH through even if this router is not the master. Each namespace has its own master, and
+	// a login may still change the namespace.
 	if !c.role.followsSentinel || in.cmd.needs.public {
 		return ""
 	}
@@ -121,14 +135,15 @@ func (c *conn) checkRole(in invocation) string {
 	return ""
 }
 
-// roleNamespace returns the namespace whose master decides the connection's role. It does not use c.namespace,
-// which is updated only by the next command after a login.
+// roleNamespace returns the connection's namespace, for looking up which router Sentinel announces as its master. It
+// does not use c.namespace, which is out of date between a login and the next command.
 func (c *conn) roleNamespace() string {
 	n, _ := c.caller.Namespace()
 	return cmp.Or(n.Name, c.server.config.Namespace)
 }
 
-// replicaOf returns the master's address if the connection's port calls itself a replica, or else "".
+// replicaOf returns "" if the router presents itself to this connection as a Redis master. If it presents itself as a
+// replica, the result is the master's address.
 func (c *conn) replicaOf() string {
 	if !c.role.followsSentinel {
 		return c.role.replicaOf
@@ -142,14 +157,19 @@ func (c *conn) replicaOf() string {
 	return cmp.Or(master, c.server.masterAddr)
 }
 
-// reportRole returns the master's address if this port calls itself a replica, or else "". It also records that the
-// client now relies on that role. ROLE and INFO use this method, because clients remember their replies. HELLO does
-// not: libraries that ignore the role send HELLO too, and may connect just before this router becomes the master.
+// reportRole returns the role for ROLE and INFO: "" for a master, or the master's address for a replica. Clients
+// remember that answer, so the method also arranges for the connection to close when the role changes.
+//
+// HELLO reports the role too, but does not use this method. Even libraries that ignore the role send HELLO, and they
+// would be disconnected needlessly when this router becomes the master.
 func (c *conn) reportRole() (master string) {
 	master = c.replicaOf()
-	if c.role.followsSentinel && !c.inClusterMode() { // cluster clients learn of a change by MOVED
+	// Remember the reported role, to close the connection when the role changes. Redis Cluster clients do not need
+	// that, because MOVED tells them of a new master.
+	if c.role.followsSentinel && !c.inClusterMode() {
 		c.role.assumed.Store(&assumedRole{c.roleNamespace(), master == ""})
-		// ServeAsMaster may have checked this connection just before the assumed role was set above, so check again.
+		// Close the connection if the router has just switched between master and replica. ServeAsMaster normally
+		// does this. But it would have skipped this connection if the switch came before the line above.
 		c.closeIfOutdated()
 	}
 	return master

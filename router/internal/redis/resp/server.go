@@ -45,28 +45,29 @@ type Config struct {
 	Guard *guard.Guard
 	// EditAccess changes the access policy on behalf of a user. It is required if the field Guard is set.
 	EditAccess func(ctx context.Context, user, remote string, edit func(*pdpb.AccessPolicy) error) error
-	// Mesh carries published messages and scripts to other routers. Its hub must come from NewHub. If Mesh is nil,
-	// messages and scripts stay on this server.
+	// Mesh carries published messages and scripts to other routers. It must be created with a pubsub.Hub from this
+	// package's NewHub. If Mesh is nil, messages and scripts stay on this server.
 	Mesh *pubsub.Mesh
-	// Feed serves keyspace events and CLIENT TRACKING. If it is nil, both are refused, as they are when the cluster's
-	// feature level is too low.
+	// Feed streams the changes of all keys. Keyspace events and CLIENT TRACKING need this stream. If Feed is nil,
+	// CLIENT TRACKING is refused, and subscribers get no keyspace events.
 	Feed Feed
 	// KeyspaceEvents is the value of notify-keyspace-events for namespaces without a value of their own. By default
 	// no events are sent.
 	KeyspaceEvents string
-	// Recorder samples scripts and published messages for load reports, and ShardOf finds the shard of a key. Without
-	// these two fields, scripts and messages are not reported, and when one shard refuses a commit, all scripts in
-	// that commit fail.
+	// Recorder samples scripts and published messages for the load statistics. If it is nil, they are not reported.
+	//
+	// ShardOf returns the shard of a key. When a shard refuses a commit that several scripts share, ShardOf lets the
+	// router fail only the scripts that use that shard. If ShardOf is nil, all scripts of the commit fail.
 	Recorder *load.Recorder
 	ShardOf  func(key []byte) ident.ShardID
-	// Size estimates the number of keys in a namespace. It waits for a new count until ctx ends. If it is nil, INFO
-	// shows no keys.
+	// Size estimates the number of keys in a namespace, for INFO. If ctx ends before a new count is ready, Size
+	// returns the previous count. If the field is nil, INFO shows no keys.
 	Size func(ctx context.Context, n guard.Namespace) keycount.Size
-	// Counters serves DBSIZE in a namespace. If it is nil, DBSIZE scans the keys, as it always does in the root
-	// namespace.
+	// Counters reads the key counts that shards keep for a namespace, so that DBSIZE needs no scan. If it is nil,
+	// DBSIZE scans the keys, as it always does in the root namespace.
 	Counters guard.ReadCounters
-	// Removals counts the evicted and the expired keys of a namespace. It waits for a new count until ctx ends. If it
-	// is nil, INFO shows zero for both.
+	// Removals asks the shards how many keys of a namespace were evicted, and how many have expired. If ctx ends
+	// first, it returns the totals known so far. If the field is nil, INFO shows zero for both.
 	Removals func(ctx context.Context, n guard.Namespace) (evicted, expired uint64)
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
@@ -74,40 +75,47 @@ type Config struct {
 	// MaxHeldBytes bounds the memory of the large commands and replies that all connections together hold. Commands
 	// beyond this limit are refused with TRYAGAIN. Default 256 MiB.
 	MaxHeldBytes int64
-	// Combined is nil unless a store runs in this process.
+	// Combined is set if a store runs in the same process. It turns on limits that keep Redis clients from
+	// overloading that store.
 	Combined *Combined
-	// Memory makes the server's budgets count towards the router's memory ceiling. It may be the zero value.
+	// Memory holds the accounts through which the server reports its memory use. The router uses them to enforce its
+	// overall limit. With the zero value, nothing is reported.
 	Memory memory.Accounts
-	// WriteTimeout bounds sending each 64 KiB of replies. Default 30 s.
+	// WriteTimeout is how long the server may take to send 64 KiB of replies. A client that reads more slowly is
+	// disconnected. Default 30 s.
 	WriteTimeout time.Duration
-	// CommandTimeout bounds the wait for the next 64 KiB of an incomplete command. Default 30 s.
-	// It also bounds a pause in a large transaction while memory is scarce. Idle connections are
-	// never closed.
+	// CommandTimeout is how long the server waits for the next 64 KiB of an incomplete command. While memory is
+	// scarce, it is also how long a large MULTI may be idle before it is aborted. It never closes a connection that
+	// is idle between commands. Default 30 s.
 	CommandTimeout time.Duration
 	// MaxCursors bounds the SCAN cursors that are remembered. Beyond it, cursors of the user who holds the most are
 	// evicted. Default 65,536.
 	MaxCursors int
-	// AllowFlush allows FLUSHALL in the root namespace, and FLUSHDB in that namespace's database 0.
+	// AllowFlush lets FLUSHDB and FLUSHALL empty database 0 of the root namespace, which also holds the keys of gRPC
+	// and HTTP clients. Other databases can be flushed without this option.
 	AllowFlush bool
-	// OpenKill lets every client of a cluster without users close the connections of others.
+	// OpenKill lets any client close other connections with CLIENT KILL while authentication is off.
 	OpenKill bool
-	// SplitMulti lets EXEC run one transaction for each tag instead of one over all its keys.
+	// SplitMulti lets EXEC run a separate transaction for each hash tag, instead of one transaction over all its
+	// keys.
 	SplitMulti bool
 	// MultiKey says whether commands such as MSET, MGET and DEL are atomic or run per key. Default MultiKeyAtomic.
 	MultiKey string
-	// Pipelines is whether commands on different keys keep their order. Default PipelinesConcurrent.
+	// Pipelines decides whether pipelined commands on different keys take effect in order. Default
+	// PipelinesConcurrent.
 	Pipelines string
-	// Namespace is the namespace of a connection if neither its user nor its token names one. Default: the root
-	// namespace.
+	// Namespace is the default namespace of connections. It applies unless the client's user or access token has its
+	// own namespace. The empty string means the root namespace.
 	Namespace string
-	// Claims receives the claims of all routers' scripts, so that the Store can hold back writes. It may be nil.
+	// Claims records the keys that scripts on any router have claimed after repeated conflicts. Config.Store uses it
+	// to hold back other writes to those keys. It may be nil.
 	Claims *optimistic.Claims
-	// RunTime bounds one run of a script, or of a command with several keys. Default 5 s.
+	// RunTime is the time limit for one execution of a job, such as a script. Default 5 s.
 	RunTime time.Duration
 	// RetryTime bounds the retries of a script after conflicts. Default 5 s.
 	RetryTime time.Duration
-	// WideAfterKeys is the number of keys beyond which a job's commit compares key ranges instead of single keys.
-	// Only tests set it.
+	// WideAfterKeys is the number of keys above which a job is called wide. To detect conflicts, a wide job checks
+	// whole key ranges instead of single keys. Only tests set this field.
 	WideAfterKeys int
 	// Version appears in INFO and HELLO.
 	Version string
@@ -153,7 +161,8 @@ func (c Config) validate() error {
 	return c.CheckLimits()
 }
 
-// CheckLimits checks the fields that flags set. It applies no defaults.
+// CheckLimits validates the fields that come from command-line flags. It applies no defaults, so a limit of zero is
+// an error.
 func (c Config) CheckLimits() error {
 	switch _, knownClasses := parseEventClasses(c.KeyspaceEvents); {
 	case !knownClasses:
@@ -174,12 +183,14 @@ func (c Config) CheckLimits() error {
 
 // Server serves the Redis protocol.
 type Server struct {
-	config  Config
-	table   table
-	budget  budget.Budget // budget bounds the memory that commands need. A command that does not fit is refused.
-	lasting budget.Shared // the part of Server.budget that transactions and blocked commands hold
-	// buffers bounds the memory that only makes connections faster. When it is used up, connections work in smaller
-	// steps.
+	config Config
+	table  table
+	budget budget.Budget // budget bounds the memory that commands need. A command that does not fit is refused.
+	// lasting limits the memory that clients may hold indefinitely, in a MULTI or a blocked command. That memory also
+	// counts against Server.budget.
+	lasting budget.Shared
+	// The budget "buffers" is for memory that connections can do without. An example is the memory for running many
+	// pipelined commands at once. All connections share this budget. When it is used up, they work in smaller steps.
 	buffers    budget.Budget
 	runID      string
 	cursors    *cursors
@@ -196,8 +207,10 @@ type Server struct {
 	follower   follower
 	waits      waitQueues
 	started    time.Time
-	masters    Masters // nil unless this router has a port that Sentinel announces as the master's
-	masterAddr string  // the address at which clients reach this router's master port
+	// masters knows which router Sentinel announces as each namespace's master. It is nil unless FollowMasters was
+	// called.
+	masters    Masters
+	masterAddr string // the address that Sentinel announces when this router is the master
 
 	stopping  atomic.Bool
 	stopped   chan struct{} // closed when Server.Stop is first called
@@ -208,7 +221,7 @@ type Server struct {
 	conns     map[int64]*conn // the open connections, keyed by their IDs
 	nextID    int64
 
-	httpWarnedAt atomic.Int64 // the minute of the last warning about HTTP
+	httpWarnedAt atomic.Int64 // when an HTTP request on the Redis port was last logged, in minutes since 1970
 }
 
 // stats holds the server's counters since it started.
@@ -265,8 +278,8 @@ func New(c Config) (*Server, error) {
 	return s, nil
 }
 
-// runRelayedOp executes an operation that any router has sent through the mesh, other than an operation on
-// subscriptions.
+// runRelayedOp handles a router-to-router request about notify-keyspace-events, SCAN cursors or scripts. Requests
+// about subscriptions do not come here.
 func (s *Server) runRelayedOp(op *relaypb.Op) *relaypb.Result {
 	switch op.Verb {
 	case relaypb.Verb_VERB_SHARE_EVENT_SETTING:
@@ -279,8 +292,8 @@ func (s *Server) runRelayedOp(op *relaypb.Op) *relaypb.Result {
 	}
 }
 
-// Serve accepts connections until the listener is closed or Stop is called.
-// Requests live as long as ctx.
+// Serve accepts connections until the listener is closed or Stop is called. When ctx ends, the requests of these
+// connections are canceled.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error { return s.accept(ctx, l, port{}) }
 
 func (s *Server) accept(ctx context.Context, l net.Listener, p port) error {
@@ -351,8 +364,8 @@ func (s *Server) admit(ctx context.Context, nc net.Conn, p port) {
 	}()
 }
 
-// reject sends the max-clients error in the background. With TLS the write waits for the handshake, so a silent
-// client could otherwise block the accept loop.
+// reject sends the max-clients error and closes the connection. With TLS, the write must wait for the client's
+// handshake. So the write runs on a new goroutine, where a silent client cannot block the accept loop.
 func (s *Server) reject(nc net.Conn) {
 	select {
 	case s.rejecting <- struct{}{}:
@@ -362,7 +375,8 @@ func (s *Server) reject(nc net.Conn) {
 	}
 	go func() {
 		_ = nc.SetDeadline(time.Now().Add(rejectTimeout))
-		_, _ = nc.Write([]byte("-" + commands.ErrMaxClients + "\r\n")) // the client may have disconnected
+		// Ignore a write error, because the connection is closed next anyway.
+		_, _ = nc.Write([]byte("-" + commands.ErrMaxClients + "\r\n"))
 		_ = nc.Close()
 		<-s.rejecting
 	}()

@@ -14,19 +14,20 @@ type Store interface {
 	execute.Store
 	// Scan passes records to the callback in key order, until the callback returns false.
 	Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvpb.Record) bool) error
-	// DeleteRange removes keys in bounded steps.
+	// DeleteRange deletes the keys in the request's range. It deletes a limited number at a time, so it is not
+	// atomic.
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
-	// StartInternal is like Start, but checks no permissions. It is for a request on one hash that is sent for the
-	// scripts of several users together. Only the options Until and FailFast apply.
+	// StartInternal sends a request like Start, but leaves all permission checks to the caller. One such request may
+	// serve the scripts of several users. The request's keys must have one partition hash. Of the options, only
+	// o.Until and o.FailFast apply.
 	StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
-	// StartTxnInternal is StartTxn without a check of rights, like StartInternal.
+	// StartTxnInternal starts a transaction like StartTxn, but checks no permissions.
 	StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result))
-	// StartWait waits for a change of a key. The argument seen is the version that the caller knows, or zero for an
-	// absent key. StartWait checks no permissions and charges no quota.
+	// StartWait starts to wait until a key's version differs from the given one. Zero stands for an absent key.
+	// StartWait checks no permissions and charges no quota.
 	//
-	// It calls the callback once: when the key's version may differ from the known version, after about 20 s, when
-	// ctx ends, or with an error. If the callback's first argument is true, its second is a version that the key has
-	// had. The callback must not block.
+	// The callback is called once, and must not block. If the key may have changed, the callback gets true and a
+	// version that the key has had. Otherwise it gets false, after about 20 s, when ctx ends, or when the wait fails.
 	StartWait(ctx context.Context, key []byte, seen uint64, respond func(changed bool, version uint64, err *kvpb.ErrorDetail))
 	// Ready reports whether the router has routes. It is called for every command.
 	Ready() bool
@@ -38,10 +39,9 @@ type Store interface {
 type Status struct {
 	Shards           int
 	ShardsWithLeader int
-	// Copies is the smallest number of replicas that any shard has. A majority of a shard's replicas has every write
-	// that was acknowledged.
+	// Copies is the smallest number of replicas that any shard has. WAIT and WAITAOF compute their replies from it.
 	Copies        int
 	RoutesVersion uint64
-	RoutesAge     time.Duration // negative until the first routes arrive
+	RoutesAge     time.Duration // the time since the router learned its routes; negative if it has none yet
 	Inflight      int64
 }

@@ -12,51 +12,59 @@ import (
 // command is one row of the command table. The reply of COMMAND is built from the same table, so it matches the
 // commands that the router serves.
 //
-// For a new command, prefer a plan in package commands. The fields of this struct serve commands that need the
-// connection or the server. If other code must treat a command specially, add a field here instead of comparing the
-// command's name in that code.
+// If possible, implement a new command in package commands, as a Plan function that turns it into store requests. The
+// other fields of this struct are for commands that need the connection or the server. If other code must treat a
+// command specially, add a field here instead of comparing the command's name in that code.
 type command struct {
 	commands.Row
 	subs  []command // the command's subcommands, if any
 	index int       // the command's index in table.rows
-	// inJob is the row as scripts and other jobs see it.
+	// inJob describes this command to package eval, which runs it in scripts and other jobs.
 	inJob eval.Command
 
-	// The permissions and quotas of a command normally follow from its flags. The flags must equal those of Redis,
-	// so a command that needs different treatment sets one of these fields.
-	anyUser   bool // allowed to every user, despite the admin flag
+	// A command's permission and quota checks normally follow from its flags, such as "admin". The flags must stay
+	// the same as in Redis, so the following fields override them where necessary.
+	anyUser   bool // every user may run the command, although its Flags include "admin"
 	adminOnly bool // allowed only to administrators, and free of quotas
-	// ownOnly allows the command to every user in a namespace, because the command shows only that namespace.
+	// ownOnly opens an admin command to all users outside the root namespace. That is safe because the command shows
+	// them only their own namespace.
 	ownOnly bool
-	metered bool  // the command counts towards quotas, although it has neither the write nor the readonly flag
-	needs   needs // needs holds the requirements that the method classify derives from the flags and the fields above.
+	metered bool // the command counts towards quotas, although it has neither the write nor the readonly flag
+	// needs says which permission and quota checks the command must pass. It is derived from the flags and the fields
+	// above.
+	needs needs
 
-	// A command without a plan sets one of these functions:
-	//   - local replies in pipeline order.
-	//   - alone runs after all earlier commands have been answered.
-	//   - control runs at once and adds its own reply.
-	//   - configure changes how later commands are planned, also inside EXEC. It returns the error reply or "".
+	// A command that has no Plan function to build store requests sets one of these functions instead:
+	//   - "local" runs when it is the command's turn to reply.
+	//   - "alone" runs after all earlier commands have been answered, and before any later command starts.
+	//   - "control" runs as soon as the command is parsed, and must queue the reply itself.
+	//   - "configure" changes a connection setting that affects later commands, even those in the same EXEC. It
+	//     returns the error reply or "".
 	local     func(c *conn, w *wire.Writer, args [][]byte)
 	alone     func(c *conn, w *wire.Writer, args [][]byte)
 	control   func(c *conn, q wire.Command)
 	configure func(c *conn, args [][]byte) string
-	// lists implements a command that works on a whole database. It is also used in MULTI and in scripts.
+	// lists implements a command that works on a whole database, such as SCAN or FLUSHDB. The same function runs
+	// inside MULTI and scripts.
 	lists func(l *listing, w *wire.Writer, args [][]byte)
 	ends  bool // the connection closes after the reply
 
-	runsScript      bool // the command only declares its keys; its script decides which keys to use
+	// runsScript is set for commands such as EVAL. The script may use other keys than those in the command's
+	// arguments.
+	runsScript      bool
 	selects         bool // the command changes the database for the rest of its transaction or script
 	immediate       bool // between MULTI and EXEC, the command runs at once instead of being queued
 	notInMulti      bool // the command is refused between MULTI and EXEC
 	runsQueue       bool // the command runs the commands that MULTI has queued, as EXEC does
 	whileSubscribed bool // the command is allowed even on a RESP2 connection with subscriptions
-	// loadsScript is set if the command's last argument is a script that later commands of its transaction may call.
+	// loadsScript is set for a command such as SCRIPT LOAD, whose last argument is a script. Later commands in the
+	// same MULTI may call that script.
 	loadsScript bool
 	bySHA       bool // the command names its script by the SHA-1 instead of the source
 
-	// preview lets a script call a command whose effect cannot be undone. It only writes the reply that the script
-	// sees, and may run on any goroutine. The effect comes after the commit, when the command's function in the field
-	// local or alone runs.
+	// preview is set for a command whose effect cannot be undone, such as PUBLISH. If a script calls such a command,
+	// the command runs only after the script has committed. The script needs a reply at once, and preview writes this
+	// reply. It may run on any goroutine.
 	preview func(c *conn, w *wire.Writer, args [][]byte)
 	// permitChannels checks the user's rights to the command's channels, and returns the error reply or "". It gets
 	// the arguments after the command's name.
@@ -98,7 +106,7 @@ func (t *table) addRows(cmd *command) {
 	}
 }
 
-// dataCommands makes rows of the table from those of package commands.
+// dataCommands converts the command definitions of package commands into entries of this package's command table.
 func dataCommands(rows []commands.Row) (cmds []command) {
 	for _, row := range rows {
 		cmd := command{Row: row, subs: dataCommands(row.Subcommands)}

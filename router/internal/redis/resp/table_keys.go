@@ -4,7 +4,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// countKeys returns how many keys of a command lead to requests. The declared keys of a script do not count.
+// countKeys returns the number of a command's keys, as an estimate of its store requests. It returns zero for scripts
+// and Pub/Sub commands, which do not send one request per key.
 func (c *command) countKeys(args [][]byte) int {
 	if c.runsScript || c.Group == "pubsub" {
 		return 0
@@ -36,7 +37,7 @@ func writeKeySpecs(w *wire.Writer, c *command) {
 	if k.Movable() {
 		specs++
 	}
-	if k.GeoStoreFrom > 0 { // STORE and STOREDIST each need a specification
+	if k.GeoStoreFrom > 0 { // the geo options STORE and STOREDIST each need their own key specification
 		specs++
 	}
 	w.Array(specs)
@@ -70,7 +71,8 @@ func writeKeySpecs(w *wire.Writer, c *command) {
 		writeSpec(w, "unknown")
 	case k.AfterStreams:
 		beginKeySpec(w, c)
-		// The search starts where STREAMS is in the command's shortest form, which ends with "STREAMS key id".
+		// "startfrom" tells clients where to start searching for the keyword STREAMS. The earliest position is third
+		// from the end of the shortest valid command, which ends with "STREAMS key id".
 		writeSpec(w, "keyword", "keyword", "STREAMS", "startfrom", -c.Arity-3)
 		w.Text("find_keys")
 		writeSpec(w, "range", "lastkey", -1, "keystep", 1, "limit", 2)

@@ -8,38 +8,42 @@ import (
 	"time"
 )
 
-// cpu hands out time slices to long runs (X27). It is safe for concurrent use.
+// cpu hands out slices of CPU time to long-running jobs, which are those that have computed for at least longAfter
+// (X27). The type is safe for concurrent use.
 //
-// At most maxSlices runs compute at the same time, which leaves a quarter of the cores to other commands.
-// Users take turns. Among the runs of one user, the run that has computed least goes first, so an endless
-// script does not delay the user's shorter ones.
+// At most maxSlices such jobs compute at the same time, which leaves a quarter of the cores to other commands. Users
+// take turns. Among the jobs of one user, the job that has computed least goes first, so an endless script does not
+// delay the user's shorter ones.
 //
-// A single core cannot be divided like that. There, each slice is followed by a pause of a third of its
+// A router with a single core cannot set cores aside. Instead, each slice is followed by a pause of a third of its
 // length, in which Go polls the network and runs other goroutines.
 //
-// Invariant: a user is in the list users exactly while it has a waiting run.
+// Invariant: a user is in cpu.users exactly while one of its jobs waits for a slice.
 type cpu struct {
-	// maxSlices is how many runs may hold a time slice at the same time.
+	// maxSlices is how many jobs may hold a slice of CPU time at once.
 	maxSlices int
-	// singleCore is true if the router has only one core, so that time slices need pauses between them.
+	// singleCore is true if the router has only one core. Scripts must then pause between their time slices, to let
+	// other commands run.
 	singleCore bool
 
-	// mu guards the fields below, and the field waiting of each User.
+	// mu guards the fields below, and User.waiting of every user.
 	mu sync.Mutex
-	// slicesInUse counts the time slices that runs hold. A slice also counts during the pause that follows it.
+	// slicesInUse counts the slices of CPU time that jobs currently hold. On a single core, a slice is followed by a
+	// pause for other goroutines, and stays counted until that pause ends.
 	slicesInUse int
-	// users holds the users that have waiting runs. The first one gets the next time slice.
+	// users holds the users whose jobs are waiting for CPU time. The first user gets the next time slice.
 	users []*User
-	// sincePause is the total length of the time slices since the last pause.
+	// sincePause is how much CPU time jobs have been given since they last paused to let other goroutines run. Only a
+	// router with one core makes such pauses.
 	sincePause time.Duration
 }
 
-// permitsPerUser returns how many long runs one user may have. The number is large enough to keep all time slices in
-// use while some of the runs wait for reads.
+// permitsPerUser returns how many long-running jobs one user may have at once. The result exceeds the number of jobs
+// that can use the CPU at once. The extra jobs keep the cores busy while others wait for reads.
 func (c *cpu) permitsPerUser() int { return max(8, 2*c.maxSlices) }
 
-// acquire waits for a time slice. It returns false, without a slice, if the given channel is closed or the run is
-// cancelled.
+// acquire waits until a job gets a slice of CPU time. It returns false if the given channel is closed or the job is
+// cancelled first.
 func (c *cpu) acquire(p *Pacer, stop <-chan struct{}) bool {
 	if c.acquireOrEnqueue(p) {
 		return true
@@ -54,7 +58,8 @@ func (c *cpu) acquire(p *Pacer, stop <-chan struct{}) bool {
 	}
 }
 
-// acquireOrEnqueue takes a time slice if one is free. Otherwise it adds the run to its user's waiting runs.
+// acquireOrEnqueue gives a job a slice of CPU time if one is free. Otherwise it adds the job to its user's waiting
+// jobs.
 func (c *cpu) acquireOrEnqueue(p *Pacer) (acquired bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,7 +75,7 @@ func (c *cpu) acquireOrEnqueue(p *Pacer) (acquired bool) {
 	return false
 }
 
-// withdraw ends a run's wait for a time slice. It returns false if the run has been granted a slice meanwhile.
+// withdraw ends a job's wait for a slice of CPU time. It returns false if the job has been granted a slice meanwhile.
 func (c *cpu) withdraw(p *Pacer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,7 +86,7 @@ func (c *cpu) withdraw(p *Pacer) bool {
 	return true
 }
 
-// dequeue removes a run from its user's waiting runs. The caller holds c.mu.
+// dequeue removes a job from the jobs that wait for CPU time. The caller holds c.mu.
 func (c *cpu) dequeue(p *Pacer) {
 	u := p.user
 	u.waiting = slices.DeleteFunc(u.waiting, func(other *Pacer) bool { return other == p })
@@ -90,8 +95,8 @@ func (c *cpu) dequeue(p *Pacer) {
 	}
 }
 
-// release ends a time slice that a run of the user has held for the given time. The user moves to the end of
-// the waiting users.
+// release ends a slice of CPU time, which one of u's jobs has held for the given duration. If u has other jobs
+// waiting, u goes to the back of the queue, so that other users get their turn.
 func (c *cpu) release(u *User, held time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -104,7 +109,7 @@ func (c *cpu) release(u *User, held time.Duration) {
 		return
 	}
 	time.AfterFunc(min(c.sincePause/3, maxIdleTime), func() {
-		runtime.Gosched() // Other goroutines that are ready run first.
+		runtime.Gosched() // Let the other runnable goroutines go before the next job.
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.grantNext()
@@ -112,7 +117,8 @@ func (c *cpu) release(u *User, held time.Duration) {
 	c.sincePause = 0
 }
 
-// grantNext passes a released time slice to the next waiting run, or frees it if no run waits. The caller holds c.mu.
+// grantNext passes a released slice of CPU time to the next waiting job, or frees the slice if no job waits. The
+// caller holds c.mu.
 func (c *cpu) grantNext() {
 	if len(c.users) == 0 {
 		c.slicesInUse--

@@ -2,19 +2,20 @@ package scheduler
 
 import "time"
 
-// Payer is charged for the time that a run computes.
+// Payer is charged for the CPU time of a job.
 type Payer interface {
-	// ChargeTime is called during the run, with whole milliseconds. It must not block.
+	// ChargeTime charges CPU time that the job has used, in whole milliseconds. It is called while the job runs, and
+	// must not block.
 	ChargeTime(time.Duration)
 }
 
-// Pacer measures how long one run computes, and makes the run wait when it is another run's turn (X27). The
-// goroutine of the run owns it, and must not copy it after the first call of Pace.
+// Pacer measures how long one run (one execution of a job) computes, and makes the run wait while other runs get the
+// CPU; see X27. The run's goroutine owns the Pacer, and must not copy it after the first call of Pace.
 //
-// A run starts as a short run, which never waits. After longAfter of computing it becomes a long run. It then
-// acquires one of its user's permits, which it holds until it ends, and computes only during time slices.
-// While all permits of a user are taken, that user's short runs need time slices too, because they may be
-// the beginnings of further endless scripts.
+// A run starts as a short run, which normally does not wait. After longAfter of computing it becomes a long run. A
+// long run computes only during the slices of CPU time that it is granted. It also holds a permit until it ends, and
+// each user has only a few permits. While all permits of a user are taken, that user's short runs need time slices
+// too, because they may turn out to be endless scripts.
 //
 // The time between Pause and Resume does not count, and the run holds no time slice meanwhile.
 type Pacer struct {
@@ -25,25 +26,27 @@ type Pacer struct {
 	// done is closed when the run is cancelled.
 	done <-chan struct{}
 
-	// resumedAt is when the run started, or last resumed after a wait.
+	// resumedAt is when the job started to run, or last resumed after a wait.
 	resumedAt time.Time
-	// computed is the time that the run has spent computing before it last resumed.
+	// computed is how long the job had computed before it last resumed.
 	computed time.Duration
-	// charged is the part of the run's computing time for which the payer has been charged.
+	// charged is how much of the job's computing time has already been charged to p.payer.
 	charged time.Duration
-	// work is the total that was passed to AddWork, plus paceWork for each call of Pace.
+	// work estimates the job's CPU cost from what the job does, without a clock. AddWork and each call of Pace
+	// increase it. The user's quota is charged for the job's time only once this estimate reaches MinChargedWork.
 	work int
-	// hasPermit is true while the run holds one of its user's long-run permits.
+	// hasPermit is true while the run holds a place in User.permits, the semaphore that limits a user's long-running
+	// jobs.
 	hasPermit bool
 	// hasSlice is true while the run holds a time slice.
 	hasSlice bool
-	// granted is closed when the run gets the time slice for which it has queued.
+	// granted is closed when the waiting job gets its slice of CPU time.
 	granted chan struct{}
 }
 
-// Pace must be called after about every tenth of a millisecond of computing. It may wait for a long-run permit or a
-// time slice, but returns nil as soon as the given channel is closed or the run is cancelled. It returns an error if
-// the user has too many long runs, and the run must then end.
+// Pace blocks a running job while it is another job's turn on the CPU. The job must call it about ten times per
+// millisecond of computing. Pace stops waiting and returns nil if the given channel is closed or the job is
+// cancelled. An error means that the user has too many long-running jobs, and this one must end.
 func (p *Pacer) Pace(stop <-chan struct{}) error {
 	p.work += paceWork
 	if p.mayContinue() {
@@ -60,7 +63,7 @@ func (p *Pacer) Pace(stop <-chan struct{}) error {
 	return nil
 }
 
-// mayContinue reports whether the run may go on computing without a new time slice.
+// mayContinue reports whether the job may go on computing without asking for a new slice of CPU time.
 func (p *Pacer) mayContinue() bool {
 	elapsed := time.Since(p.resumedAt)
 	if p.hasSlice {
@@ -69,9 +72,11 @@ func (p *Pacer) mayContinue() bool {
 	return p.computed+elapsed < longAfter && len(p.user.permits) < cap(p.user.permits)
 }
 
-// acquirePermit waits for one of the user's long-run permits. It fails if none of the user's long runs finishes
-// within maxStall, and later runs then fail without waiting. If the run is cancelled, it returns nil
-// without a permit.
+// acquirePermit waits for a permit, which a job needs in order to run for long. Each user has only a few permits. If
+// no job with a permit succeeds within maxStall, the user is marked as stalled and the call fails. While the user is
+// stalled, further calls fail instead of waiting.
+//
+// If the waiting job is cancelled, the method returns nil and leaves p.hasPermit false.
 func (p *Pacer) acquirePermit(stop <-chan struct{}) error {
 	u := p.user
 	select {
@@ -98,12 +103,13 @@ func (p *Pacer) acquirePermit(stop <-chan struct{}) error {
 		u.name, cap(u.permits))
 }
 
-// AddWork records work (C11) that the run has done in operations on collections. A run is charged for its time
-// only once its work has reached MinChargedWork.
+// AddWork adds the estimated CPU cost of ops on collections (C11) to the job's total. The user's quota is charged for
+// the job's time only once that total has reached MinChargedWork.
 func (p *Pacer) AddWork(work int) { p.work += work }
 
-// Pause must be called before the run waits for anything, such as a read. It releases the run's time slice,
-// and charges the payer for the whole milliseconds that the run has computed so far.
+// Pause must be called before the job waits for anything, such as a read. It gives up the job's slice of CPU time.
+// Once the job's estimated cost has reached MinChargedWork, Pause also charges the computing time to p.payer, in
+// whole milliseconds.
 func (p *Pacer) Pause() {
 	elapsed := time.Since(p.resumedAt)
 	p.computed += elapsed
@@ -117,15 +123,15 @@ func (p *Pacer) Pause() {
 	}
 }
 
-// Resume must be called when the wait after Pause is over. It does not block: a long run gets its next time
-// slice in Pace.
+// Resume restarts the measurement of computing time after Pause. It does not block. If the job must wait for its turn
+// on the CPU, it does so in its next call of Pace.
 func (p *Pacer) Resume() { p.resumedAt = time.Now() }
 
-// End releases the time slice, the long-run permit and the run slot of a run. The argument is the error that the run
-// has returned.
+// End must be called when a job has finished running, with the error that the job has returned. It releases the job's
+// slice of CPU time, and stops counting the job against the limits on running and long-running jobs.
 func (p *Pacer) End(err error) {
-	// Each call of Pace adds paceWork. A run with less work than that has never called Pace, so it has no time slice
-	// to release. It is not charged either.
+	// Release the job's slice of CPU time, and charge its user. Skip that for a job so short that it never called
+	// Pace, because it has no slice and owes nothing.
 	if p.work >= paceWork {
 		p.Pause()
 	}
@@ -135,9 +141,9 @@ func (p *Pacer) End(err error) {
 	p.scheduler.freeRunSlot(p.user)
 }
 
-// releasePermit returns the run's long-run permit to its user. It also tells the runs that wait for a permit that the
-// user's long runs make progress. A run that has failed, for example at its time limit, counts as progress only if it
-// was the user's last long run.
+// releasePermit gives back the permit that allowed the job to run for long. Other jobs of the user may be waiting for
+// a permit, and give up after maxStall without progress. The release counts as progress if this job has succeeded, or
+// if all permits are now free.
 func (p *Pacer) releasePermit(succeeded bool) {
 	u := p.user
 	<-u.permits

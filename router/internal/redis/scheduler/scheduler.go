@@ -37,21 +37,22 @@ import (
 // The caller takes each job through these steps:
 //
 //  1. Admit counts the job.
-//  2. For each run of the job, Start waits for a run slot and returns a Pacer. Pacer.End frees the slot.
+//  2. Before each execution of the job, Start waits for a run slot and returns a Pacer. Run slots limit how many jobs
+//     execute at once. Pacer.End frees the slot.
 //  3. Dismiss ends the job, even if Admit has refused it.
 //
-// A run acquires its user's run slot, the router's run slot, a long-run permit and a time slice, always in
-// that order. It never holds a time slice while it waits for anything else.
+// A job always acquires resources in this order: a run slot of its user, a run slot of the router, a permit to run
+// for long, and a slice of CPU time. It never holds a slice while it waits for anything else.
 type Scheduler struct {
 	// jobs counts the jobs between Admit and Dismiss.
 	jobs atomic.Int64
 	// account counts the jobs towards the router's overall memory limit. It is nil if there is no such limit.
 	account *budget.Account
-	// runSlots is a semaphore with one element for each run in progress.
+	// runSlots is a semaphore that limits how many jobs run at once on this router.
 	runSlots chan struct{}
 	cpu      cpu
 
-	// mu guards the field users, and the field jobs of each User.
+	// mu guards Scheduler.users, and User.jobs of every user.
 	mu sync.Mutex
 	// users holds, by name, every user that has a job, and some idle ones.
 	users map[string]*User
@@ -62,17 +63,21 @@ type User struct {
 	name string
 	// jobs counts the user's jobs between Admit and Dismiss. Scheduler.mu guards it.
 	jobs int
-	// runSlots is a semaphore with one element for each of the user's runs in progress.
+	// runSlots is a semaphore that limits how many of the user's jobs run at once.
 	runSlots chan struct{}
 
-	// permits is a semaphore with one element for each of the user's long runs.
+	// permits is a semaphore that limits how many long-running jobs the user has at once. A job is long-running once
+	// it has computed for the duration longAfter.
 	permits chan struct{}
-	// progress increases when a long run of the user succeeds, and when the user's last long run ends for any reason.
+	// progress increases when a long-running job of the user succeeds, and when the last one ends for any reason.
+	// While a job waits for its turn to run for long, it watches this counter. If the counter stops, the running jobs
+	// count as stuck.
 	progress atomic.Int64
-	// stalled is true if a run has waited maxStall for a long-run permit, and the field progress has not increased
-	// since.
+	// stalled is true if the user's long-running jobs seem stuck. It is set when another job has waited for maxStall,
+	// and none of them has succeeded. Jobs beyond the user's limit on long-running jobs then fail at once instead of
+	// waiting.
 	stalled atomic.Bool
-	// waiting holds the user's runs that wait for a time slice. cpu.mu guards it.
+	// waiting holds the user's jobs that wait for a slice of CPU time. cpu.mu guards it.
 	waiting []*Pacer
 }
 
@@ -85,8 +90,8 @@ func New(cores int) *Scheduler {
 	}
 }
 
-// Join makes the jobs count towards the router's memory ceiling. It must be called before the first job is admitted.
-// The account may be nil.
+// Join makes the Scheduler report its jobs to the given account, so that they count towards the router's overall
+// memory limit. Pass nil if there is no such limit. Call Join before the first job is admitted.
 func (s *Scheduler) Join(a *budget.Account) *Scheduler {
 	a.Track(&s.jobs, MaxJobs)
 	s.account = a
@@ -130,15 +135,15 @@ func (s *Scheduler) Dismiss(u *User) {
 // Jobs returns the number of jobs that wait or run.
 func (s *Scheduler) Jobs() int64 { return s.jobs.Load() }
 
-// Crowded reports whether more than half of the router's run slots are taken. A run that waits for
-// something slow should then give up its slot.
+// Crowded reports whether the number of running jobs exceeds half of the router's limit. A job that waits for
+// something slow should then stop running, to make way for others.
 func (s *Scheduler) Crowded() bool { return len(s.runSlots) > maxRunning/2 }
 
-// Start waits for a run slot and returns the Pacer of the new run. It returns false if no slot became free before the
-// deadline. Otherwise the caller must call End on the Pacer.
+// Start waits until the limits on running jobs allow one more, and returns the Pacer for the job's run. It returns
+// false if the deadline passes first. Otherwise the caller must call End on the Pacer.
 //
-// The Payer is charged for the time that the run computes, and may be nil. Once the given channel is closed, the run
-// no longer waits for a permit or a time slice.
+// The Payer is charged for the time that the job computes, and may be nil. Closing the given channel cancels any wait
+// in Pacer.Pace.
 func (s *Scheduler) Start(u *User, payer Payer, done <-chan struct{}, deadline time.Time) (Pacer, bool) {
 	if !acquire(u.runSlots, deadline) {
 		return Pacer{}, false

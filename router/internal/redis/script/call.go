@@ -71,8 +71,8 @@ func (c call) throwAt(level int, message string) {
 
 func (c call) fail(format string, args ...any) { c.throwAt(1, fmt.Sprintf(format, args...)) }
 
-// failAtLimit raises a Lua error because the script has reached a limit that is lower than in Redis. It also reports
-// the error to Request.OnLimit.
+// failAtLimit raises a Lua error for an exceeded limit, and reports the error to Request.OnLimit. Use it for the
+// limits that are lower here than in Redis.
 func (c call) failAtLimit(message string) {
 	c.reportLimit(message)
 	c.throwAt(1, message)
@@ -133,8 +133,8 @@ func (c call) number(arg int) float64 {
 	return n
 }
 
-// integer returns an argument as an integer. It is clamped, so that sums of positions and lengths cannot
-// overflow.
+// integer returns the Lua argument at the given position as an integer. It clamps the value to the range from -2^53
+// to 2^53. Callers can therefore add such values without overflow.
 func (c call) integer(arg int) int { return int(max(-1<<53, min(truncate(c.number(arg)), 1<<53))) }
 
 func (c call) integerOr(arg, absent int) int {

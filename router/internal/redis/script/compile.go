@@ -14,13 +14,15 @@ import (
 	"github.com/yuin/gopher-lua/parse"
 )
 
-// chunkName is what error messages call a script.
+// chunkName is the name under which a script appears in Lua error messages.
 const chunkName = "user_script"
 
-// NotCompiled begins the error for a source that is malformed or exceeds a limit.
+// NotCompiled is the prefix of the error reply for a script that does not compile. The script is either malformed or
+// exceeds a limit.
 const NotCompiled = "ERR Error compiling script (new function): "
 
-// largeCompilation lets one source above smallSourceBytes be compiled at a time.
+// largeCompilation is held while a script larger than smallSourceBytes is compiled, so that only one such compilation
+// runs at a time.
 var largeCompilation sync.Mutex
 
 // Script is a compiled script. It is immutable.
@@ -33,7 +35,7 @@ type Script struct {
 	proto    *lua.FunctionProto
 }
 
-// SHA returns the name by which EVALSHA knows a source.
+// SHA returns the SHA-1 of a script's source in hexadecimal. EVALSHA identifies the script by this string.
 func SHA(source []byte) string {
 	sum := sha1.Sum(source)
 	return hex.EncodeToString(sum[:])
@@ -60,7 +62,8 @@ func Compile(source []byte) (*Script, error) {
 	return s, nil
 }
 
-// readShebang returns the source with its first line emptied if that is a shebang.
+// readShebang parses an optional first line such as "#!lua flags=no-writes", and stores its flags in s. It returns
+// the source without the shebang. The line break stays, so that line numbers do not change.
 func (s *Script) readShebang(source string) (string, error) {
 	s.Shebang = strings.HasPrefix(source, "#!")
 	if !s.Shebang {
@@ -150,8 +153,9 @@ func tooManyTokens(source string) bool {
 	return true
 }
 
-// link replaces each string constant that names an operator (operators.go) with the operator's Go function. It also
-// drops the parts of the compiled function that are not needed to run it.
+// link prepares a compiled Lua function for running. Before the compilation, some Lua operations were rewritten as
+// calls of Go functions, with string constants as placeholders for those functions (rewrite.go). link replaces each
+// placeholder with its Go function. It also drops the data that is not needed at run time.
 func link(p *lua.FunctionProto) {
 	if len(p.DbgUpvalues) > math.MaxUint8 {
 		refuse(p.LineDefined, "function has more than %d upvalues", math.MaxUint8)
@@ -161,7 +165,8 @@ func link(p *lua.FunctionProto) {
 			p.Constants[i] = operators.RawGetString(name)
 		}
 	}
-	// Keep gopher-lua from building the table "arg" of a variadic function. packVarargs builds it instead.
+	// Lua 5.1 gives a variadic function its arguments in a table named "arg". Keep gopher-lua from building this
+	// table. packVarargs builds it instead, and counts it towards the script's memory limit.
 	p.IsVarArg &^= lua.VarArgNeedsArg
 	p.Code = slices.Clone(p.Code)
 	p.DbgSourcePositions = slices.Clone(p.DbgSourcePositions)

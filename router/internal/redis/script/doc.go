@@ -1,19 +1,18 @@
 // Package script runs the Lua 5.1 scripts of EVAL in the environment of Redis 7.
 //
-// The parser, compiler and virtual machine are those of gopher-lua. It has no
-// memory limit and no read-only tables, and its library functions cannot be
-// interrupted. This package therefore adds three things:
+// The parser, compiler and virtual machine are those of gopher-lua. That library has no memory limit and no read-only
+// tables, and its library functions cannot be interrupted. This package therefore adds three things:
 //
-//   - rewrite.go turns every operation that allocates or writes to a table into
-//     a call of a Go function, an operator (operators.go).
-//   - The libraries charge memory before they allocate, check for cancellation
-//     in their loops, and convert numbers as C does.
-//   - memory.go measures what is still reachable once the charges reach the limit.
+//   - rewrite.go turns every operation that allocates or writes to a table into a call of a Go function. These
+//     functions are called operators (operators.go).
+//   - This package's own Lua libraries count memory before they allocate it, check for cancellation in their loops,
+//     and convert numbers as C does.
+//   - Once the counted allocations reach the limit, memory.go measures how much memory is still reachable.
 //
-// Scripts and libraries are immutable and shared. A state belongs to one run at
-// a time, and a script cannot write to anything that outlives its run.
+// Scripts and libraries are immutable and shared. An interpreter state belongs to one run at a time, and a script
+// cannot write to anything that outlives its run.
 //
-// Commands go to a callback. The package imports nothing else of the router.
+// A callback executes the Redis commands that a script calls. The package imports nothing else of the router.
 //
 //	to change                                    edit
 //	a limit on time, memory, source or depth     limits.go

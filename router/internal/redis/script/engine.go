@@ -16,8 +16,9 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// MaxBytesWithin returns the Config.MaxBytes at which maxLargeRuns runs together fit into the given memory. The
-// result is never too small for a few copies of the largest value.
+// MaxBytesWithin derives the memory limit of one script (Config.MaxBytes) from the memory for all scripts. Only
+// maxLargeRuns scripts may use much memory at once, and each gets an equal share. The lower bound leaves room for a
+// few copies of the largest value that a key can hold.
 func MaxBytesWithin(budgetBytes int64) int64 {
 	return min(max(budgetBytes/maxLargeRuns, 16<<20), DefaultMaxBytes)
 }
@@ -30,34 +31,35 @@ func (e Error) Error() string { return string(e) }
 // ErrKilled is the error of a run that Kill has aborted.
 const ErrKilled Error = "ERR Script killed by user with SCRIPT KILL..."
 
-// Config bounds each run. Zero fields take their defaults.
+// Config sets the limits for each execution of a script. Zero fields take their defaults.
 type Config struct {
-	Timeout  time.Duration // the time limit of a run, including the time that its commands take
+	Timeout  time.Duration // the time limit of a script, including the time that its Redis commands take
 	MaxBytes int64         // the memory limit for a run's reachable Lua values, including its reply
 	Log      *slog.Logger  // receives what scripts write with redis.log
-	// Account counts the runs' memory towards the router's overall memory limit. It may be nil.
+	// Account counts the memory of running scripts towards the router's overall memory limit. It may be nil.
 	Account *budget.Account
 }
 
-// Request is the input of one run.
+// Request is the input for one execution of a script.
 type Request struct {
 	Keys, Args [][]byte
 	// Proto is the RESP version of the reply, 2 or 3.
 	Proto int
-	// Call runs a command and returns its reply in the given RESP version. It may keep the arguments and reuse the
-	// reply's buffer. An error aborts the run.
+	// Call runs a Redis command for the script, and returns the reply in the given RESP version. An error aborts the
+	// script. The function may keep args after it has returned. Its next call may overwrite the previous reply.
 	Call func(args [][]byte, proto int) (reply []byte, err error)
-	// Allowed answers redis.acl_check_cmd. Nil allows everything.
+	// Allowed reports whether the user may run a command, for the Lua function redis.acl_check_cmd. If it is nil,
+	// every command counts as allowed.
 	Allowed func(args [][]byte) (allowed, known bool)
-	// Wide, if set, is called after each command, and reports whether the run uses very many keys. Once it returns
-	// true, the run gets a longer time limit.
+	// Wide, if set, reports whether the script uses very many keys. It is called after each of the script's Redis
+	// commands. Once it returns true, the script gets a longer time limit.
 	Wide func() bool
-	// OnLimit, if set, is called with each Lua error that a limit on nesting depth raises, even if the script catches
-	// the error. Redis has higher limits, so the same script might succeed there.
+	// OnLimit, if set, is called whenever the script exceeds a limit on nesting depth, even if the script catches the
+	// resulting Lua error. Redis has higher limits, so the same script might succeed there.
 	OnLimit func(errText string)
 	// Pacer shares the CPU between this run and other runs. It may be nil.
 	Pacer Pacer
-	// Owner is the user, or "" if there are no users.
+	// Owner is the user who runs the script, or "" if the cluster has no users.
 	Owner string
 }
 
@@ -68,11 +70,11 @@ type Engine struct {
 	globals, stringMeta                   *lua.LTable
 	states                                sync.Pool
 	largeRuns                             largeRuns
-	memory                                budget.Budget // accounts for the memory of all runs, small and large
+	memory                                budget.Budget // counts the memory of all running scripts
 	logRate                               *rate.Limiter
 
 	mu      sync.Mutex
-	running map[*state]time.Time // when each run began
+	running map[*state]time.Time // when each running script began
 }
 
 // NewEngine returns an engine. It needs no closing.
@@ -97,11 +99,12 @@ func NewEngine(cfg Config) *Engine {
 	return e
 }
 
-// Run runs a script on the caller's goroutine and appends its reply to dst. A
-// script that raises an error yields an error reply and a nil error.
+// Run runs a script on the caller's goroutine and appends its reply to dst. If the script raises a Lua error, Run
+// appends an error reply and returns a nil error.
 //
-// A non-nil error means that the run was aborted, and the caller must discard its
-// writes. It is the error of req.Call, the cause of ctx, or an Error for a limit or Kill.
+// A non-nil error means that the run was aborted, and the caller must discard the script's writes. A run is aborted
+// if req.Call fails, ctx ends, a limit is exceeded or Kill is called. In the last two cases the error has the type
+// Error.
 func (e *Engine) Run(ctx context.Context, script *Script, req Request, dst []byte) ([]byte, error) {
 	s := e.states.Get().(*state)
 	s.run = run{
@@ -133,8 +136,8 @@ func (e *Engine) begin(s *state) {
 	e.running[s] = now
 }
 
-// extendIfWide is called after each command. It gives the run a longer time limit when Request.Wide first
-// returns true.
+// extendIfWide gives the script a longer time limit, once, when Request.Wide reports that it uses very many keys. It
+// is called after each Redis command of the script.
 func (s *state) extendIfWide() {
 	if s.req.Wide == nil || s.wide.Load() || !s.req.Wide() || !s.timeLimit.Stop() {
 		return
@@ -143,9 +146,9 @@ func (s *state) extendIfWide() {
 	s.timeLimit.Reset(wideTimeouts * s.engine.cfg.Timeout)
 }
 
-// startTimeLimit returns the timer that stops the runs of one interpreter state. The timer must not refer to the
-// state. Go's runtime can keep a stopped timer until it would have fired, and would then also keep a discarded state,
-// with all the memory of its last script.
+// startTimeLimit returns the timer with which one Lua interpreter stops a script at its time limit. The timer's
+// callback must not refer to the interpreter. Go's runtime can keep a stopped timer until it would have fired, and
+// that would keep a discarded interpreter and all its memory alive.
 func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, wide *atomic.Bool) *time.Timer {
 	return time.AfterFunc(e.cfg.Timeout, func() {
 		if wide.Load() {
@@ -166,8 +169,8 @@ func (e *Engine) end(s *state) {
 	s.release(inTime && s.stopped.Err() == nil)
 }
 
-// Kill aborts every run whose running time has reached the given age. Those runs fail with ErrKilled. Kill reports
-// whether it has aborted any run.
+// Kill aborts every script that has been running for at least the given time, and reports whether there was any.
+// Those scripts fail with ErrKilled.
 func (e *Engine) Kill(age time.Duration) (killed bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -199,7 +202,7 @@ func (c call) stringList(words [][]byte) *lua.LTable {
 	return t
 }
 
-// describe returns the error reply for a value that no pcall caught.
+// describe converts an uncaught Lua error into the script's error reply.
 func (s *state) describe(thrown lua.LValue) string {
 	text := "ERR unknown error"
 	if t, ok := thrown.(*lua.LTable); !ok {

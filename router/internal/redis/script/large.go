@@ -7,22 +7,22 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// largeRuns limits how many runs may hold more than smallRunBytes at a time. A single user cannot take all of the
-// places.
+// largeRuns limits how many running scripts may each hold more than smallRunBytes of memory. Such a script is called
+// a large run. No single user may have all the large runs.
 //
-// If no large run is in progress, a run is admitted even if the memory budget is used up. A waiting run therefore
-// always has another large run whose end will wake it.
+// A script that cannot become a large run waits until another large run ends. If none is in progress, nothing would
+// wake the script. So the first large run is always admitted, even if the memory budget is used up.
 type largeRuns struct {
 	memory   *budget.Budget
 	runBytes int
 
 	mu     sync.Mutex
-	owners []string      // the user of each large run in progress
-	freed  chan struct{} // closed when a large run ends; nil while no run waits
+	owners []string      // the user of each running script that may hold more than smallRunBytes
+	freed  chan struct{} // closed when a script that holds much memory ends; nil while no script waits for that
 }
 
-// take tries to admit a large run, and returns nil if it has succeeded. Otherwise it returns a channel, and the
-// caller tries again when that channel is closed.
+// take asks for permission for a running script to hold more than smallRunBytes of memory, and returns nil on
+// success. Otherwise it returns a channel, and the caller tries again when that channel is closed.
 func (l *largeRuns) take(owner string) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,16 +10,16 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// jsonDecoder differs from encoding/json where scripts rely on cjson: strings are
-// bytes that need not be UTF-8, and numbers are whatever C's strtod reads.
+// jsonDecoder implements cjson.decode for scripts. It cannot use encoding/json, because scripts rely on two
+// properties of cjson: strings need not be valid UTF-8, and a number is anything that C's strtod accepts.
 type jsonDecoder struct {
 	call
 	input  string
 	offset int
 	buf    []byte
 
-	// These fields describe the current token. The field kind is the name that cjson's errors use for the token. For
-	// an invalid token, that field describes the problem.
+	// These fields describe the current token. "kind" is the token's name, as cjson's error messages spell it. For an
+	// invalid token, it describes the problem instead.
 	kind   string
 	start  int
 	scalar lua.LValue

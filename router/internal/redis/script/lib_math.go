@@ -122,8 +122,8 @@ func bitLibrary() *lua.LTable {
 	})
 }
 
-// bits rounds an argument to an integer of 32 bits. Adding 3<<51 moves that integer into the lowest bits of the
-// float's representation.
+// bits rounds a Lua argument to a 32-bit integer. It adds 3<<51, because a float64 of that magnitude has no fraction,
+// and holds the rounded integer in its lowest bits.
 func (c call) bits(arg int) uint32 { return uint32(math.Float64bits(c.number(arg) + 3<<51)) }
 
 func bitToHex(c call) int {

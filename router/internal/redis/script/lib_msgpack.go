@@ -100,8 +100,8 @@ func appendPackedNumber(buf []byte, f float64) []byte {
 	}
 }
 
-// appendSized appends n in the narrowest MessagePack type that can hold it. The argument kind is the first type to
-// try, and the argument width is that type's size in bytes.
+// appendSized appends n in the narrowest MessagePack type that can hold it. "kind" is the first type to try, and
+// "width" is that type's size in bytes.
 func appendSized(buf []byte, kind byte, width int, n int64) []byte {
 	for n>>(8*width) != 0 && n>>(8*width-1) != -1 {
 		kind, width = kind+1, 2*width
@@ -109,8 +109,8 @@ func appendSized(buf []byte, kind byte, width int, n int64) []byte {
 	return appendInteger(append(buf, kind), uint64(n), width, bigEndian)
 }
 
-// unpackMessages decodes MessagePack values from the given offset on, up to the given limit. The script gets the next
-// offset, followed by the values. If the limit and the offset are both 0, the script gets all values and no offset.
+// unpackMessages decodes up to "limit" MessagePack values, starting at the given byte offset. The script receives the
+// next offset first, and then the values. If both arguments are 0, the script receives all values and no offset.
 func (c call) unpackMessages(limit, offset int) int {
 	input, all := c.text(1), limit == 0 && offset == 0
 	if offset < 0 || limit < 0 {

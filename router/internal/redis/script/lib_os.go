@@ -6,8 +6,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// osLibrary returns Lua's os library, which has only os.clock, as in Redis 7.4. Scripts use the difference of two
-// readings. The clock counts elapsed seconds and not CPU time, because a router's CPU time includes other scripts and
+// osLibrary returns Lua's os library, which has only os.clock, as in Redis 7.4. Scripts call os.clock twice to time
+// their work. It counts elapsed seconds instead of CPU time, because a router's CPU time includes other scripts and
 // leaves out the waits for stores.
 func osLibrary() *lua.LTable {
 	began := time.Now()

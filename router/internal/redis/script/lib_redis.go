@@ -17,7 +17,8 @@ func redisLibrary() *lua.LTable {
 		"log":           redisLog,
 		"setresp":       redisSetResp,
 		"acl_check_cmd": redisCheckCommand,
-		// Writes are always replicated as effects, and there is no debugger.
+		// The next four functions have no effect, and exist only for compatibility with Redis. The cluster always
+		// replicates a script's writes, never the script itself, and there is no debugger.
 		"set_repl":           redisSetRepl,
 		"replicate_commands": func(c call) int { return c.results(lua.LTrue) },
 		"breakpoint":         func(c call) int { return c.results(lua.LFalse) },

@@ -140,7 +140,7 @@ func (c call) parseDirective(format string) (d directive, rest string) {
 }
 
 // leadingInteger parses the digits at the start of s, and caps the number at 2^40. If s does not start with a digit,
-// the number is the argument absent.
+// it returns its second argument as the default.
 func leadingInteger(s string, absent int) (n int, rest string) {
 	for rest = s; rest != "" && inClass(rest[0], 'd'); rest = rest[1:] {
 		n = min(10*n+int(rest[0]-'0'), 1<<40)
@@ -242,8 +242,8 @@ func stringFind(c call) int {
 	return c.results(lua.LNumber(m.start+1), lua.LNumber(m.end)) + m.pushCaptures(0)
 }
 
-// findPlain is string.find without patterns. It searches for a short prefix of the argument part, and then compares
-// the rest. That bounds the time between two calls of poll, which checks whether the script must stop.
+// findPlain is string.find without patterns. It searches only for the first 32 bytes of the wanted text, and then
+// compares the rest. Each search is thus quick, and between searches findPlain checks whether the script must stop.
 func (c call) findPlain(s, part string, from int) int {
 	for ; ; from++ {
 		c.poll()
@@ -278,7 +278,8 @@ func stringGmatch(c call) int {
 		from = max(m.end, m.start+1)
 		return m.pushCaptures(1)
 	})
-	// The closure holds both strings as upvalues, so that measuring the run's memory finds them.
+	// Attach the searched string and the pattern to the iterator as Lua upvalues. Otherwise the measurement of the
+	// script's memory would miss these two strings.
 	c.charge(functionBytes + 2*upvalueBytes)
 	return c.results(c.NewClosure(next.GFunction, c.Get(1), c.Get(2)))
 }

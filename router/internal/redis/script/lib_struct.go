@@ -91,7 +91,8 @@ func (f *structFormat) padding(offset int) int {
 
 func structPack(c call) int {
 	f := c.structFormat()
-	c.Push(lua.LNil) // Redis reports the first missing argument as nil
+	// Push an extra nil, so that the error message for a missing argument reports a nil value, as in Redis.
+	c.Push(lua.LNil)
 	var buf []byte
 	for arg := 2; f.nextField(); arg++ {
 		buf = append(c.grow(buf, 2*maxIntegerBytes), make([]byte, f.padding(len(buf)))...)

@@ -87,7 +87,9 @@ func tableRemove(c call) int {
 }
 
 func (c call) move(t *lua.LTable, from, to int) {
-	if t.RawGetInt(to) != lua.LNil { // read-only tables have no array
+	// If the target element exists, overwrite it directly. This skips the check for read-only tables, which is safe
+	// because those have no array elements.
+	if t.RawGetInt(to) != lua.LNil {
 		t.RawSetInt(to, element(t, from))
 		return
 	}

@@ -8,23 +8,27 @@ const (
 	DefaultMaxBytes = 64 << 20
 )
 
-// wideTimeouts extends the time limit of a run that uses very many keys. From the moment at which Request.Wide
-// returns true, the run may take wideTimeouts times Config.Timeout.
+// wideTimeouts extends the time limit of a "wide" script, which is one that uses very many keys (see Request.Wide).
+// Once a script is found to be wide, it may run for wideTimeouts times Config.Timeout.
 const wideTimeouts = 6
 
-// These limits keep many connections from each taking Config.MaxBytes. A run may hold freeRunBytes without a
-// reservation. Beyond that, it reserves smallRunBytes of the engine's budget.
-//
-// A run that needs more than smallRunBytes, or whose reservation fails, must become a large run. An engine has at
-// most maxLargeRuns large runs at a time, and further runs wait.
+// These constants bound the memory of all running scripts together. Without them, every script could take
+// Config.MaxBytes. A growing script passes through three stages:
+//   - Up to freeRunBytes, it needs no reservation.
+//   - Up to smallRunBytes, it is a "small run", and reserves that amount from a shared memory budget.
+//   - Above that size, or if the reservation fails, it must become a "large run". It waits if there are already
+//     maxLargeRuns of those.
 const (
-	freeRunBytes  = 64 << 10
-	maxSmallRuns  = 256 // as many runs as package scheduler starts
+	freeRunBytes = 64 << 10
+	// maxSmallRuns is how many scripts can each reserve smallRunBytes at the same time from the memory budget that
+	// all scripts share. It equals the number of jobs that package scheduler runs at once.
+	maxSmallRuns  = 256
 	smallRunBytes = 1 << 20
 	maxLargeRuns  = 4
 )
 
-// The work between two calls of Pacer.Pace is counted in steps. A step takes about as long as a Lua instruction.
+// A running script regularly calls Pacer.Pace, which may pause it to let other scripts use the CPU. To time those
+// calls, the script's work is counted in steps. One step takes about as long as a Lua instruction.
 const (
 	stepsPerPace = 1024
 	pollSteps    = 8
@@ -35,11 +39,14 @@ const (
 // MaxSourceBytes is the size of the largest script.
 const MaxSourceBytes = 1 << 20
 
-// The compiler cannot be interrupted, so its input is bounded.
+// These constants limit the size and complexity of a script's source. A timeout would not be enough, because the Lua
+// compiler cannot be interrupted.
 const (
-	maxTokens    = 50_000
-	tokenBytes   = 1024 // the most memory that the parser needs for one token
-	maxConstants = 5000 // the compiler searches the constants linearly
+	maxTokens  = 50_000
+	tokenBytes = 1024 // the most memory that the parser needs for one token
+	// maxConstants bounds the time to compile a script, because the compiler looks up each constant by a linear
+	// search.
+	maxConstants = 5000
 	maxFunctions = 1000 // each function takes 18 KiB while it is compiled
 	maxNesting   = 500
 
@@ -59,7 +66,8 @@ const (
 // maxMetatableChain bounds how many metatables one access to a table follows.
 const maxMetatableChain = 100
 
-// maxPackDepth is the depth from which cmsgpack packs tables as nil.
+// maxPackDepth bounds the nesting of tables that cmsgpack encodes. A table that is nested more deeply is encoded as
+// nil.
 const maxPackDepth = 16
 
 // These limits apply to the functions of the Lua library "redis".

@@ -8,30 +8,32 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// What gopher-lua's values take on the Go heap, rounded up.
+// These constants are the sizes of gopher-lua's values on the Go heap, rounded up.
 const (
-	slotBytes      = 16
-	boxBytes       = 16 // a number, or the header of a string
-	tableBytes     = 160
-	hashBytes      = 640 // the maps of a table with any key outside its array
-	hashKeyBytes   = 160
-	functionBytes  = 64
-	blockBytes     = 256 // the block of memory that a number outside a table keeps alive (see detach)
+	slotBytes     = 16
+	boxBytes      = 16 // the heap allocation for a Lua number, or for a string without its bytes
+	tableBytes    = 160
+	hashBytes     = 640 // the Go maps that a table needs once it has a key outside its array part
+	hashKeyBytes  = 160
+	functionBytes = 64
+	// gopher-lua allocates numbers in blocks of this size. One number on the stack or in an upvalue can keep its
+	// whole block alive.
+	blockBytes     = 256
 	upvalueBytes   = 64 + blockBytes
 	stackSlotBytes = slotBytes + blockBytes
 	threadBytes    = 96 * maxCallDepth
 )
 
-// memory tracks how many bytes a run holds. Go does not report what it frees, so the count in the field used only
-// grows. When the count passes the field measureAt, the count is reset to the size of the values that are still
-// reachable.
+// memory tracks how many bytes a running script holds. The field "used" grows with each allocation, and includes
+// garbage, because Go does not report what it frees. When "used" exceeds measureAt, it is recomputed from the Lua
+// values that are still reachable.
 type memory struct {
 	used, measureAt int64
-	// scratch counts the bytes that were charged by Go functions which have not returned yet. Lua cannot reach those
-	// bytes yet.
+	// scratch counts the bytes that running Go library functions have allocated for the script. They are counted
+	// separately, because no Lua value refers to them yet.
 	scratch int64
-	small   bool // the run holds smallRunBytes of Engine.memory
-	large   bool // the run holds one of Engine.largeRuns
+	small   bool // the script has reserved smallRunBytes from the memory budget that all scripts share
+	large   bool // Engine.largeRuns has allowed the script to hold more than smallRunBytes
 }
 
 // charge accounts for n bytes that the caller is about to allocate.
@@ -40,8 +42,8 @@ func (s *state) charge(n int) {
 	s.account(n)
 }
 
-// account adds n bytes to the run's memory, and enforces the limits. The bytes must be reachable from Lua, or be
-// counted in s.scratch.
+// account adds n bytes to the script's memory usage, and enforces the limits. The bytes must be reachable from a Lua
+// value, or be included in s.scratch. Otherwise the next measurement of the script's memory would miss them.
 func (s *state) account(n int) {
 	s.steps += n / bytesPerStep
 	s.poll()
@@ -70,7 +72,8 @@ func (s *state) account(n int) {
 	if !s.large {
 		limit = min(limit, allowed)
 	}
-	// The margin keeps a run near its limit from being measured at every step.
+	// Measure again only after the script has allocated at least a quarter of its limit. Otherwise a script that is
+	// near the limit would be measured at every allocation.
 	s.measureAt = max(limit, s.used+limit/4)
 }
 
@@ -92,8 +95,8 @@ func (s *state) newString(b []byte) lua.LValue {
 	return lua.LString(b)
 }
 
-// substring returns a charged copy of a part of a string. A slice would keep the whole string alive without
-// counting towards the memory limit.
+// substring copies a part of a string, and counts the copy towards the script's memory limit. Without the copy, the
+// part would keep the whole string alive while only the part is counted.
 func (s *state) substring(part string) lua.LValue {
 	s.charge(boxBytes + len(part))
 	return lua.LString(strings.Clone(part))
@@ -142,7 +145,8 @@ func (m *marker) mark(v lua.LValue) {
 		m.bytes += boxBytes
 	case lua.LString:
 		m.bytes += boxBytes
-		// A short string is counted at each reference, because an entry in m.seen would cost more than the string.
+		// Count a long string only once. Count a short string at each reference, because remembering it in m.seen
+		// would take more memory than the string itself.
 		if len(v) < 64 || m.first(unsafe.StringData(string(v))) {
 			m.bytes += len(v)
 		}
@@ -165,7 +169,9 @@ func (m *marker) scanTable(t *lua.LTable) {
 	}
 	t.ForEach(func(k, v lua.LValue) {
 		if text, ok := k.(lua.LString); ok {
-			m.mark(text) // This string may be a different copy from the one in the table's list of keys.
+			// gopher-lua stores each string key twice: in a list, which was counted above, and in a map. The two
+			// copies may be separate allocations, so count the map's copy too.
+			m.mark(text)
 		}
 		m.mark(v)
 	})

@@ -7,8 +7,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// operators are the Go functions that a script calls after the rewriter has changed its syntax tree. A script's
-// source cannot refer to them.
+// operators holds Go implementations of Lua operations, such as concatenation. Before a script is compiled,
+// rewrite.go replaces those operations with calls of these functions. The script's source cannot call them directly.
 var operators = library(functions{
 	"get":       func(c call) int { return c.results(c.index(c.Get(1), c.Get(2))) },
 	"set":       func(c call) int { c.assign(c.Get(1), c.Get(2), c.Get(3)); return 0 },
@@ -70,16 +70,16 @@ func (c call) assign(object, key, v lua.LValue) {
 	c.fail("loop in settable")
 }
 
-// scalarMetatable is the metatable of nil, booleans and numbers. It words the errors of invalid operations on those
-// values as Lua does.
+// scalarMetatable is the metatable of nil, booleans and numbers. It makes invalid operations on those values fail
+// with the same messages as in standard Lua.
 var scalarMetatable = library(functions{"__call": unfit("call"), "__unm": unfit("perform arithmetic on")})
 
 func unfit(verb string) func(call) int {
 	return func(c call) int { c.fail("attempt to %s a %s value", verb, c.Get(1).Type()); return 0 }
 }
 
-// stringMetatable returns the metatable of strings. Besides their methods it implements arithmetic on strings,
-// because the virtual machine would read "010" as 8.
+// stringMetatable returns the metatable of Lua strings, which provides their methods and arithmetic on numeric
+// strings. gopher-lua's own arithmetic is not used, because it would read "010" as octal.
 func stringMetatable(methods lua.LValue) *lua.LTable {
 	t := library(functions{
 		"__add": arithmetic("__add", func(a, b float64) float64 { return a + b }),
@@ -157,7 +157,8 @@ func lengthOperator(c call) int {
 	return unfit("get length of")(c)
 }
 
-// spread returns the elements of the list that is its first argument, followed by its other arguments.
+// spread unpacks a list into separate Lua values, and appends any further arguments. For example, spread({1, 2}, 3)
+// returns 1, 2, 3. Rewritten scripts use it for expression lists that would need too many Lua registers.
 func spread(c call) int {
 	top := c.GetTop()
 	c.results(arrayOf(c.table())...)
@@ -167,15 +168,18 @@ func spread(c call) int {
 	return c.GetTop() - top
 }
 
-// A layout is a string that describes a table constructor. It has one of these letters for each field.
+// These letters tell the function "construct" which fields of a Lua table constructor have a key. For example, {10, x
+// = 20} is described by the layout string "pk".
 const (
 	positionalField = "p"
 	keyedField      = "k"
 )
 
-// construct implements a table constructor. The first argument is the layout, a string with one letter for each
-// field. The keys and values of the fields are the arguments from the third on. If they are too many for that, the
-// second argument is a list of them. Any further arguments are the results of a final call or "...".
+// construct builds a Lua table. Before a script is compiled, its table constructors, such as {10, x = 20}, are
+// replaced with calls of this function. The call's arguments are:
+//   - The layout, here "pk". It has a "p" for each positional field, and a "k" for each field with a key.
+//   - A list of keys and values. It is used only if there are too many to pass as arguments.
+//   - The remaining keys and values, here 10, "x", 20. They include all results of a final call or "...".
 func construct(c call) int {
 	layout := c.text(1)
 	values := make([]lua.LValue, 0, 16)

@@ -3,13 +3,15 @@ package script
 // Pacer shares the CPU among running scripts.
 type Pacer interface {
 	// Pace is called after about every tenth of a millisecond of computing. It may wait, but must return once the
-	// channel stop is closed or the run's context has ended. An error aborts the run.
+	// given channel is closed or the script's context has ended. An error aborts the script.
 	Pace(stop <-chan struct{}) error
-	// Blocked calls a function that waits for something other than the CPU.
+	// Blocked lets other scripts use this script's share of the CPU while it waits for something else, such as
+	// memory. It calls the given function, which does the waiting.
 	Blocked(wait func())
 }
 
-// step counts work, and lets the Pacer wait or stop the run.
+// step records that the script has done about this many instructions' worth of work. At regular intervals it calls
+// the Pacer, which may pause or abort the script.
 func (s *state) step(steps int) {
 	s.steps += steps
 	if s.steps >= stepsPerPace {
@@ -27,7 +29,8 @@ func (s *state) pace() {
 	}
 }
 
-// becomeLarge waits until the run may hold more than smallRunBytes, or must end.
+// becomeLarge waits until the script is allowed to hold more than smallRunBytes of memory. If the script times out or
+// is cancelled meanwhile, becomeLarge aborts it.
 func (s *state) becomeLarge() {
 	wait := func() {
 		for freed := s.engine.largeRuns.take(s.req.Owner); freed != nil; freed = s.engine.largeRuns.take(s.req.Owner) {

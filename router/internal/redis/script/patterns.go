@@ -6,7 +6,7 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// Values of capture.end.
+// These special values of capture.end mark a capture that is not closed yet, and the position capture "()".
 const (
 	openCapture     = -1
 	positionCapture = -2
@@ -42,8 +42,8 @@ func (m *matcher) search(from int) bool {
 	return false
 }
 
-// match reports whether the pattern p matches at offset i, and sets m.end if so. Its helpers that consume text return
-// the next offset, or -1 for a mismatch.
+// match reports whether the pattern p matches the subject at offset i, and sets m.end if so. Within its loop, i
+// becomes -1 when a part of the pattern does not match.
 func (m *matcher) match(i int, p string, depth int) bool {
 	depth++
 	if depth > maxMatchDepth {

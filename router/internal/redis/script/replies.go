@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	headerBytes = 32 // enough for a number with its framing
+	headerBytes = 32 // enough for a RESP type byte, a number and CRLF
 	crlf        = "\r\n"
 )
 
@@ -171,7 +171,7 @@ func (c call) appendMembers(buf []byte, kind byte, t *lua.LTable, depth int) []b
 	return buf
 }
 
-// appendNumeral appends a number of a type that RESP2 sends as a string.
+// appendNumeral appends a double or a big number. RESP2 lacks these types, so a RESP2 client gets a bulk string.
 func (c call) appendNumeral(buf []byte, kind byte, text string) []byte {
 	buf = c.grow(buf, len(text)+headerBytes)
 	if c.req.Proto == 3 {

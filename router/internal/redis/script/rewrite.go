@@ -9,13 +9,14 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// operatorPrefix marks the string constants that the function link replaces with operators. No script can guess the
-// prefix.
+// operatorPrefix starts the string constants that are placeholders for the Go functions in operators.go. After
+// compilation, the function "link" replaces each placeholder with its function. The prefix is random, so no script
+// can forge a placeholder.
 var operatorPrefix = rand.Text()
 
-// rewriter changes a script's syntax tree, so that the script calls the Go functions in the table operators. The
-// rewriter also avoids the constructs that gopher-lua 1.1 compiles wrongly. Each such construct is named where it is
-// handled, and has a line in testdata/same.txt.
+// rewriter changes a script's syntax tree, so that operations such as concatenation call the Go functions in
+// operators.go. It also replaces the constructs that gopher-lua 1.1 compiles wrongly. Each such construct is
+// described where it is handled, and has a test case in testdata/same.txt.
 type rewriter struct {
 	locals    []string // the local variables that are in scope
 	depth     int
@@ -51,8 +52,9 @@ func (r *rewriter) statements(stmts []ast.Stmt) []ast.Stmt {
 	var out []ast.Stmt
 	for _, s := range stmts {
 		line := s.Line()
-		// The parser sets LastLine for "local function f", where f can call itself,
-		// and not for "local f = function".
+		// Rewrite "local function f" into a declaration followed by an assignment, so that f can call itself. The
+		// statement "local f = function" must stay as it is, but has the same type of node. Only LastLine tells them
+		// apart: it is zero for "local f = function".
 		if f, ok := s.(*ast.LocalAssignStmt); ok && f.LastLine() != 0 {
 			out = append(out, r.statement(declare(line, f.Names)))
 			s = assignment(line, variable(line, f.Names[0]), f.Exprs[0])
@@ -136,8 +138,8 @@ func (r *rewriter) assign(s *ast.AssignStmt) ast.Stmt {
 
 func (r *rewriter) loop(s ast.Stmt) ast.Stmt {
 	line, functionsBefore := s.Line(), r.functions
-	// The compiler misdirects a backward jump that lands on another jump, so a loop
-	// starts with an instruction that does nothing.
+	// Start the loop with an instruction that does nothing. This avoids a bug in gopher-lua's compiler, which
+	// miscompiles a backward jump whose target is another jump.
 	start := []ast.Stmt{scope(line, declare(line, []string{"0"}))}
 	switch s := s.(type) {
 	case *ast.WhileStmt:
@@ -159,7 +161,9 @@ func (r *rewriter) loop(s ast.Stmt) ast.Stmt {
 		s.Step = r.bound(s.Step, "step")
 		s.Stmts = r.block(s.Stmts, s.Name)
 	case *ast.GenericForStmt:
-		// The compiler sets all three control values of a "for ... in" loop only if they come from one call.
+		// Wrap the expressions of a "for ... in" loop in one call that returns them all. Otherwise gopher-lua's
+		// compiler might not set all three of the loop's hidden variables: the iterator, its state and the control
+		// value.
 		r.expressions(s.Exprs)
 		values := operator(line, "values", s.Exprs...)
 		values.AdjustRet = false
@@ -169,9 +173,9 @@ func (r *rewriter) loop(s ast.Stmt) ast.Stmt {
 	if r.functions == functionsBefore {
 		return s
 	}
-	// In gopher-lua, a break fails to close the upvalues of the blocks inside the loop. The end of an enclosing block
-	// closes them, but only if a closure captures one of that block's variables. So the loop is wrapped in such a
-	// block.
+	// Work around a bug in gopher-lua: "break" does not close the upvalues of the blocks that it leaves. The end of
+	// an enclosing block closes them, but only if one of that block's own variables is captured. So wrap the loop in
+	// a block with a dummy variable that a closure captures.
 	capture := &ast.FunctionExpr{ParList: &ast.ParList{}, Stmts: []ast.Stmt{declare(line, []string{"1"}, variable(line, "0"))}}
 	r.countFunction(line)
 	return scope(line, declare(line, []string{"0"}, at(line, capture)), s)
@@ -210,7 +214,8 @@ func (r *rewriter) expression(e ast.Expr) ast.Expr {
 		if !ok {
 			refuse(line, "malformed number near '%.80s'", e.Value)
 		}
-		e.Value = formatNumber(n, exactDigits) // the compiler reads 0010 as octal
+		// Write the number in its canonical form. Otherwise gopher-lua's compiler would read 0010 as octal.
+		e.Value = formatNumber(n, exactDigits)
 		r.constant(line, e.Value)
 	case *ast.AttrGetExpr:
 		e.Object = r.expression(e.Object)
@@ -268,9 +273,11 @@ func (r *rewriter) concat(e ast.Expr) ast.Expr {
 	}
 }
 
-// table rewrites a table constructor into a call of the Go function construct.
+// table rewrites a table constructor into a call of the Go function "construct".
 func (r *rewriter) table(e *ast.TableExpr) ast.Expr {
-	const maxArguments = 16 // each argument takes one of a function's 200 registers
+	// maxArguments is the most keys and values that are passed as separate arguments. If there are more, all but the
+	// last go into a list, because each argument takes one of a Lua function's 200 registers.
+	const maxArguments = 16
 	var layout strings.Builder
 	var values []ast.Expr
 	for _, f := range e.Fields {
@@ -313,10 +320,13 @@ func (r *rewriter) countFunction(line int) {
 	}
 }
 
-// fitRegisters passes a long list of values through a table. Otherwise each value would take a register, and a
-// function has only 200 registers in gopher-lua, against 250 in Lua.
+// fitRegisters rewrites a long list of expressions, so that the values are collected in a table and then unpacked.
+// Otherwise each value would take a register, and a valid script could fail to compile: a function has 250 registers
+// in Lua, but only 200 in gopher-lua.
 func fitRegisters(values []ast.Expr) []ast.Expr {
-	const maxValues = 60 // filling a table itself takes 50 registers
+	// Leave lists of up to maxValues values unchanged. Packing them into a table would save little, because building
+	// the table itself takes 50 Lua registers.
+	const maxValues = 60
 	if len(values) <= maxValues {
 		return values
 	}
@@ -326,8 +336,8 @@ func fitRegisters(values []ast.Expr) []ast.Expr {
 	return []ast.Expr{all}
 }
 
-// listOf returns a table constructor for the values. The table is passed only to an operator function, and the script
-// never sees it.
+// listOf returns a Lua expression that packs the values into a list, as in {a, b, c}. The list serves only to pass
+// many values to a Go function in operators.go. The script never sees it.
 func listOf(values []ast.Expr) ast.Expr {
 	list := at(values[0].Line(), &ast.TableExpr{})
 	for _, v := range values {

@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// normalize rewrites a script, so that gopher-lua's lexer reads the result as Lua 5.1 reads the original.
-// gopher-lua's lexer knows fewer kinds of white space, takes "--[=" for a long comment, and wraps escapes above 255.
-// Lines keep their numbers. An unfinished string or comment is left for the lexer to report.
+// normalize rewrites a script's source to hide the differences between the lexers of gopher-lua and Lua 5.1.
+// gopher-lua's lexer knows fewer kinds of white space, mistakes "--[=" for the start of a long comment, and accepts
+// decimal escapes above 255. Line numbers do not change. An unfinished string or comment is left for the lexer to
+// report.
 func normalize(source string) string {
 	var out strings.Builder
 	for at := 0; at < len(source); {
@@ -53,7 +54,8 @@ func quotedLength(source string, start int) int {
 	return len(source) - start
 }
 
-// bracketLength returns the length of the long string or comment that s starts with, or 1 for a plain bracket.
+// bracketLength returns the length of the Lua long string or long comment at the start of s, such as [[text]]. It
+// returns 1 if s starts with an ordinary "[".
 func bracketLength(s string) int {
 	opening := openingBracket(s)
 	if opening == "" {

@@ -12,41 +12,42 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// state is an interpreter. Creating one allocates its call frames and copies the globals, so the
-// Engine keeps states in a pool, and runs of different users follow each other in one state.
+// state is an interpreter. Creating one allocates its call frames and copies the globals, so the Engine keeps states
+// in a pool, and runs of different users follow each other in one state.
 //
-// Engine.Run takes a state, sets its run, calls the script inside protect, and calls release. A
-// script can fail in two ways, and both unwind the Go stack by a panic up to the nearest protect:
+// Engine.Run takes a state from the pool, runs the script inside s.protect, and then calls s.release. A script can
+// fail in two ways, and both unwind the Go stack by a panic up to the nearest s.protect:
 //
-//   - throw raises a Lua error. pcall catches it; otherwise it becomes an error reply.
-//   - abort ends the run for a limit, SCRIPT KILL or a failed Request.Call. It sets aborted, which
-//     every pcall passes on, so a script cannot catch it.
+//   - s.throw raises a Lua error. pcall catches it; otherwise it becomes an error reply.
+//   - s.abort ends the run for a limit, SCRIPT KILL or a failed Request.Call. It sets s.aborted, which every pcall
+//     passes on, so a script cannot catch it.
 //
 // Invariants:
 //
-//   - Nothing passes from one run to the next. Scripts cannot write to the globals or the
-//     libraries, and whatever else a run changes is in run, which release clears. A state that was
-//     aborted or has grown is dropped instead.
-//   - Go code calls charge before it allocates for a script, and poll in every loop whose length
-//     the script chooses. Otherwise the limits would not hold inside library functions.
+//   - Nothing passes from one run to the next. Scripts cannot write to the globals or the libraries, and whatever
+//     else a run changes is in s.run, which s.release clears. A state that was aborted or has grown is dropped
+//     instead.
+//   - Go code calls s.charge before it allocates for a script, and s.poll in every loop whose length the script
+//     chooses. Otherwise the limits would not hold inside library functions.
 type state struct {
 	engine      *Engine
 	globals     *lua.LTable
 	enter, main *lua.LFunction
-	// threads[n] is the Lua thread that runs code nested in n pcalls. Each level needs its own thread, because on an
-	// error gopher-lua closes all upvalues of the thread. With a shared thread, that would detach the closures
-	// outside the pcall from their variables.
+	// threads[n] is the Lua thread that runs code nested in n pcalls. Each level has its own thread because of how
+	// gopher-lua handles an error: it detaches all closures of the thread from their captured variables (upvalues).
+	// On a shared thread, that would also break the closures outside the pcall.
 	threads []*lua.LState
-	// stopped is cancelled when a run reaches its time limit, is killed, or is aborted by its Pacer. A state is never
-	// reused after that, so one context and one timer serve all runs of the state.
+	// The context "stopped" ends when a script reaches its time limit, is killed, or gets an error from Pacer.Pace.
+	// The interpreter is then discarded. Otherwise its next script reuses the same context and the same timer,
+	// timeLimit.
 	stopped   context.Context
 	stop      context.CancelCauseFunc
 	timeLimit *time.Timer
-	wide      *atomic.Bool // extendIfWide has extended the run's time limit
+	wide      *atomic.Bool // the script uses very many keys, and its time limit has been extended for that
 	run
 }
 
-// run is the part of a state that is cleared after each script.
+// run holds the interpreter's state for one execution of a script. It is cleared afterwards.
 type run struct {
 	ctx    context.Context
 	done   <-chan struct{}
@@ -60,9 +61,11 @@ type run struct {
 	seed   uint64 // the state of math.random
 	seeded bool
 
-	steps    int // work done since the last call of Pacer.Pace
+	// steps counts the script's work, in Lua instructions or their equivalent. At stepsPerPace, the script calls
+	// Pacer.Pace to let other scripts run, and the count starts over.
+	steps    int
 	pcalls   int
-	throwing bool   // the method throw raised the current error, and not the virtual machine
+	throwing bool   // the current error comes from state.throw, not from the virtual machine
 	thrownAt string // source and line of the last error
 	aborted  error
 }
@@ -75,8 +78,8 @@ type threadContext struct {
 	chargedSlots int
 }
 
-// Done is called by the virtual machine before every instruction. It charges the run for the growth of the Lua stack,
-// which no other code can observe.
+// Done is called by the virtual machine before every instruction. It is the only place that can see the Lua stack
+// grow, so it counts that growth towards the script's memory limit.
 func (t *threadContext) Done() <-chan struct{} {
 	if grown := len(*t.stack) - t.chargedSlots; grown > 0 {
 		t.chargedSlots += grown
@@ -114,7 +117,7 @@ func newState(e *Engine) *state {
 	s.globals.Metatable = library(functions{"__index": missingGlobal})
 	onError := s.onError
 	s.enter = native("pcall", func(c call) int {
-		c.Panic = onError // PCall has just overwritten this handler
+		c.Panic = onError // Install this package's error handler again, because gopher-lua's PCall has just replaced it.
 		c.Call(c.GetTop()-1, lua.MultRet)
 		return c.GetTop()
 	})
@@ -137,8 +140,9 @@ func (s *state) addThread() {
 	s.threads = append(s.threads, thread)
 }
 
-// release frees the memory charges of a run. It returns the state to the pool only if the run was not aborted
-// and the state has stayed small.
+// release frees the memory that was reserved for a script, and returns the interpreter to the pool. It discards the
+// interpreter instead if the script was aborted, used much memory, or left it with a larger stack or many Lua
+// threads.
 func (s *state) release(reusable bool) {
 	if s.small {
 		s.engine.memory.Release(smallRunBytes)
@@ -161,8 +165,9 @@ func (s *state) release(reusable bool) {
 	s.engine.states.Put(s)
 }
 
-// protect runs a thread whose stack holds s.enter, a function and its arguments.
-// It returns the value thrown, or nil with the results on the stack.
+// protect calls a Lua function and catches its errors. The thread's stack must hold the wrapper s.enter, then the
+// function, then the arguments. On failure protect returns the thrown value. On success it returns nil, and leaves
+// the results on the stack.
 func (s *state) protect(thread *lua.LState) lua.LValue {
 	failure, failed := errors.AsType[*lua.ApiError](thread.PCall(thread.GetTop()-1, lua.MultRet, nil))
 	switch {
@@ -189,7 +194,8 @@ var vmErrors = []struct {
 	{regexp.MustCompile(`registry overflow`), "stack overflow"},
 }
 
-// onError runs before an error unwinds the stack.
+// onError handles a Lua error before the stack unwinds. It records where the error was raised, and rewords the
+// virtual machine's messages to match Lua 5.1.
 func (s *state) onError(thread *lua.LState) {
 	thrown := thread.Get(-1)
 	if !s.throwing {
@@ -241,8 +247,8 @@ func (s *state) abort(err error) {
 	unwind(lua.LNil)
 }
 
-// poll aborts a run that is out of time or killed. Every Go loop whose length the script chooses must call poll,
-// directly or through the methods charge or grow.
+// poll aborts a script that is out of time or killed. Every Go loop whose length the script chooses must call poll,
+// directly or through s.charge or s.grow.
 func (s *state) poll() {
 	s.step(pollSteps)
 	if err := s.interruption(); err != nil {

@@ -7,12 +7,13 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// readOnly marks the tables that all runs share, and that scripts cannot change. It is stored in their Metatable
-// field.
+// readOnly is stored in a table's Metatable field to mark a table that scripts cannot change. All scripts share such
+// tables, for example the libraries.
 var readOnly lua.LValue = lua.LFalse
 
-// sparseKey is a positive integer key beyond the end of a table's array. For a plain number as key, gopher-lua would
-// extend the array up to the key, and t[50000000] = 1 would take 800 MB.
+// sparseKey wraps a positive integer key that lies beyond the end of a Lua table's array part, so that gopher-lua
+// stores it in the table's map. Otherwise gopher-lua would extend the array up to the key, and t[50000000] = 1 would
+// take 800 MB.
 type sparseKey int
 
 func (k sparseKey) String() string     { return lua.LNumber(k).String() }
@@ -101,9 +102,10 @@ func (c call) setInArray(t *lua.LTable, i int, v lua.LValue) {
 	t.RawSetInt(i, v)
 }
 
-// lengthOf returns the length of a table, as Lua defines it. A table's array may end in nils: it never shrinks, so
-// that a script can clear elements during a traversal. In that case lengthOf finds the length by binary search, as
-// Lua does and LTable.Len does not.
+// lengthOf returns the length of a table, as Lua's "#" does.
+//
+// A table's array part can end in nils. They are never removed, so that a script can clear elements during a
+// traversal. For such an array, lengthOf uses a binary search as Lua does. LTable.Len could give a different result.
 func lengthOf(t *lua.LTable) int {
 	array := arrayOf(t)
 	if len(array) == 0 || array[len(array)-1] != lua.LNil {
@@ -129,7 +131,8 @@ func detach(v lua.LValue) lua.LValue {
 	return v
 }
 
-// hadKey reports whether a traversal can continue from a key, whose value may have been cleared.
+// hadKey reports whether the table has a slot for the key, even if the value is now nil. Lua's next can continue only
+// from such a key.
 func hadKey(t *lua.LTable, key lua.LValue) bool {
 	if i, ok := arrayIndex(key); ok {
 		if i <= len(arrayOf(t)) {
@@ -163,8 +166,8 @@ func entries(t *lua.LTable) iter.Seq2[lua.LValue, lua.LValue] {
 	}
 }
 
-// shape counts the entries of a table. The result highest is the largest key if all keys are positive integers, and
-// -1 otherwise.
+// shape counts the entries of a table. The second result is the largest key if all keys are positive integers, and -1
+// otherwise.
 func shape(t *lua.LTable) (count, highest int) {
 	for k := range entries(t) {
 		count++

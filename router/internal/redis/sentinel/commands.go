@@ -78,7 +78,9 @@ func (c *conn) run(q wire.Command) {
 		return
 	}
 	name := wire.Lower(q.Args[0])
-	if name == "post" || name == "host:" { // a web page has made a browser send HTTP
+	// These words belong to an HTTP request, which a malicious web page can make a browser send. Disconnect, so that
+	// the request's body is not run as commands.
+	if name == "post" || name == "host:" {
 		c.quit = true
 		return
 	}
@@ -104,10 +106,11 @@ func (c *conn) run(q wire.Command) {
 	}
 }
 
-// authenticate reports whether the client may proceed, and otherwise writes an error reply.
+// authenticate reports whether the client may proceed. If not, it writes an error reply.
 //
-// A router that does not know the users yet accepts every client, but names no master. Client libraries react to that
-// by asking the next Sentinel, whereas an error would make some of them give up.
+// A starting router may not have received the list of users yet. It then lets every client proceed, but answers that
+// it knows no master. That answer makes client libraries ask the next Sentinel, whereas an error would make some of
+// them give up.
 func (c *conn) authenticate(action string) bool {
 	if c.usersUnknown() || c.isGuest() {
 		return true
@@ -115,7 +118,8 @@ func (c *conn) authenticate(action string) bool {
 	refusal := c.caller.Authenticate(action, "")
 	if refusal != nil {
 		c.writer.Fail(commands.RefusalText(refusal))
-		// Disconnect a client whose credentials are invalid, because connection pools log in only when they connect.
+		// Disconnect a client whose credentials are invalid, so that it logs in again. Connection pools log in only
+		// when they connect.
 		c.quit = errors.Is(c.caller.Err(), access.ErrBadCredentials)
 	}
 	return refusal == nil
@@ -141,8 +145,9 @@ func runAuth(c *conn, args [][]byte) {
 	}
 }
 
-// login reports whether the credentials are accepted, and otherwise writes an error reply. A cluster without users
-// accepts any credentials, because many libraries send the master's password to Sentinel too.
+// login reports whether the credentials are accepted, and otherwise writes an error reply. If authentication is off,
+// it accepts any credentials. Refusing them would break the many client libraries that also send Sentinel the
+// password that is configured for the master.
 func (c *conn) login(action string, credentials access.Credentials) bool {
 	if c.usersUnknown() || !c.server.config.Guard.Enabled() {
 		c.caller.LoginLater(credentials)

@@ -8,26 +8,31 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// DefaultName is the master's name in Redis's examples. Here the name stands for the client's own namespace.
+// DefaultName is the master name that the examples for Redis Sentinel use. A client that asks for it gets the master
+// of its own namespace.
 const DefaultName = "mymaster"
 
 const (
-	// refreshInterval bounds the delay of +switch-master after a router is known to be down.
+	// refreshInterval is how often Sentinel rereads the list of serving routers. If a master drops out of that list,
+	// clients get the event +switch-master within this time.
 	refreshInterval = 100 * time.Millisecond
-	// maxViewAge is how long the router's master port trusts the choice of masters after the last refresh. This time
-	// is well below the 3 s of silence after which the other routers replace this router as master.
+	// maxViewAge is how long this router trusts its view (its list of Sentinel masters) without a refresh. It must be
+	// well below 3 s, because the other routers replace a master that has been silent for that long.
 	maxViewAge = time.Second
-	// maxHandover bounds the wait for a new master to accept its role. That takes two probes of 500 ms.
+	// maxHandover bounds the wait for a router to learn that Sentinel has made it the master. Routers exchange their
+	// choices of masters every 500 ms, and a handover takes two exchanges.
 	maxHandover = 1500 * time.Millisecond
 	// ioTimeout bounds a handshake, the wait for the rest of a command, and each write. Idle
 	// connections stay open.
 	ioTimeout = 30 * time.Second
 	// acceptPause is the pause after a failure to accept a connection, such as when all file descriptors are in use.
 	acceptPause = 50 * time.Millisecond
-	// maxCommandBytes is large enough for a login with the longest password. It is below budget.FreeBytes, the size
-	// up to which a command needs no memory budget, so MaxClients alone bounds the memory.
+	// maxCommandBytes bounds the size of a Sentinel command. It is large enough for a login with the longest
+	// password. Commands this small need no memory budget (see budget.FreeBytes), because MaxClients already bounds
+	// their total memory.
 	maxCommandBytes = 8 << 10
-	// maxSubscriptions bounds the subscriptions of a connection. Redis Sentinel has fewer kinds of events than this.
+	// maxSubscriptions bounds the subscriptions of one connection. It is enough to subscribe to every kind of event
+	// that Redis Sentinel has.
 	maxSubscriptions = 64
 	maxChannelBytes  = 128
 )
@@ -40,9 +45,10 @@ type Config struct {
 	// not block. Its second result says whether the list is up to date. If it is not, the masters do not change,
 	// and clients that ask for a master wait.
 	Routers func() (serving []Report, current bool)
-	// AwaitRouters delays the first clients until the other routers are known.
+	// AwaitRouters blocks while a starting router is still learning about the other routers. Sentinel calls it before
+	// telling a client which router is the master.
 	AwaitRouters func()
-	// Guard identifies clients, and has the namespaces.
+	// Guard authenticates clients, and provides the list of namespaces.
 	Guard *guard.Guard
 	// TLS, if set, encrypts the connections.
 	TLS *tls.Config
@@ -50,6 +56,6 @@ type Config struct {
 	NoPassword bool
 	// MaxClients bounds the connections. Further ones get an error and are closed.
 	MaxClients int
-	// Account puts the connections under the router's memory ceiling. It may be nil.
+	// Account makes the connections count against the router's overall memory limit. It may be nil.
 	Account *budget.Account
 }

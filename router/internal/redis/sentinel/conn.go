@@ -30,7 +30,7 @@ type conn struct {
 
 	name               string
 	channels, patterns []string
-	announced          *view // the last view with a master that this subscriber has been told of
+	announced          *view // the routers and masters as this subscriber last heard of them
 	quit               bool
 
 	woken, stopping atomic.Bool
@@ -38,7 +38,9 @@ type conn struct {
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
-	none := &budget.Budget{} // neither commands nor replies may borrow memory
+	// Use a memory budget with a limit of zero. Small commands and reply buffers still work, because they are exempt
+	// from budgets.
+	none := &budget.Budget{}
 	c := &conn{
 		server: s, net: nc, id: s.lastID.Add(1), caller: s.config.Guard.NewCaller(load.Sentinel, nc.RemoteAddr()),
 		reader: wire.NewReader(nc, none), done: make(chan struct{}),
@@ -51,7 +53,8 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return c
 }
 
-// accept completes the handshake, and refuses a connection above the limit.
+// accept completes the TLS handshake, if any, and refuses a connection that exceeds Config.MaxClients. It reports
+// whether to serve the connection.
 func (c *conn) accept() bool {
 	if secure, ok := c.net.(*tls.Conn); ok {
 		_ = secure.SetDeadline(time.Now().Add(ioTimeout))
@@ -69,7 +72,8 @@ func (c *conn) accept() bool {
 	return true
 }
 
-// claimSlot counts the connection for the namespace of its client, or writes the refusal.
+// claimSlot counts the connection towards the connection limit of the client's namespace. If the limit is reached, it
+// writes an error reply and returns false.
 func (c *conn) claimSlot() bool {
 	claim := c.caller.ClaimConnection
 	if c.isGuest() {
@@ -110,14 +114,14 @@ func (c *conn) runBuffered() {
 	}
 }
 
-// await waits for input or for a call of the method wake. It returns false if the connection has ended.
+// await waits for input or until another goroutine calls c.wake. It returns false if the connection has ended.
 func (c *conn) await() bool {
 	var deadline time.Time
 	if c.reader.Begun() {
 		deadline = time.Now().Add(ioTimeout)
 	}
-	// Set the deadline before checking c.woken. In the other order, this call could overwrite the deadline that
-	// c.wake sets.
+	// Set the read deadline before checking c.woken, or a wake-up could be lost. c.wake interrupts the read by
+	// setting a deadline in the past, which this call may overwrite.
 	_ = c.net.SetReadDeadline(deadline)
 	if c.woken.Swap(false) {
 		return true
@@ -143,6 +147,8 @@ func (c *conn) flush() {
 	_ = c.net.SetWriteDeadline(time.Now().Add(ioTimeout))
 	if _, err := c.net.Write(c.writer.Buf); err != nil {
 		c.quit = true
-		_ = c.net.Close() // the rest of a long reply then fails at once
+		// Close the connection now, so that further writes for a long reply fail at once instead of each waiting for
+		// a timeout.
+		_ = c.net.Close()
 	}
 }

@@ -58,11 +58,11 @@ func runCommandInfo(c *conn, args [][]byte) {
 		w.Array(10)
 		w.Text(name)
 		w.Int(int64(arity))
-		w.Array(0)    // flags
-		for range 3 { // the first key, the last key and the step
+		w.Array(0)    // the command's flags: none
+		for range 3 { // the command has no keys, so its first key, last key and key step are all 0
 			w.Int(0)
 		}
-		for range 4 { // categories, tips, key specifications and subcommands
+		for range 4 { // empty lists for the command's ACL categories, tips, key specifications and subcommands
 			w.Array(0)
 		}
 	}

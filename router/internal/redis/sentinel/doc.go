@@ -1,10 +1,10 @@
-// Package sentinel serves the discovery part of Redis Sentinel, so that Redis clients find a router
-// that runs, and move to another when it fails.
+// Package sentinel serves the discovery part of Redis Sentinel, so that Redis clients find a running router, and move
+// to another when it fails.
 //
-// A master's name is a namespace, and its address is a Redis port of one router. That router
-// stays the master while it serves, because libraries repeat the commands in flight when they are
-// moved. Routers tell each other their choices, and so agree without the placement driver. Safety
-// does not depend on their agreement, because any router serves any namespace.
+// A master's name is a namespace, and its address is a Redis port of one router. That router stays the master for as
+// long as it serves. Needless changes are avoided, because at each change client libraries resend their unanswered
+// commands, so a command could run twice. Routers tell each other which masters they have chosen, and so agree
+// without the placement driver. Safety does not depend on their agreement, because any router serves any namespace.
 //
 //	file         holds                                      state belongs to
 //	server.go    the listener and the connections           the Server
@@ -17,5 +17,5 @@
 //	masters.go   SENTINEL, and the names that a user sees
 //	events.go    subscriptions, and the events of a change
 //
-// It stores no keys, and must not import resp.
+// The package stores no keys, and must not import resp.
 package sentinel

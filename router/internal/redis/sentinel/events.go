@@ -70,8 +70,8 @@ func (c *conn) confirm(verb, channel string) {
 	c.writer.Int(int64(c.subscriptions()))
 }
 
-// announce sends a subscriber the differences between the last view that it was told of and the current view. A slow
-// subscriber misses the views in between.
+// announce tells a subscriber how the routers and masters have changed since it was last told. A slow subscriber gets
+// only the net change, and misses the states in between.
 func (c *conn) announce() {
 	if c.subscriptions() == 0 {
 		return
@@ -97,9 +97,12 @@ func (c *conn) announce() {
 	}
 }
 
-// announceSwitch sends the events of a failover. It sends +sdown and +odown only now that the new master is chosen.
-// The reason is node-redis, which misses +switch-master and instead asks for the master when it receives those two
-// events.
+// announceSwitch publishes the events of a failover. They include +sdown and +odown, which say that the old master is
+// down.
+//
+// Those two events must not be sent before the new master is known. The client library node-redis ignores
+// +switch-master, and asks for the master as soon as it gets them. If it asked too early, it would not learn the new
+// address.
 func (c *conn) announceSwitch(name, from, to string, down bool) {
 	old := name + " " + spaced(from)
 	if down {
@@ -110,7 +113,8 @@ func (c *conn) announceSwitch(name, from, to string, down bool) {
 	c.server.switches.Add(sent)
 }
 
-// announceRouters sends an event for the Sentinel and the replicas of each router.
+// announceRouters tells a subscriber about routers that have joined or left. It publishes an event on sentinelChannel
+// for each given router other than the local one, and an event on replicaChannel for each replica address.
 func (c *conn) announceRouters(routers group, replicas []string, sentinelChannel, replicaChannel, master string) {
 	for _, r := range routers.others(c.server.config.Self) {
 		c.publish(sentinelChannel, fmt.Sprintf("sentinel %s %s @ %s", runID(r.SentinelAddr), spaced(r.SentinelAddr), master))

@@ -11,10 +11,11 @@ import (
 // Router holds the addresses at which clients reach a router.
 type Router struct {
 	RedisAddr, SentinelAddr string
-	// MasterAddr is the address of the router's master port, or "". That port calls itself a master only while
-	// Sentinel names this router as the master.
+	// MasterAddr is the address of the router's extra Redis port for Sentinel clients, or "". The port reports the
+	// role "master" only while Sentinel names this router as the master.
 	MasterAddr string
-	// ReplicaAddr is the address of the Redis port that reports the role of a replica to clients, or "".
+	// ReplicaAddr is the address of an extra Redis port on which the router poses as a Redis replica. It is "" if the
+	// router has no such port.
 	ReplicaAddr string
 	// Namespace is the router's default namespace, for clients whose user has no namespace.
 	Namespace string
@@ -26,15 +27,16 @@ func runID(addr string) string {
 	return hex.EncodeToString(sum[:20])
 }
 
-// group is the routers that can replace each other, in the order of their addresses.
+// group lists the routers that can replace each other as Sentinel's master, sorted by address.
 type group []Router
 
 func (g group) serves(redisAddr string) bool {
 	return slices.ContainsFunc(g, func(r Router) bool { return r.RedisAddr == redisAddr })
 }
 
-// masterPort returns the address of the master port of the router at redisAddr. If that router has no master port, it
-// returns redisAddr.
+// A router can have an extra Redis port for Sentinel's clients, called the master port (--sentinel-master-addr).
+// masterPort returns that port's address, given the router's normal Redis address. If the router has no master port,
+// the result is redisAddr itself.
 func (g group) masterPort(redisAddr string) string {
 	for _, r := range g {
 		if r.RedisAddr == redisAddr {
@@ -44,10 +46,13 @@ func (g group) masterPort(redisAddr string) string {
 	return redisAddr
 }
 
-// replicas returns the addresses that Sentinel lists as replicas. They include the replica port of the master's
-// own router, so that a single remaining router serves all clients. They also include the master ports of the
-// other routers: StackExchange.Redis must know a successor in advance, or it opens a second connection to each
-// server, and later alternates between the two.
+// replicas returns the addresses that Sentinel lists as replicas. They belong to two optional Redis ports of the
+// routers:
+//   - ReplicaAddr always poses as a replica. It is listed even for the router that is the master, so that a lone
+//     router still offers a replica.
+//   - MasterAddr poses as a replica until its router becomes the master. It is listed only if the client is sent to
+//     such ports (n.usesMasterPort). StackExchange.Redis must know the next master's address in advance. Otherwise it
+//     opens a second connection to each server, and later alternates between the two.
 func (g group) replicas(n name, masterRedisAddr string) (addrs []string) {
 	for _, r := range g {
 		if n.usesMasterPort && r.MasterAddr != "" && r.RedisAddr != masterRedisAddr {
@@ -65,8 +70,8 @@ func (g group) without(other group) group {
 	return slices.DeleteFunc(slices.Clone(g), func(r Router) bool { return slices.Contains(other, r) })
 }
 
-// preferred chooses a master for a namespace by rendezvous hashing, and returns that router's Redis address. Routers
-// of all releases must compute the same weights.
+// preferred chooses a master for a namespace by rendezvous hashing, and returns that router's Redis address. Do not
+// change the hash, because routers of different releases must choose the same master.
 func (g group) preferred(namespace string) (addr string) {
 	var highest uint64
 	for _, r := range g {

@@ -8,17 +8,21 @@ import (
 	"strconv"
 )
 
-// name is a master's name, and the namespace for which it stands.
+// name pairs a Sentinel master name, such as "mymaster", with the namespace that it refers to.
 type name struct {
 	name, namespace string
-	// usesMasterPort is true if Sentinel announces the master port for this name, which it does only for the
-	// client's own namespace. A client without credentials, or one that asks for another name, might log in to a
-	// namespace for which that port calls itself a replica.
+	// usesMasterPort is true if Sentinel sends the client to the master's extra Redis port, Router.MasterAddr,
+	// instead of its normal Redis port.
+	//
+	// The extra port reports its role, master or replica, for the namespace of the logged-in client. For any other
+	// namespace, that role could be wrong. So the field is true only if an authenticated client asks for the master
+	// of its own namespace.
 	usesMasterPort bool
 }
 
-// names returns the master names that the client may ask for. Only a monitoring user of the root namespace, or a
-// client that is served without credentials, sees other namespaces than its own.
+// names returns the Sentinel master names that the client may ask for. A client normally sees only its own namespace.
+// It sees all namespaces if it is served without credentials, or if it is a user of the root namespace who may
+// monitor the cluster.
 func (c *conn) names() []name {
 	own, known := c.caller.Namespace()
 	if !known && !c.isGuest() {
@@ -26,7 +30,10 @@ func (c *conn) names() []name {
 	}
 	seesAll := c.isGuest() || own.IsRoot() && c.caller.Monitors()
 	home := cmp.Or(own.Name, c.server.config.Self.Namespace)
-	usesMasterPort := !c.isGuest() && !own.RedisCluster // in cluster mode the master port answers MOVED
+	// Routers can have an extra Redis port for Sentinel's clients (--sentinel-master-addr). Send authenticated
+	// clients there, unless their namespace is in Redis Cluster mode. In that mode, the port would redirect them with
+	// MOVED.
+	usesMasterPort := !c.isGuest() && !own.RedisCluster
 	var names []name
 	for _, n := range c.server.config.Guard.Policy().Record().Namespaces {
 		if !n.Removing && (seesAll || n.Name == own.Name) {
@@ -46,8 +53,8 @@ type master struct {
 	replicas   []string
 }
 
-// masters returns the master of each given name that the client may see. Without arguments, it does so for all names
-// that the client may see. The result is empty while no router serves.
+// masters returns what Sentinel reports for the given master names, or for all names if none is given. It omits the
+// names that the client may not see. The result is empty while no router is serving clients.
 func (c *conn) masters(wanted ...string) (masters []master) {
 	names := c.names()
 	if len(wanted) > 0 {
@@ -81,7 +88,8 @@ func runMasters(c *conn, _ [][]byte) {
 	}
 }
 
-// ofMaster returns a subcommand whose argument is the name of a master.
+// ofMaster returns the handler of a SENTINEL subcommand that takes a master's name. The handler looks up that master,
+// and has the given function write the reply.
 func ofMaster(write func(*conn, master)) func(*conn, [][]byte) {
 	return func(c *conn, args [][]byte) {
 		found := c.masters(string(args[2]))

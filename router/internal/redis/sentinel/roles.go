@@ -6,18 +6,22 @@ import (
 	"time"
 )
 
-// A router's master port calls the methods in this file to learn whether it is the master or a replica of a
-// namespace.
+// The master port (--sentinel-master-addr) is an optional extra Redis port of a router. It acts as a master on the
+// router that Sentinel has chosen, and as a replica on the other routers. The methods in this file tell the port's
+// server which role it has for a namespace.
 
-// Master returns the address of a namespace's master, or "" if no router serves. The result own is true if the master
-// is this router. The method is cheap enough to call before each command.
+// Master returns the address of a namespace's master, or "" if no router is serving clients. The second result is
+// true if the master is this router. The method is cheap enough to call before each command.
 //
 // It waits in two cases:
-//   - This process was paused, and may have been replaced as master. It must first hear from the other routers.
-//   - The new master does not know of its role yet, and would send the redirected clients back.
+//   - If this router's list of masters is outdated, as after a pause of the process, Master waits to hear from the
+//     other routers. They may have chosen a new master meanwhile.
+//   - If a new master does not know of its role yet, Master waits until it does. Otherwise that router would redirect
+//     clients back here.
 func (s *Server) Master(namespace string) (addr string, own bool) {
 	for {
-		// Read the age before the view, so that the view is at least as recent as this age says.
+		// Check the time of the last refresh before loading s.view, the list of masters. Otherwise a refresh between
+		// the two lines could make an outdated list look fresh.
 		fresh := s.refreshed.age() < maxViewAge
 		v := s.view.Load()
 		if !fresh || v.master(namespace) == "" {
@@ -33,7 +37,8 @@ func (s *Server) Master(namespace string) (addr string, own bool) {
 	}
 }
 
-// MasterPorts returns the master port of each router that serves clients.
+// MasterPorts returns the addresses of the serving routers' master ports. A master port is an optional extra Redis
+// port for Sentinel's clients, set with --sentinel-master-addr.
 func (s *Server) MasterPorts() (addrs []string) {
 	for _, r := range s.view.Load().routers {
 		if r.MasterAddr != "" {
@@ -47,8 +52,8 @@ func (s *Server) MasterPorts() (addrs []string) {
 // may receive from it.
 func (s *Server) Changes() <-chan struct{} { return s.changes }
 
-// masterDisagrees reports whether the router that this Sentinel names as the master has itself last named a
-// different router.
+// masterDisagrees looks at the last report of the router that this Sentinel has chosen as a namespace's master. It
+// returns true if that report names a different router as the master.
 func (v *view) masterDisagrees(namespace string) bool {
 	master := v.master(namespace)
 	for _, r := range v.reports {

@@ -29,7 +29,8 @@ type Server struct {
 	cancel     func()
 	goroutines sync.WaitGroup
 
-	refreshed, changed moment // when the view was last current, and when its choices last changed
+	// refreshed is when the list of routers was last known to be up to date. "changed" is when a master last changed.
+	refreshed, changed moment
 	changes            chan struct{}
 
 	mu    sync.Mutex
@@ -60,7 +61,7 @@ func (s *Server) Serve() error {
 		case errors.Is(err, net.ErrClosed):
 			return nil
 		case err != nil:
-			time.Sleep(acceptPause) // nothing signals that a file descriptor is free
+			time.Sleep(acceptPause) // file descriptors may have run out; poll, as nothing signals a free one
 		default:
 			s.goroutines.Go(func() { s.serve(nc) })
 		}
@@ -100,11 +101,16 @@ func (s *Server) followRouters() {
 	}
 }
 
-// refresh updates the view, unless the list of routers is not current. After a change it wakes the subscribers.
+// refresh rereads the list of serving routers, and updates which router is the master of each namespace. It also
+// chooses a master for each name in "wanted" that has none. After a change, it wakes the subscribed clients.
+//
+// If the list from Config.Routers is not up to date, refresh does nothing and returns false.
 func (s *Server) refresh(wanted ...name) (current bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := time.Now() // Take the time first. If the process is paused below, the view must not look recent afterwards.
+	// Take the time before fetching the list of routers. Otherwise, if the process were paused in between, an old
+	// list would get a recent timestamp.
+	now := time.Now()
 	reports, current := s.config.Routers()
 	if !current {
 		return false
@@ -128,8 +134,8 @@ func (s *Server) refresh(wanted ...name) (current bool) {
 	return true
 }
 
-// awaitView waits for an up-to-date view of the routers. In that view each given name has a master, provided that any
-// router serves.
+// awaitView waits until the list of routers and masters is up to date, and returns it. If one of the given names has
+// no master yet, awaitView picks a serving router for it, if there is any.
 func (s *Server) awaitView(names []name) *view {
 	if len(names) == 0 {
 		return s.view.Load()
@@ -153,7 +159,8 @@ func (s *Server) pause() bool {
 	}
 }
 
-// Choices returns the masters that this Sentinel has chosen, to be sent to the other routers. It does not block.
+// Choices returns which router this Sentinel has chosen as the master of each namespace. Routers exchange their
+// choices in order to agree. Choices does not block.
 func (s *Server) Choices() *relaypb.Choices { return s.view.Load().choices }
 
 // Drain tells subscribers which routers replace this one as master, and then closes the server.

@@ -13,21 +13,23 @@ import (
 type Report struct {
 	Router
 	// Choices holds the masters that the router has chosen. It is nil in the local router's report, and for a router
-	// that shares no choices. A change replaces the pointer.
+	// that does not send its choices. The value is never modified, so comparing pointers detects a change.
 	Choices *relaypb.Choices
 }
 
-// view holds the routers and masters that this Sentinel reports at one time.
+// view is a snapshot of what this Sentinel tells clients: the serving routers, and which of them is each namespace's
+// master.
 //
-// A namespace gets a master only when a client first asks, so that the first router of a cluster does not become the
-// master of all namespaces. From then on, the choice of each serving router is a vote, and votes for routers that do
-// not serve are void:
+// A namespace gets a master only when a client first asks. Otherwise the first router of a cluster would become the
+// master of all namespaces. From then on, each serving router votes for a master. Votes for a router that is not
+// serving are ignored.
 //
-//  1. The most votes win. So a starting router adopts the present master, and a router that has lost sight of the
-//     master does not move the clients of the other routers.
-//  2. In a tie the choice with the higher epoch wins. So a master that was replaced while it was paused yields.
-//  3. Without any vote, rendezvous hashing chooses the master, in a new epoch. So routers that notice the loss of a
-//     master at the same time name the same successor.
+//  1. The most votes win. A starting router thus adopts the current master. A single router that loses contact with
+//     the master does not move the other routers' clients.
+//  2. In a tie, the newer choice wins. It has the higher counter Choice.Epoch. If a paused master was replaced, it
+//     therefore accepts its successor when it wakes up.
+//  3. If there is no vote, rendezvous hashing chooses the master, and Choice.Epoch increases. Several routers may
+//     notice the loss of a master at once, and the hashing gives them all the same successor.
 type view struct {
 	reports []Report
 	policy  *access.Policy
@@ -38,7 +40,7 @@ type view struct {
 // master returns the Redis address of a namespace's master, or "" if no master was chosen.
 func (v *view) master(namespace string) string { return v.choice(namespace).GetRedisAddr() }
 
-// announced returns the address that clients get for a name, or "".
+// announced returns the address that Sentinel gives clients for a master name, or "" if no master was chosen.
 func (v *view) announced(n name) string {
 	if n.usesMasterPort {
 		return v.routers.masterPort(v.master(n.namespace))
@@ -48,8 +50,8 @@ func (v *view) announced(n name) string {
 
 func (v *view) choice(namespace string) *relaypb.Choice { return v.choices.GetMasters()[namespace] }
 
-// next returns the view that follows from new reports, with a master for each of the wanted names. It may return v
-// itself.
+// next recomputes the routers and masters from the routers' latest reports. It also chooses a master for each name in
+// "wanted" that has none. If nothing has changed, it returns v.
 func (v *view) next(self Router, reports []Report, policy *access.Policy, wanted []name) *view {
 	reports = interchangeable(self, reports)
 	missing := map[string]bool{}
@@ -66,7 +68,8 @@ func (v *view) next(self Router, reports []Report, policy *access.Policy, wanted
 	for _, r := range reports {
 		next.routers = append(next.routers, r.Router)
 	}
-	next.routers = slices.Compact(next.routers) // routers behind a load balancer share their addresses
+	// Remove duplicates, which occur because routers behind one load balancer advertise the same addresses.
+	next.routers = slices.Compact(next.routers)
 	masters := map[string]*relaypb.Choice{}
 	for _, namespace := range namespaces(self, policy) {
 		if c := next.choose(self, namespace, v.choice(namespace), missing[namespace]); c != nil {
@@ -90,7 +93,8 @@ func interchangeable(self Router, reports []Report) []Report {
 	return reports
 }
 
-// namespaces returns the names of all namespaces that can have a master. Choices for other names are not kept.
+// namespaces returns the names of all namespaces that can have a master. Sentinel forgets the master of any other
+// namespace.
 func namespaces(self Router, policy *access.Policy) []string {
 	all := []string{self.Namespace}
 	if policy != nil {
@@ -103,8 +107,9 @@ func namespaces(self Router, policy *access.Policy) []string {
 
 func sameChoice(a, b *relaypb.Choice) bool { return a.RedisAddr == b.RedisAddr && a.Epoch == b.Epoch }
 
-// choose returns the master of a namespace, or nil if the namespace needs no master. The argument own is this
-// router's last choice.
+// choose picks the master of a namespace by counting the routers' votes. "own" is this router's previous choice, or
+// nil. "wanted" says that a client is asking for the master. The result is nil if the namespace has no master yet and
+// no client wants one.
 func (v *view) choose(self Router, namespace string, own *relaypb.Choice, wanted bool) *relaypb.Choice {
 	var votes []*relaypb.Choice
 	for _, r := range v.reports {
@@ -114,8 +119,9 @@ func (v *view) choose(self Router, namespace string, own *relaypb.Choice, wanted
 	}
 	if own != nil {
 		if !slices.Contains(v.routers, self) {
-			// This router is not among the serving routers, so drop the epoch from its vote. It may have chosen a new
-			// master only because it was itself losing contact with the other routers.
+			// This router is not serving clients, so its own vote for a master is unreliable. It may have voted while
+			// losing contact with the other routers. Ties go to the vote with the higher counter Epoch, so reset that
+			// counter to zero.
 			own = &relaypb.Choice{RedisAddr: own.RedisAddr}
 		}
 		votes = append(votes, own)
@@ -133,7 +139,9 @@ func (v *view) choose(self Router, namespace string, own *relaypb.Choice, wanted
 	votes = slices.DeleteFunc(votes, func(c *relaypb.Choice) bool { return !v.routers.serves(c.RedisAddr) })
 	if len(votes) == 0 {
 		if own == nil && !wanted {
-			return nil // the master may be a router that this one has yet to meet
+			// Do not choose a master until a client asks for one. The namespace may already have a master, and the
+			// news may not have reached this router yet.
+			return nil
 		}
 		return &relaypb.Choice{RedisAddr: v.routers.preferred(namespace), Epoch: lastEpoch + 1}
 	}

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// maxTakenBytes bounds the size of the keys that one call of Client.Take returns. Those keys have left the table,
-	// and may have to wait for a slow connection.
+	// maxTakenBytes bounds one batch of invalidated keys, as returned by Client.Take. The bound is needed because
+	// those keys no longer count against the table's memory limit, and may wait long for a slow connection.
 	maxTakenBytes = 32 << 10
-	// unknownVersion stands for a change whose version is not known. It is higher than every version that a read
-	// returns.
+	// unknownVersion stands in for the version of a change if the real version is not known. It is higher than any
+	// real version, so such a change always invalidates the client's cached value.
 	unknownVersion = math.MaxUint64
 )
 
@@ -30,13 +30,12 @@ type Client struct {
 
 	// Guarded by table.mu.
 	keys map[string]*Entry
-	// mostKeys is the largest size that the map in the field keys has reached. The map still holds memory for that
-	// many entries.
+	// mostKeys is the largest size that the map "keys" has reached. The map still holds memory for that many entries.
 	mostKeys int
 	marked   []*Entry // the entries of changed keys, in the order of their first changes
 	bytes    int      // the memory that the client's tracked keys take
-	// flushDue is set if the client must drop its whole cache. No key is tracked until Take has reported the flush.
-	// Close sets this field too.
+	// flushDue is set if the client must drop its whole cache. Client.Take reports that and clears the flag. No keys
+	// are tracked while the flag is set, so Client.Close also sets it to stop all tracking.
 	flushDue bool
 }
 
@@ -46,22 +45,29 @@ type Entry struct {
 	client         *Client
 	next, previous *Entry // link the entries that different clients have for the same key
 
-	// The next three fields are versions of the key. Only the client's goroutine uses them.
-	// shown is the version that the first read returned. It is zero if the key was absent or the version is unknown.
-	shown  uint64
-	forced uint64 // a version that counts as a change, although Apply may not have seen it
-	own    uint64 // the version of the client's last write, which is not to be reported
-	// scripted is set if a script has read the key. The field shown then stays zero, because the script may have seen
-	// an older version than a plain read returns.
+	// shown is the version of the key that the client's first read returned. It is zero if the key was absent or the
+	// version is unknown. Only the client's goroutine uses this field and the next two.
+	shown uint64
+	// Sometimes the router knows of a change before a store reports it, for example after the client's own write.
+	// "forced" holds the version of such a change. If the client has read an older version, the key is invalidated
+	// without waiting for the store.
+	forced uint64
+	// own is the version of the client's last write to the key. When a store reports the change with this version,
+	// the client gets no invalidation for it.
+	own uint64
+	// scripted is true if one of the client's scripts has read the key. The script may have seen an older version
+	// than the client's other reads did. So no version is recorded as already seen (the field "shown" stays zero),
+	// and no change is skipped as old.
 	scripted bool
 
-	// These fields describe the changes of the key since the last Take.
+	// changes counts the key's changes since Client.Take last collected the client's invalidations.
 	changes int
-	newest  uint64 // the highest version among those changes
+	newest  uint64 // the highest version of the key that a store has reported as a change
 	marked  bool
 }
 
-// NewClient returns a client, which must be closed.
+// NewClient starts tracking for a connection that has enabled CLIENT TRACKING. The owner is the user that is charged
+// for the memory. The caller must close the result.
 func (t *Table) NewClient(owner string, broadcast bool) *Client {
 	c := &Client{table: t, owner: owner, broadcast: broadcast, ready: make(chan struct{}, 1), keys: map[string]*Entry{}}
 	t.mu.Lock()
@@ -73,8 +79,11 @@ func (t *Table) NewClient(owner string, broadcast bool) *Client {
 // Owner returns the user who is charged for the memory of the client's keys and prefixes.
 func (c *Client) Owner() string { return c.owner }
 
-// AddPrefixes adds all of the prefixes, or none if they exceed the user's share of memory. Each must be a prefix of
-// full keys, as stored, in database 0.
+// AddPrefixes starts to track the keys with the given prefixes. If the prefixes would exceed the user's share of
+// memory, it adds none and returns false.
+//
+// A tracked prefix applies to all databases, but must be passed in its stored form for database 0. For example,
+// "user:" in the namespace "shop" may be "{__ns:shop__}0:user:".
 func (c *Client) AddPrefixes(prefixes []string) bool {
 	t, size := c.table, 0
 	for _, prefix := range prefixes {
@@ -100,11 +109,12 @@ func (c *Client) AddPrefixes(prefixes []string) bool {
 	return true
 }
 
-// Prefixes returns the prefixes, sorted. They must not be changed.
+// Prefixes returns the key prefixes that the client tracks in broadcast mode, sorted. The caller must not modify the
+// slice.
 func (c *Client) Prefixes() []string { return c.prefixes }
 
 // WillRead starts to track a key, and must be called before the read is sent. If WillRead returns an entry, the
-// caller may call the entry's method Show with the version that the read returns.
+// caller may pass the version that it reads to Entry.Show, which avoids needless invalidations.
 func (c *Client) WillRead(key []byte) *Entry {
 	t := c.table
 	t.mu.Lock()
@@ -119,27 +129,32 @@ func (c *Client) WillRead(key []byte) *Entry {
 	if e, added := t.add(c, key); added {
 		return e
 	}
-	return nil // the client may still cache the older version from an earlier read
+	// The key was already tracked, so the client may still cache an older version of it. Return nil, so that the
+	// caller cannot record the version of this new read with Entry.Show. Changes up to a recorded version are
+	// ignored, so the older cached value would never be invalidated.
+	return nil
 }
 
-// Show records the version that the read has returned. Changes up to that version are not reported to the client.
-// Otherwise a read that follows a write would often be invalidated by that very write.
+// Show records which version of the key the client has read, so that only newer changes invalidate the key. For
+// example, the client may read version 7 before the store's notification of version 7 arrives. That notification
+// should not invalidate the value.
 func (e *Entry) Show(version uint64) {
 	if !e.scripted {
 		e.shown = version
 	}
 }
 
-// Now returns the table's current position in the stream of changes, to be passed to HasRead later.
+// Now returns a logical time: the number of key changes that the router's tracking table has processed. Pass it to
+// HasRead later, which checks whether a key has changed since.
 func (c *Client) Now() Moment {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
 	return c.table.sequence
 }
 
-// HasRead starts to track a key that was already read. It is used instead of WillRead if the key is not known
-// beforehand, as in a script. The argument since must come from a call of Now before the read was sent. If the key
-// may have changed after that call, it counts as changed.
+// HasRead starts to track a key that was already read. Use it instead of WillRead if the key is not known beforehand,
+// as in a script. "since" must be the result of calling c.Now before the read was sent. If the key may have changed
+// since then, HasRead invalidates it.
 func (c *Client) HasRead(key []byte, since Moment) {
 	t := c.table
 	t.mu.Lock()
@@ -156,8 +171,8 @@ func (c *Client) HasRead(key []byte, since Moment) {
 }
 
 // Wrote invalidates a key that the client itself has written, without waiting for the change to arrive from the
-// store. The client's next read therefore cannot find the old value in its cache. The argument version is zero if the
-// write's version is unknown.
+// store. The client's next read therefore cannot find the old value in its cache. Pass zero if the write's version is
+// unknown.
 func (c *Client) Wrote(key []byte, version uint64) {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
@@ -171,8 +186,8 @@ func (c *Client) Wrote(key []byte, version uint64) {
 	}
 }
 
-// Ignore keeps the change with exactly this version from being reported. The change must come from the client's own
-// write.
+// Ignore suppresses the invalidation for one of the client's own writes, given the key and the version that the write
+// has produced.
 func (c *Client) Ignore(key []byte, version uint64) {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
@@ -184,17 +199,17 @@ func (c *Client) Ignore(key []byte, version uint64) {
 	}
 }
 
-// Flush makes the next Take report that the whole cache must be dropped.
+// Flush records that the client must drop its whole cache. The next call of c.Take reports that.
 func (c *Client) Flush() {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
 	c.table.flush(c, Connection)
 }
 
-// Ready is signaled when Take may have something to report.
+// Ready returns a channel that is signaled when there may be invalidations for the client. Call c.Take to get them.
 func (c *Client) Ready() <-chan struct{} { return c.ready }
 
-// Due returns an upper bound for the calls of Take that are needed to report all keys that are now marked as changed.
+// Due returns an upper bound on how many calls of c.Take are needed to collect the client's pending invalidations.
 func (c *Client) Due() int {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
@@ -204,8 +219,11 @@ func (c *Client) Due() int {
 	return len(c.marked)
 }
 
-// Take returns some stale keys and stops tracking them, or reports that all keys must be dropped. The result looked
-// is the number of changed keys that Take has processed. No read of the client may be in flight or unanswered.
+// Take returns a batch of keys that the client must drop from its cache, and stops tracking them. If the second
+// result is true, the client must drop its whole cache instead. The third result is how many changed keys Take has
+// examined.
+//
+// Call Take only when all of the client's reads have been answered, so that no invalidation overtakes a reply.
 func (c *Client) Take() (stale []string, all bool, looked int) {
 	t := c.table
 	t.mu.Lock()
@@ -223,8 +241,10 @@ func (c *Client) Take() (stale []string, all bool, looked int) {
 			stale = append(stale, e.key)
 		}
 		e.changes, e.forced, e.marked = 0, 0, false
-		// A broadcast client tracks keys by prefix. It needs an entry only until the change from its own write has
-		// arrived.
+		// Remove the key's entry if it is no longer needed:
+		//   - An ordinary client needs the entry until the key is invalidated.
+		//   - A broadcast client tracks prefixes, and needs the entry only to recognize its own write. That need ends
+		//     when the store has reported the write (version e.own).
 		if c.broadcast && e.own <= e.newest || !c.broadcast && isStale {
 			t.remove(e)
 		}

@@ -2,7 +2,7 @@ package tracking
 
 import "github.com/prometheus/client_golang/prometheus"
 
-// Stats describes a table.
+// Stats holds a router's statistics on client-side caching (CLIENT TRACKING).
 type Stats struct {
 	Clients, Prefixes int
 	// Keys counts the distinct tracked keys. Entries counts a key once for each client that tracks it.
@@ -12,7 +12,7 @@ type Stats struct {
 	Flushes       [numCauses]int64
 }
 
-// Stats returns the present numbers.
+// Stats returns the current statistics on tracked clients and keys.
 func (t *Table) Stats() Stats {
 	t.mu.Lock()
 	defer t.mu.Unlock()

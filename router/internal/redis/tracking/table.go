@@ -15,37 +15,42 @@ const (
 	entryBytes = 240
 	// prefixBytes is the approximate memory overhead of one tracked prefix.
 	prefixBytes = 320
-	// stripes is the number of hash buckets in Table.recent. A key that a script has read is invalidated needlessly
-	// if another key in the same bucket changes while the script runs. For a script of 2 ms at 100,000 writes per
-	// second, the chance is 1 in 80.
+	// stripes is the number of hash buckets in which Table.recent records when keys last changed. If any key in a
+	// bucket changes while a script runs, the keys that the script has read from that bucket are invalidated too. For
+	// a script of 2 ms at 100,000 writes per second, the chance of such a needless invalidation is 1 in 80.
 	stripes = 1 << 14
 )
 
-// Table holds the tracked keys of a router. It is safe for concurrent use.
+// Table records which keys a router's clients may have cached (CLIENT TRACKING). It is safe for concurrent use.
 //
-// Redis reads, tracks and changes a key on one thread. Here the response to a read and the changes of the key reach
-// the router separately, in any order. Three rules ensure that a cached value never stays stale (F16, F17):
+// In Redis, one thread handles all reads and writes, so their order is obvious. A router instead gets read responses
+// and change notifications separately, in any order. Three rules ensure that a cached value never stays stale (F16,
+// F17):
 //
 //  1. A key enters the table before its read is sent. A change that arrived earlier was committed before the read
 //     began, so the read sees that change. A change that arrives later finds the key in the table.
-//  2. A change only marks the key. The client's connection takes the marked keys while no read is in flight, so an
-//     invalidation never overtakes the reply to the read.
-//  3. In case of doubt, a key counts as changed. When the stream of changes stops or resumes, or a client's keys do
-//     not fit, the client is told to drop its whole cache. While the stream is stopped, every read is invalidated at
-//     once.
+//  2. A change is not sent to the client at once, but only noted in the table. The client's connection collects the
+//     changed keys while no read is in flight. An invalidation thus never overtakes the reply to a read.
+//  3. In case of doubt, a key counts as changed. A client must drop its whole cache when the stream of changes stops
+//     or resumes, or when its keys do not fit. While the stream is stopped, every read is invalidated at once.
 type Table struct {
-	maxBytes   int
-	seed       maphash.Seed
-	prefixRoom budget.Shared // divides the memory for prefixes among the users
+	maxBytes int
+	seed     maphash.Seed
+	// prefixRoom limits the memory for the key prefixes that clients track in broadcast mode. Each user gets a share
+	// of it.
+	prefixRoom budget.Shared
 
 	mu       sync.Mutex
-	current  bool              // all changes reach Apply without delay
-	keys     map[string]*Entry // the head of each key's list of entries
+	current  bool              // current is true while the stream of key changes from the stores is working and up to date.
+	keys     map[string]*Entry // for each key, a linked list with one Entry per client that tracks it
 	prefixes map[string]map[*Client]struct{}
-	lengths  map[int]int // counts the prefixes of each length
-	clients  map[*Client]struct{}
-	// Changes are numbered as they arrive, and the field sequence is the last number. The field recent holds the
-	// number of the last change in each hash bucket of keys.
+	// lengths counts the tracked key prefixes by length. To match a changed key, only its prefixes of these lengths
+	// need to be looked up.
+	lengths map[int]int
+	clients map[*Client]struct{}
+	// These fields tell Client.HasRead whether a key may have changed since a given moment. Changes are numbered as
+	// they arrive, and "sequence" is the latest number. Keys are hashed into buckets, and "recent" holds the number
+	// of each bucket's latest change.
 	sequence Moment
 	recent   []Moment
 
@@ -55,24 +60,25 @@ type Table struct {
 	flushes               [numCauses]int64
 }
 
-// Moment is a position in the sequence of changes that a table has received.
+// Moment is a logical time: the number of key changes that the Table has processed so far.
 type Moment uint64
 
 // Cause is why a client must drop its whole cache.
 type Cause uint8
 
 const (
-	// Full means that the table had no room.
+	// Full means that the router had no memory left for tracking more keys.
 	Full Cause = iota
-	// Interrupted means that changes may be missing.
+	// Interrupted means that the router may have missed some changes of keys.
 	Interrupted
-	// Connection means that the client's own commands or its permissions require the flush.
+	// Connection means that the reason to drop the cache lies with the client itself: one of its commands, or its
+	// permissions. Other clients are not affected.
 	Connection
 	numCauses
 )
 
-// NewTable returns a table that does not receive changes yet. Tracked prefixes may take half of the given memory
-// limit.
+// NewTable returns an empty table of tracked keys. Call SetCurrent once changes are being passed to it. The table
+// uses at most maxBytes of memory, of which tracked prefixes may take half.
 func NewTable(maxBytes int) *Table {
 	return &Table{
 		maxBytes: maxBytes, seed: maphash.MakeSeed(), keys: map[string]*Entry{}, prefixes: map[string]map[*Client]struct{}{},
@@ -81,11 +87,12 @@ func NewTable(maxBytes int) *Table {
 	}
 }
 
-// PrefixRoom returns the memory budget for tracked prefixes, so that the caller can explain why AddPrefixes has
-// refused.
+// PrefixRoom returns the memory budget for the key prefixes that clients track in broadcast mode. If
+// Client.AddPrefixes fails, the caller uses this budget to word the error message.
 func (t *Table) PrefixRoom() *budget.Shared { return &t.prefixRoom }
 
-// SetCurrent says whether every change from now on will reach Apply without delay.
+// SetCurrent tells the table whether the stream of key changes from the stores is working and up to date. When the
+// stream stops or resumes, all clients are told to drop their caches, because they may miss invalidations in between.
 func (t *Table) SetCurrent(current bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -98,8 +105,12 @@ func (t *Table) SetCurrent(current bool) {
 	}
 }
 
-// RepeatFlush tells the clients with prefixes to drop their caches again, if the table is still not receiving all
-// changes. Those clients may refill their caches through other connections, whose reads the table does not see.
+// RepeatFlush tells clients in broadcast mode once more to drop their caches, if the stream of key changes is still
+// interrupted.
+//
+// During an interruption, the router invalidates each tracked read at once. But a broadcast client may refill its
+// cache through other connections, whose reads are not tracked. Without repeated flushes, those values could stay
+// stale.
 func (t *Table) RepeatFlush() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -110,8 +121,8 @@ func (t *Table) RepeatFlush() {
 	}
 }
 
-// Apply marks the tracked keys that the given committed changes affect. It never waits for a client, and keeps no
-// reference to the changes.
+// Apply takes committed changes, and marks each changed key for invalidation in every client that tracks it. It never
+// waits for a client, and keeps no reference to the changes.
 func (t *Table) Apply(changes []*kvpb.Change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -134,8 +145,8 @@ func (t *Table) Apply(changes []*kvpb.Change) {
 
 func (t *Table) stripeOf(key []byte) *Moment { return &t.recent[maphash.Bytes(t.seed, key)%stripes] }
 
-// addForPrefixes adds a changed key for each client that tracks a prefix of the key. As in Redis, a prefix applies to
-// every database, so the key is compared under the name that it would have in database 0.
+// addForPrefixes creates an Entry for a changed key in each client that tracks a prefix of the key. As in Redis, a
+// prefix applies to every database, so the key is matched as if it were in database 0.
 func (t *Table) addForPrefixes(key []byte) {
 	if len(t.lengths) == 0 {
 		return
@@ -143,7 +154,9 @@ func (t *Table) addForPrefixes(key []byte) {
 	name := keyspace.InDatabase0(key)
 	namespace, _, _ := keyspace.CutNamespace(name)
 	for length := range t.lengths {
-		// A prefix that is shorter than the namespace's prefix belongs to a client of the root namespace.
+		// The stored key begins with its namespace, as in "__ns:shop__:". Skip tracked prefixes that are shorter than
+		// this beginning, such as "_". They belong to clients of the root namespace, which must not be told about
+		// other namespaces' keys.
 		if length > len(name) || length < len(namespace) {
 			continue
 		}
@@ -182,9 +195,9 @@ func (t *Table) add(c *Client, key []byte) (e *Entry, added bool) {
 	return e, true
 }
 
-// largest chooses the client to flush when the table is full. It picks the user that holds the most memory, and then
-// that user's largest client, so that no user or client can push out the others. If no client has keys, it returns
-// its argument.
+// largest chooses the client that must drop its cache when the memory for tracked keys is full. It picks the user
+// that holds the most memory, and then that user's largest client, so that no user or client can push out the others.
+// If no client has keys, it returns its argument.
 func (t *Table) largest(found *Client) *Client {
 	var users budget.Shared
 	for c := range t.clients {

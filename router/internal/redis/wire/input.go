@@ -9,11 +9,12 @@ import (
 	"syscall"
 )
 
-// input is a socket that can be read without waiting, even through a TLS layer.
+// input is a socket that can be read without waiting, even through a TLS layer. The router uses it to read all input
+// that has arrived before it executes any command.
 //
-// Only commands that are read together run concurrently. But one read of TLS returns one record, and many clients
-// write a record for each command. Their commands would run one after the other, each with a round trip to the
-// stores. So the router reads all input that has arrived before it executes any command.
+// This matters because only commands that are read together run concurrently. A read from a TLS connection returns
+// one TLS record, and many clients send a record for each command. Their commands would otherwise run one after the
+// other, each with a round trip to the stores.
 type input struct {
 	net.Conn
 	raw      syscall.RawConn       // nil if the connection is not a socket
@@ -50,8 +51,8 @@ func InputOf(nc net.Conn) (*input, io.Reader) {
 	return in, in
 }
 
-// Read reads from the socket. If it must not wait and there is no input, it returns os.ErrDeadlineExceeded,
-// because a TLS connection stays usable only after that error.
+// Read reads from the socket. If in.noWait is set and there is no input, it returns os.ErrDeadlineExceeded. It uses a
+// timeout error because a TLS connection on top of the socket treats other errors as permanent.
 func (in *input) Read(b []byte) (n int, err error) {
 	if !in.noWait {
 		n, err = in.Conn.Read(b)
@@ -80,8 +81,8 @@ func (in *input) SyscallConn() (syscall.RawConn, error) {
 	return in.raw, nil
 }
 
-// InputListener wraps each accepted connection in the type input, which can read without waiting. A TLS listener must
-// be layered on top of the InputListener.
+// InputListener wraps each accepted connection so that it can also be read without blocking. A TLS listener must be
+// layered on top of the InputListener.
 type InputListener struct{ net.Listener }
 
 func (l InputListener) Accept() (net.Conn, error) {

@@ -6,8 +6,9 @@ import "math"
 const (
 	// maxLineBytes bounds the length of a line, which is either a header or an inline command.
 	maxLineBytes = 64 << 10
-	// Redis's default limits. Exceeding them is a protocol error; a command that exceeds only our
-	// limits is skipped and refused.
+	// These are Redis's default limits on an argument's length and on the number of arguments. Exceeding them is a
+	// protocol error, which closes the connection. A command that exceeds only the lower limit MaxCommandBytes just
+	// gets an error reply.
 	maxProtocolBulk = 512 << 20
 	maxProtocolArgs = math.MaxInt32
 	// MaxCommandBytes bounds the total size of one command's arguments. Each argument counts as its length plus
@@ -22,8 +23,8 @@ const (
 
 // The limits of a Writer.
 const (
-	// Buffered replies are sent when they reach ownReplyBytes, or maxReplyBytes if the Writer can borrow a larger
-	// buffer.
+	// ownReplyBytes is the size of a Writer's own reply buffer. maxReplyBytes is the size of the larger buffer that
+	// it borrows if memory allows. A Writer sends its replies when the buffer is full.
 	ownReplyBytes = 4 << 10
 	maxReplyBytes = 64 << 10
 	// headBytes is enough for a reply's type byte and a number. Such a header is appended without a check for free

@@ -37,22 +37,23 @@ type Reader struct {
 	buf        []byte
 	start, end int // buf[start:end] has been read but not parsed yet
 	last       int // bytes that the last call of Fill has read
-	taken      int // bytes read since Milestones last increased
-	// Milestones counts progress. It grows with each complete command, and with every MaxReadBytes of a large
-	// command.
+	taken      int // bytes read since the progress counter Milestones last increased
+	// Milestones is a progress counter, which tells the caller when to restart its read timeout. It grows with each
+	// complete command, and with every MaxReadBytes of a large command.
 	Milestones int
 
-	// The following fields describe the command that is not complete yet.
+	// The following fields describe the command that is currently being parsed.
 	left int // arguments that are missing; zero between commands
 	// bulk is how many bytes of the current argument and its CRLF are missing. It is -1 until the argument's header
 	// has been read.
 	bulk    int
 	args    [][]byte // complete arguments
-	arg     []byte   // the beginning of the present argument
+	arg     []byte   // the bytes of the current argument that have arrived so far
 	size    int      // bytes held for the command
 	refusal string   // why the command is being skipped
-	// Announced is the length of the command's first large argument, as stated in the argument's header. It is set
-	// only while no byte of that argument has been charged to the reader's memory budget.
+	// Announced is the length of a large argument whose header has been read, but whose bytes are still to come. The
+	// caller can use it to wait for free memory first. Only a command's first large argument sets this field. It is
+	// reset to zero when the reader starts to charge the bytes to its memory budget.
 	Announced int
 
 	// arena holds small arguments. It is never reused, because an outgoing message may still refer
@@ -72,8 +73,8 @@ func NewReader(from io.Reader, b *budget.Budget) *Reader {
 	return &Reader{from: from, budget: b, Limit: MaxCommandBytes, OverLimit: ErrCommandTooLarge, buf: make([]byte, minReadBytes), bulk: -1}
 }
 
-// Next returns the next command if all of it has been read. The result ok is false if more input must be read first.
-// Empty commands are skipped, as Redis does.
+// Next returns the next command if all of it has been read. The second result is false if more input must be read
+// first. Empty commands are skipped, as Redis does.
 func (r *Reader) Next() (q Command, ok bool, err error) {
 	for {
 		if r.left == 0 {
@@ -125,7 +126,7 @@ func (r *Reader) Fill() error {
 		}
 		r.Socket.noWait = false
 	}
-	return nil // the next read meets the error again
+	return nil // Some input was read, so ignore any error. If the connection is broken, the next read fails too.
 }
 
 // read reads from the connection once. If that fills the buffer, it doubles the buffer, up to MaxReadBytes.
@@ -146,10 +147,11 @@ func (r *Reader) read() error {
 	return err
 }
 
-// Begun reports whether a command has begun that is not complete.
+// Begun reports whether the reader holds the beginning of a command that Next has not returned yet.
 func (r *Reader) Begun() bool { return r.left > 0 || r.start < r.end }
 
-// shrink frees buffer memory after a small read: most connections are idle.
+// shrink halves the buffer if the last read used less than a quarter of it. That saves memory on idle connections,
+// which are the majority.
 func (r *Reader) shrink() {
 	if r.last < len(r.buf)/4 && len(r.buf) > minReadBytes {
 		r.buf = make([]byte, len(r.buf)/2)
@@ -238,7 +240,8 @@ func (r *Reader) header() (bool, error) {
 		return false, err
 	}
 	if len(line) == 0 || line[0] != '$' {
-		shown := append(line, '\r')[:1] // for an empty line, Redis quotes the CR
+		// The error quotes the line's first byte. For an empty line that is the CR, as in Redis.
+		shown := append(line, '\r')[:1]
 		return false, protocolError("expected '$', got '" + string(shown) + "'")
 	}
 	n, ok := parseLength(line[1:])

@@ -2,9 +2,9 @@ package wire
 
 import "strconv"
 
-// splitWords splits an inline command as Redis does (sdssplitargs): words separated
-// by blanks, with "double quotes" that know \n \r \t \b \a \xhh, and 'single
-// quotes' that know \'. A quote must be closed, and a blank must follow it.
+// splitWords splits an inline command into words at blanks, as Redis's sdssplitargs does. Inside double quotes, a
+// backslash may be followed by n, r, t, b, a or xHH, with the same meaning as in C. Inside single quotes, the only
+// escape is \'. Each quote must be closed, and the closing quote must end the word.
 func splitWords(line []byte) (words [][]byte, ok bool) {
 	for {
 		for len(line) > 0 && blank(line[0]) {

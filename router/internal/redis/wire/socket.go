@@ -5,10 +5,12 @@ import (
 	"syscall"
 )
 
-// SocketWriter writes as much as a socket accepts without blocking. Nearly every reply fits. Such a reply needs
-// neither a write deadline nor the timer that starts reading ahead during a blocked write.
+// SocketWriter writes to a socket without blocking. The socket nearly always accepts the whole reply this way.
+//
+// This saves the cost of preparing for a blocked write. Before a blocking write, the router must set a deadline. It
+// must also start a timer, to go on reading the client's input if the write stalls.
 type SocketWriter struct {
-	raw       syscall.RawConn       // nil with TLS, whose records cannot be written in chunks
+	raw       syscall.RawConn       // the socket; nil with TLS, which does not support partial, non-blocking writes
 	writeOnce func(fd uintptr) bool // created once, which saves each write an allocation
 
 	chunk   []byte

@@ -14,22 +14,24 @@ var replyBuffers = sync.Pool{New: func() any { return new([maxReplyBytes]byte) }
 // its buffer is full, so a reply of any size needs no memory beyond that buffer. Every method may therefore block on
 // the client, and the caller must hold no lock.
 type Writer struct {
-	// Broken says that no reply can be sent any more. Large values are then not even copied.
+	// Broken is true if the connection can no longer send replies. The Writer then discards large values instead of
+	// copying them into its buffer.
 	Broken bool
 	Buf    []byte
-	Proto  int // 2 or 3
+	Proto  int // the RESP version: 2 or 3
 	// Failed counts the error replies since the Writer's user last reset this field.
 	Failed int64
 	OnFail func(text string) // if set, it is called with the beginning of each error
 	Flush  func()            // sends the buffered replies, and calls Reset
 
-	// Buffers is charged when the writer borrows a larger buffer. It is nil if the writer sends nothing.
+	// Buffers is the memory budget that is charged when the writer borrows a larger buffer. It is nil if the writer
+	// only collects replies in memory.
 	Buffers  *budget.Budget
 	borrowed *[maxReplyBytes]byte
 	own      []byte // the writer's own buffer, while Buf is a borrowed one
 }
 
-// MemoryWriter returns a writer that sends nothing.
+// MemoryWriter returns a writer that collects replies in its field Buf instead of sending them.
 func MemoryWriter() *Writer { return &Writer{Proto: 2} }
 
 // Put appends bytes of a reply.
@@ -77,7 +79,7 @@ func (w *Writer) Reset() {
 	w.Buf = w.Buf[:0]
 }
 
-// Simple writes a short text without a line break.
+// Simple writes a RESP simple string, such as +OK. The text must not contain a line break.
 func (w *Writer) Simple(s string) { w.line('+', s) }
 
 func (w *Writer) OK() { w.Simple("OK") }
@@ -156,8 +158,8 @@ func (w *Writer) Raw(reply []byte) {
 // Array says that n replies follow.
 func (w *Writer) Array(n int) { w.head('*', n) }
 
-// Push begins a pushed message, or a subscription's confirmation, of n elements. It writes the argument kind as the
-// first element.
+// Push begins a pushed message, or a subscription's confirmation, of n elements. It writes the message's kind, such
+// as "message", as the first element.
 func (w *Writer) Push(n int, kind string) {
 	if w.Proto < 3 {
 		w.Array(n)
@@ -167,7 +169,7 @@ func (w *Writer) Push(n int, kind string) {
 	w.Text(kind)
 }
 
-// Set says that n replies follow whose order means nothing.
+// Set begins a RESP3 set with n elements, which the caller must write next. A RESP2 client gets an array instead.
 func (w *Writer) Set(n int) {
 	if w.Proto < 3 {
 		w.Array(n)

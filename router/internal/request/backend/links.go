@@ -15,10 +15,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// checkLinksEvery bounds how long after the loss of a connection the search for a relay begins.
+// checkLinksEvery is how often the pool checks its direct connection to each store. If the connection is broken, the
+// pool tries to reach that store through another store.
 const checkLinksEvery = 250 * time.Millisecond
 
-// BrokenLink is a store to which the router has no direct connection. The store may be down.
+// BrokenLink describes a failed direct connection from this router to a store. Either the network or the store itself
+// may be down.
 type BrokenLink struct {
 	Store ident.StoreID
 	Since time.Time
@@ -27,7 +29,7 @@ type BrokenLink struct {
 	Via ident.StoreID
 }
 
-// BrokenLinks returns the broken links, ordered by store.
+// BrokenLinks lists the stores that this router cannot reach directly, in order of their IDs.
 func (p *Pool) BrokenLinks() []BrokenLink {
 	stores := *p.stores.Load()
 	var links []BrokenLink
@@ -48,13 +50,17 @@ func (p *Pool) BrokenLinks() []BrokenLink {
 
 // relay is a stream to a store through any other store. It exists while the direct link is broken.
 //
-// A majority of a shard's stores can reach its leader. If the router can reach a majority too, some store is in both
-// majorities and can relay. Moving the leader instead could help one router and cut off another.
+// Such a path usually exists. A majority of a shard's stores can reach its leader. If the router can reach a majority
+// too, some store is in both majorities and can relay. The alternative, moving the leadership to a reachable store,
+// could help one router and cut off another.
 type relay struct {
 	stream *callstream.Stream
 	since  time.Time
-	via    atomic.Uint64 // the relaying store of the last connection that succeeded
-	tried  ident.StoreID // the relaying store of the last attempt; owned by the stream's goroutine
+	// via is the ID of the store that forwards this stream. It is updated after each successful connection.
+	via atomic.Uint64
+	// tried is the store that was last asked to forward this stream, so that the next attempt can pick another one.
+	// Only the stream's goroutine uses it.
+	tried ident.StoreID
 }
 
 // watchLink opens a relayed stream to a store when the direct link breaks, and closes that stream when it is no
@@ -85,8 +91,9 @@ func (p *Pool) newRelay(s *store) *relay {
 	r := &relay{since: time.Now()}
 	config := p.config.streamConfig()
 	config.Open = func(ctx context.Context) (callstream.Wire, error) { return p.openRelay(ctx, s, r) }
-	// Calls must not wait for the relay to connect. The store is most likely down, and its shards are electing
-	// other leaders.
+	// This stream reaches the store s through another store. Make calls fail at once instead of waiting for it to
+	// connect. Most likely s is down, and its shards are electing new leaders. A failed call can be retried at those
+	// leaders.
 	config.ConnectWait = time.Nanosecond
 	var err error
 	r.stream, err = callstream.New(config)
@@ -109,14 +116,16 @@ func (p *Pool) openRelay(ctx context.Context, s *store, r *relay) (callstream.Wi
 		return nil, err
 	}
 	r.via.Store(uint64(via.id))
-	if s.directErr() != nil { // when a store starts, the relay and the direct link connect at about the same time
+	// Log the use of a relay only if the direct connection is still down. Otherwise a store's restart would cause a
+	// misleading message, because both connections then succeed at about the same time.
+	if s.directErr() != nil {
 		p.config.Log.Info("reaching the store through another one", "store", s.id, "addr", s.addr, "via", via.id)
 	}
 	return wire, nil
 }
 
-// nextReachable returns the next store to which the router has a direct link. It searches in the order of IDs, starts
-// behind the first argument, wraps around, and skips the second argument.
+// nextReachable returns a store to which the router has a direct link, or nil. It searches in the order of IDs,
+// starting at after+1 and wrapping around. It never returns the store given as the second argument.
 func (p *Pool) nextReachable(after, except ident.StoreID) *store {
 	stores := *p.stores.Load()
 	ids := slices.Sorted(maps.Keys(stores))
@@ -129,7 +138,8 @@ func (p *Pool) nextReachable(after, except ident.StoreID) *store {
 	return nil
 }
 
-// asDown returns nil unless err says that there is no connection.
+// asDown returns the *callstream.DownError in err, which says that a stream has no connection. It returns nil for any
+// other error.
 func asDown(err error) *callstream.DownError {
 	down, _ := errors.AsType[*callstream.DownError](err)
 	return down

@@ -8,13 +8,14 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// LocalStore is the part of router.LocalStore that replaces a socket.
+// LocalStore lets the pool connect to a store in the same process without a socket. It is a subset of
+// router.LocalStore.
 type LocalStore interface {
 	Identity() (ident.ClusterID, ident.StoreID)
 	Connect(ctx context.Context) (callstream.Wire, error)
 }
 
-// open returns a direct connection to the store. The argument local is the store in this process, and may be nil.
+// open returns a direct connection to the store. The argument "local" is the store in this process, and may be nil.
 func (s *store) open(ctx context.Context, local LocalStore) (callstream.Wire, error) {
 	if s.is(local) {
 		return local.Connect(ctx)
@@ -22,7 +23,9 @@ func (s *store) open(ctx context.Context, local LocalStore) (callstream.Wire, er
 	dialed, hangUp := context.WithCancel(ctx)
 	context.AfterFunc(ctx, hangUp)
 	wire, err := kvpb.NewShardsClient(s.caller).Serve(dialed)
-	if s.is(local) { // the local store may have started during the dial
+	// Check again whether s is the store in this process, which may have started during the dial. If so, replace the
+	// socket with an in-process connection.
+	if s.is(local) {
 		hangUp()
 		return local.Connect(ctx)
 	}

@@ -19,8 +19,8 @@ import (
 
 // Config tunes a Pool. The zero value selects the defaults.
 type Config struct {
-	// Streams is the number of streams per store, from 1 to 4. The default is 1, which makes the largest messages.
-	// More streams help when one core cannot saturate the network.
+	// Streams is the number of streams per store, from 1 to 4. The default is 1, which batches the most calls into
+	// each message. More streams help when one core cannot saturate the network.
 	Streams int
 	// MaxInflight bounds the unanswered calls per stream. Default 8,192.
 	MaxInflight int
@@ -36,7 +36,8 @@ type Config struct {
 	Local LocalStore
 	// Sent, if not nil, is called with the number of calls in each message.
 	Sent func(calls int)
-	// Notice, if not nil, receives the responses that answer no request. It must not block.
+	// Notice, if not nil, receives unsolicited messages from stores, such as lists of abandoned transactions. It must
+	// not block.
 	Notice func(*kvpb.Response)
 	// Log receives the cause of each outage once. Nil disables logging.
 	Log *slog.Logger
@@ -67,7 +68,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// streamConfig returns what direct and relayed streams have in common.
+// streamConfig returns the settings for every stream to a store, whether it connects directly or through another
+// store.
 func (c Config) streamConfig() callstream.Config {
 	return callstream.Config{MaxInflight: c.MaxInflight, MaxQueueDelay: c.MaxQueueDelay, Sent: c.Sent, Notice: c.Notice}
 }
@@ -78,7 +80,7 @@ type Pool struct {
 	// stores points to an immutable map, which writers replace as a whole.
 	stores atomic.Pointer[map[ident.StoreID]*store]
 
-	mu     sync.Mutex // serializes changes of the field stores
+	mu     sync.Mutex // held while the map of stores is replaced
 	closed bool
 	// addrs holds the stores' addresses from the last call of Keep. They override the address that is passed to Send,
 	// which may come from an outdated route table.
@@ -111,7 +113,8 @@ func (p *Pool) Send(id ident.StoreID, addr string, c *callstream.Call) error {
 	return s.send(c)
 }
 
-// Flush sends at once, to all stores, the queued calls that are held back by Call.Delay. It never blocks.
+// Flush immediately sends all calls that are waiting to be batched (see Call.Delay). It covers all stores, and never
+// blocks.
 func (p *Pool) Flush() {
 	for _, s := range *p.stores.Load() {
 		s.flush()
@@ -127,8 +130,9 @@ func (p *Pool) Err(id ident.StoreID) error {
 	return s.err()
 }
 
-// Keep closes the connections that do not match the given addresses, and fails their calls in flight. It connects to
-// new stores at once, so that a broken link is noticed before a call needs that link.
+// Keep updates the pool so that it has connections to exactly the given stores and addresses. It closes all other
+// connections, and their calls in flight fail. It connects to new stores at once, so that a broken link is noticed
+// before a call needs it.
 func (p *Pool) Keep(addrs map[ident.StoreID]string) {
 	p.mu.Lock()
 	p.addrs = addrs
@@ -145,7 +149,7 @@ func (p *Pool) Keep(addrs map[ident.StoreID]string) {
 	}
 	for id, addr := range addrs {
 		if next[id] == nil {
-			_, _ = p.connect(id, addr) // Send returns the same error
+			_, _ = p.connect(id, addr) // if this fails, Send tries again later and reports the error
 		}
 	}
 }
@@ -185,7 +189,8 @@ func (p *Pool) connect(id ident.StoreID, addr string) (*store, error) {
 	next[id] = s
 	p.stores.Store(&next)
 	if old != nil {
-		// Close in the background, because closing notifies the owners of pending calls, which may call Send.
+		// Close the old connections on another goroutine, to avoid a deadlock. Closing runs the callbacks of pending
+		// calls, and a callback that calls Send may need p.mu.
 		p.leaving.Go(old.close)
 	}
 	return s, nil

@@ -16,7 +16,7 @@ type store struct {
 	addr    string
 	caller  hop.Caller
 	streams []*callstream.Stream  // the streams that connect directly, without a relay
-	relay   atomic.Pointer[relay] // written by watchLink
+	relay   atomic.Pointer[relay] // the path through another store, or nil; set by Pool.watchLink
 
 	stopWatching context.CancelFunc
 	watching     sync.WaitGroup
@@ -43,7 +43,7 @@ func (p *Pool) newStore(id ident.StoreID, addr string) (*store, error) {
 }
 
 func (s *store) send(c *callstream.Call) error {
-	// All calls of one shard share a stream, so that they share messages.
+	// Choose the stream by shard, so that the calls for one shard can be batched into the same messages.
 	err := s.streams[c.Request.Target.GetShard()%uint64(len(s.streams))].Send(c)
 	if relayed := s.fallback(err); relayed != nil {
 		return relayed.Send(c)
@@ -60,7 +60,8 @@ func (s *store) flush() {
 	}
 }
 
-// err returns why calls get through neither directly nor by a relay, or nil.
+// err returns nil if the store can be reached, directly or through another store. Otherwise it returns the error of
+// the direct connection.
 func (s *store) err() error {
 	err := s.directErr()
 	if s.fallback(err) != nil {
@@ -78,7 +79,8 @@ func (s *store) directErr() error {
 	return nil
 }
 
-// fallback returns the relayed stream if it is connected and the direct one is not.
+// fallback returns the stream that reaches s through another store. It returns nil unless that stream is connected
+// and the given error says that the direct connection is down.
 func (s *store) fallback(direct error) *callstream.Stream {
 	r := s.relay.Load()
 	if r == nil || asDown(direct) == nil || r.stream.Err() != nil {

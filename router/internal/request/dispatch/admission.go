@@ -9,15 +9,15 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// admission limits the requests in flight and rejects the excess at once. An overloaded router
-// would otherwise miss the deadlines of all requests.
+// admission limits the requests in flight and rejects the excess at once. An overloaded router would otherwise miss
+// the deadlines of all requests.
 //
-// Queueing delay is limited per store (backend's MaxQueueDelay), so a slow store causes only
-// its own requests to be rejected. A BUSY from admission goes to the client.
+// Queueing delay is limited per store (backend's MaxQueueDelay), so a slow store causes only its own requests to be
+// rejected. The router does not retry a request that it has rejected, but returns BUSY to the client.
 type admission struct {
 	requests, bytes budget.Budget
 	waiting         budget.Budget // counts the requests that wait, as in a backoff or for a quota
-	keyWaits        budget.Shared // bounds the memory of the Wait requests that StartWait sends
+	keyWaits        budget.Shared // bounds the memory of requests that wait for a key to change (StartWait)
 	queueOf         func(context.Context) *budget.Budget
 	rejected        *prometheus.CounterVec
 }
@@ -25,7 +25,8 @@ type admission struct {
 // Cause names the limit that rejected a request. It is a metric label.
 type Cause string
 
-// These causes name the limits that listeners enforce.
+// These causes of rejection stand for limits that are enforced outside this package, by the router's listeners. Each
+// is a metric label.
 const (
 	CauseUnreadResponses Cause = "answers"
 	CauseConnections     Cause = "connections"
@@ -76,17 +77,19 @@ func (a *admission) force(bytes int) {
 	a.bytes.ForceAcquire(bytes)
 }
 
-// release frees what the methods acquire or force have charged for a request.
+// release stops counting an admitted request, and its bytes, towards the limits on requests in flight.
 func (a *admission) release(bytes int) {
 	a.requests.Release(1)
 	a.bytes.Release(bytes)
 }
 
-// beginWait admits a request to its first backoff, or to a wait for its quota. A shard can stay unavailable until the
-// deadline, so waiting requests may take at most 7/8 of the slots of the router, and of their listener's queue.
+// beginWait counts a request towards the limit on waiting requests, before its first backoff or a wait for its quota.
+// It returns BUSY if too many requests wait already. Without this limit, requests for an unavailable shard could
+// crowd out all others. Waiting requests may fill at most 7/8 of the router's limit on requests, and 7/8 of the queue
+// of the listener that received them.
 //
-// If the argument must is true, the request is always admitted. Callers set it for a write with an unknown outcome,
-// and for a transaction step that releases locks.
+// If "must" is true, the request is never refused. Callers set it for a write with an unknown outcome, and for a
+// request that releases locks or evicts keys.
 func (a *admission) beginWait(ctx context.Context, must bool) *kvpb.ErrorDetail {
 	if join(&a.waiting, must) {
 		if queue := a.queueOf(ctx); queue == nil || join(queue, must) {
@@ -97,7 +100,7 @@ func (a *admission) beginWait(ctx context.Context, must bool) *kvpb.ErrorDetail 
 	return a.reject(causeWaiting, SlowRetryMS, "too many requests wait for a quota, or for shards that do not answer: send less at once")
 }
 
-// endWait undoes a successful beginWait.
+// endWait stops counting a request towards the limit on waiting requests. Call it once for each successful beginWait.
 func (a *admission) endWait(ctx context.Context) {
 	a.waiting.Release(1)
 	if queue := a.queueOf(ctx); queue != nil {

@@ -10,13 +10,14 @@ import (
 	"github.com/miruvor/miruvor/router/routing/parts"
 )
 
-// batchWrite sends each shard its part of a batch of writes, as a separate flight. The type parts.Batch divides the
-// batch.
+// batchWrite sends each shard its part of a batch of writes, as a separate request with its own retries. The type
+// parts.Batch divides the batch.
 type batchWrite struct {
 	dispatcher *Dispatcher
 	ctx        context.Context
 	session    *kvpb.Session
-	// routerWrite gives all parts their sequence number in the router's session, if the client has no session.
+	// routerWrite holds the sequence number by which shards deduplicate retries of this batch. It comes from the
+	// router's own session, and is set only if the client has no session.
 	routerWrite *session.Write
 	deadline    time.Time
 	respond     func(*kvpb.Response)
@@ -49,8 +50,9 @@ func (d *Dispatcher) startParts(ctx context.Context, req *kvpb.Request, deadline
 	w.start(w.advance(func() {}))
 }
 
-// advance updates the batch by calling the given function under the lock, and returns the parts that can now be sent.
-// If the batch has ended, it responds to the client.
+// A batch of writes is sent in parts, one for each shard. advance first runs "record" under the lock, which lets the
+// caller store a part's outcome. It then returns the parts that are ready to be sent. If the whole batch has ended,
+// it responds to the client instead.
 func (w *batchWrite) advance(record func()) []*parts.BatchPart {
 	w.mu.Lock()
 	record()
@@ -68,12 +70,14 @@ func (w *batchWrite) advance(record func()) []*parts.BatchPart {
 	return nil
 }
 
-// endPart records how one shard's part of the batch has ended, and starts the parts that can now be sent. That can
-// happen even after a normal response: if a split was undone, the parent shard's part waits for the parts that went
-// to its children.
+// endPart handles the end of one shard's part of a batch. It calls "record" to store the outcome, and then starts any
+// parts that have become ready.
 //
-// The new parts start on another goroutine, because authorizing them may block and the caller may be a store's
-// stream.
+// Even a successful part can make others ready. For example, after a split is undone, writes for the parent shard
+// wait until the requests to its former children have ended.
+//
+// endPart must not block, because it may run on the goroutine that reads a store's responses. Authorizing a new part
+// may block, so new parts start on another goroutine.
 func (w *batchWrite) endPart(record func()) {
 	if due := w.advance(record); len(due) > 0 {
 		go w.start(due)

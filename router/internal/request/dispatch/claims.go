@@ -9,15 +9,17 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// claimMarginShare ends a write's wait for claims when 1/claimMarginShare of its time is left. A write that was
-// sent later would often end with an unknown outcome.
+// A write may spend nine tenths of its remaining time waiting for claims on its keys, and is then refused. The last
+// tenth (1/claimMarginShare) is a margin. A write that was sent even later would often time out with an unknown
+// outcome.
 const claimMarginShare = 10
 
 // Claims tells which keys the Redis scripts of all routers have claimed (X18).
 //
-// A script commits only if no key that it has read has changed, so a stream of writes could defeat it forever.
-// After conflicts it therefore claims its keys, and clients' writes to them wait here, whatever their protocol.
-// A write waits only for the claims that exist when it arrives, so a stream of scripts cannot starve it either.
+// A script commits only if no key that it has read has changed, so continuous writes could keep it from ever
+// committing. After conflicts, the script therefore claims its keys. The dispatcher then holds back clients' writes
+// to those keys, whatever their protocol. A write waits only for the claims that exist when it arrives, so later
+// scripts cannot starve it.
 type Claims interface {
 	// HasKeys reports whether any key is claimed. It is called for every write, and must be cheap.
 	HasKeys() bool
@@ -25,7 +27,8 @@ type Claims interface {
 	OnKey(key []byte) []chan struct{}
 }
 
-// attemptAfterClaims continues an admitted and authorized flight, once the claims on the keys that it writes have ended.
+// attemptAfterClaims sends a request that has passed the checks of permissions and load limits. If the request writes
+// keys that are currently claimed, it first waits for those claims to end. That wait happens on a new goroutine.
 func (f *flight) attemptAfterClaims() {
 	ends := f.findClaims()
 	if len(ends) == 0 {
@@ -39,12 +42,16 @@ func (f *flight) attemptAfterClaims() {
 		}
 		f.waiting = true
 	}
-	go f.awaitClaims(ends) // the flight now belongs to another goroutine
+	go f.awaitClaims(ends) // the new goroutine owns f from here on
 }
 
-// findClaims returns a channel for each claim that the flight must wait for. The channel is closed when the claim
-// ends. The router's own writes never wait, because one of them is the commit of the claiming script. A write whose
-// earlier attempt has an unknown outcome does not wait either.
+// findClaims returns a channel for each claim that the write must wait for. The channel is closed when the claim
+// ends.
+//
+// Two kinds of writes never wait:
+//   - Writes that the router itself issues, such as a script's commit. The commit would otherwise wait for the
+//     script's own claim.
+//   - Writes whose earlier attempt has an unknown outcome.
 func (f *flight) findClaims() (ends []chan struct{}) {
 	claims := f.dispatcher.claims
 	if !f.attempts.Writes() || claims == nil || !claims.HasKeys() || f.attempts.Doubt != nil {
@@ -81,8 +88,9 @@ func writtenKeys(r *kvpb.Request) (keys [][]byte) {
 	return keys
 }
 
-// awaitClaims waits for the claims to end, and then continues the write. If the deadline comes close first, the write
-// is refused. Sending the write would force the claiming script to run again.
+// awaitClaims waits for the claims to end, and then continues the write. If a claim is still held shortly before the
+// deadline, the write is refused. Sending it despite the claim would cause a conflict, and force the claiming script
+// to run again.
 func (f *flight) awaitClaims(ends []chan struct{}) {
 	left := time.Until(f.deadline)
 	late := time.After(left - left/claimMarginShare)

@@ -12,8 +12,8 @@ import (
 )
 
 // StartAtStore is like Start, but sends a read to the given store, even if another store leads the shard or the shard
-// has split. It serves the requests that take a cut (a consistent snapshot of all shards), and those that read a
-// snapshot which the store has pinned for a cut.
+// has split. It is used for cuts (consistent snapshots of all shards). A shard's part of a cut exists only on the
+// store that took it, so the request must not be rerouted.
 func (d *Dispatcher) StartAtStore(
 	ctx context.Context, store ident.StoreID, shard ident.ShardID, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response),
 ) {

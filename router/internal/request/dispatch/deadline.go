@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/router/routing/retry"
 )
 
-// deadlineError describes why a flight ran out of time, based on its last failure.
+// deadlineError describes why the request ran out of time, based on its last failed attempt.
 func (f *flight) deadlineError() *kvpb.ErrorDetail {
 	waited := time.Since(f.began).Round(time.Millisecond)
 	if f.attempts.LastErr == nil {

@@ -29,20 +29,23 @@ import (
 type Config struct {
 	Routes *routes.Cache
 	Stores Stores
-	// Local, if not nil, is the store in this process.
+	// Local is set if the router runs inside a store's process. It lets the dispatcher read from that store directly.
 	Local LocalStore
-	// Claims, if not nil, holds back the writes that would make a Redis script start again.
+	// Claims, if not nil, tells which keys Redis scripts have claimed. The dispatcher delays writes to those keys, so
+	// that the scripts can commit without a conflict.
 	Claims Claims
 	// MaxInflight and MaxInflightBytes bound the admitted requests.
 	MaxInflight      int
 	MaxInflightBytes int64
-	// Memory makes the dispatcher's budgets count towards the router's memory ceiling. It may be the zero value.
+	// Memory makes the dispatcher's requests count against the router's overall memory limit. It may be the zero
+	// value.
 	Memory memory.Accounts
 	// UnreadResponses is the memory budget for responses that clients have not read. Gets of large values wait while
 	// little of that budget is free.
 	UnreadResponses *budget.Budget
-	// QueueOf returns the budget that counts the slots of a request's queue in its listener, or nil. Requests in a
-	// backoff may take only a part of those slots.
+	// QueueOf keeps stuck requests, such as those in a backoff, from filling the queue of the listener that received
+	// them. It takes a request's context, and returns the budget that limits stuck requests in that queue. It returns
+	// nil if no such limit applies.
 	QueueOf func(context.Context) *budget.Budget
 	// SlowRequest is the threshold of the slow log. Zero or less disables it.
 	SlowRequest time.Duration
@@ -52,13 +55,13 @@ type Config struct {
 	// NoTxnGroups sends each step of a transaction at once, instead of together with the steps of other transactions
 	// (X24).
 	NoTxnGroups bool
-	// AlwaysShareGets lets gets share a Fetch request even under low load, and even right after a shared Fetch has
-	// failed. Only router/simtest sets it: with its few clients and many faults, gets would otherwise hardly ever
-	// share.
+	// AlwaysShareGets makes the router combine gets into one Fetch request even under low load, and even right after
+	// such a request has failed. Only router/simtest sets it. Its simulations have few clients and many faults, so
+	// they would otherwise hardly ever test the combining.
 	AlwaysShareGets bool
 	// Recorder receives sampled requests and slow requests. It may be nil.
 	Recorder *load.Recorder
-	// Tracer gets the attempts of traced calls. It may be nil.
+	// Tracer records a span for each attempt to send a traced request to a store. It may be nil.
 	Tracer  *tracing.Tracer
 	Log     *slog.Logger
 	Metrics prometheus.Registerer
@@ -68,7 +71,7 @@ type Config struct {
 type Stores interface {
 	// Send queues a call without blocking. After an error the call had no effect.
 	Send(id ident.StoreID, addr string, c *callstream.Call) error
-	// Flush sends at once the queued calls that are held back by Call.Delay.
+	// Flush immediately sends all calls that are waiting to be batched (see Call.Delay).
 	Flush()
 	// Err returns why a store is unavailable, or nil.
 	Err(id ident.StoreID) error
@@ -158,9 +161,9 @@ func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time
 	}
 }
 
-// StartInternal is like Start, for a request that the router makes on behalf of scripts and other jobs. All its
-// keys must have one hash. Only the options FailFast and CostlyFor apply. The response includes the work that
-// stores have reported, so that the caller can charge it to a quota.
+// StartInternal is like Start, for a request that the router makes on behalf of scripts and other jobs. All its keys
+// must have one hash. Only the options FailFast and CostlyFor apply. The response includes the processing cost that
+// stores have reported (Response.Work), so that the caller can charge it to a quota.
 func (d *Dispatcher) StartInternal(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(*kvpb.Response)) {
 	d.launch(&flight{
 		dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond,
@@ -186,22 +189,24 @@ func (d *Dispatcher) Reject(cause Cause, retryAfterMS uint32, format string, arg
 	return d.admission.reject(cause, retryAfterMS, format, args...)
 }
 
-// CountRejection counts a rejection as Reject does. It is for a listener that builds the error itself.
+// CountRejection records in the metrics that a listener has rejected a request or connection. Unlike Reject, it
+// builds no error.
 func (d *Dispatcher) CountRejection(cause Cause) { d.admission.count(cause) }
 
 // Close makes every request fail at its next attempt. Attempts that are under way end when the router closes its
 // connections to the stores.
 func (d *Dispatcher) Close() { d.closed.Store(true) }
 
-// launch admits a flight and starts its first attempt. It also checks permissions, because every client request
-// passes through here on its way to a store.
+// launch checks a request against the router's limits and starts its first attempt. It also checks permissions,
+// because every client request passes through here on its way to a store.
 func (d *Dispatcher) launch(f *flight) {
 	f.name = request.Name(f.req)
 	if f.name == "" {
 		f.respond(kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "this router does not know the kind of the request")))
 		return
 	}
-	if f.req.GetLargeTxn() != nil { // The commit of a job with very many keys is counted like any other commit (X30).
+	// Report a LargeTxn, which commits a job with very many keys, under the same name as any other transaction (X30).
+	if f.req.GetLargeTxn() != nil {
 		f.name = "txn"
 	}
 	f.began = time.Now()
@@ -216,7 +221,8 @@ func (d *Dispatcher) launch(f *flight) {
 	ops, keys := request.Parts(f.req)
 	f.keys = int32(max(1, keys))
 	f.memory = int(f.bytes) + ops*opBytes
-	// Authorize before admission, because the check may wait for a password to be hashed.
+	// Authorize the request before admitting it. Authorizing may wait for a password to be hashed, and the request
+	// should not count towards the limit on requests in flight meanwhile.
 	denied := f.authorize(guard.NoWait)
 	mustWait := denied == guard.ErrMustWait
 	if denied == nil || mustWait {
@@ -234,8 +240,8 @@ func (d *Dispatcher) launch(f *flight) {
 	f.attemptAfterClaims()
 }
 
-// admit takes an admission slot for a flight. It never refuses a write that is resent after a split while the outcome
-// of an earlier attempt is unknown. Only the response to the new attempt can tell whether the write took effect.
+// admit counts a request towards the limits on requests in flight, or refuses it. A write that is resent after a
+// split is always admitted if an earlier attempt may have taken effect. Refusing it would leave its outcome unknown.
 func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
 	if f.attempts.Doubt != nil {
 		d.admission.force(f.memory)
@@ -244,7 +250,7 @@ func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
 	return d.admission.acquire(f.memory, f.isLargeWrite())
 }
 
-// release frees the admission slots of a flight that has ended.
+// release stops counting a finished request towards the router's limits.
 func (d *Dispatcher) release(f *flight) {
 	f.reservation.Settle()
 	f.hold.Release()
@@ -256,12 +262,12 @@ func (d *Dispatcher) release(f *flight) {
 	}
 }
 
-// record releases the admission slot of a finished flight and updates the metrics.
+// record stops counting a finished request towards the router's limits, and updates the metrics.
 func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	f.reservation.AddDeliveries(f.req, r)
 	d.release(f)
 	if f.step != nil {
-		return // a step is recorded only as part of its whole transaction
+		return // Record no metrics for a step of a transaction. The transaction as a whole is recorded instead.
 	}
 	if f.attempts.Kind.Held() {
 		d.metrics.recordHeld(f, r)

@@ -1,31 +1,30 @@
-// Package dispatch takes a request from any listener to its shard and returns one response. It
-// finds the leader, retries, and protects the router from overload.
+// Package dispatch takes a request from any listener to its shard and returns one response. It finds the leader,
+// retries, and protects the router from overload.
 //
 // A put passes through it like this:
 //
 //  1. The listener validates it (shard/request) and calls Dispatcher.Start with a callback.
-//  2. launch creates a flight: the request with all its attempts. It checks the caller's rights
-//     (guard), numbers the write in the router's session if the client has none, and takes an
-//     admission slot or answers BUSY. A write that may be costly then waits in the throttle, and a large
-//     one for room in a window.
-//  3. The flight looks up the key's shard and leader (routes), and queues an attempt on that store's
-//     stream (backend). Start returns.
-//  4. The stream hands the result to the flight. After an error, package retry decides whether to
-//     fail, retry at the same store or try another replica; step 3 repeats until the deadline.
+//  2. Dispatcher.launch creates a flight: the request with all its attempts. It checks the caller's rights (guard),
+//     numbers the write in the router's session if the client has none, and takes an admission slot or answers BUSY.
+//     A write that may be costly then waits in the throttle, and a large write waits for the limit on large writes in
+//     flight.
+//  3. The flight looks up the key's shard and leader (routes), and queues an attempt on that store's stream
+//     (backend). Start returns.
+//  4. The stream hands the result to the flight. After an error, package retry decides whether to fail, retry at the
+//     same store or try another replica; step 3 repeats until the deadline.
 //  5. The flight frees its slot, records its metrics and calls the callback.
 //
-// A get is the same without a session, but is repeated with reserved memory if its value is large.
-// A batch of writes becomes one flight for each shard. Scans and range deletions start a flight for
-// each page, with StartPinned.
+// A get is the same without a session, but is repeated with reserved memory if its value is large. A batch of writes
+// becomes one flight for each shard. Scans and range deletions start a flight for each page, with StartPinned.
 //
-// An atomic batch, or a Txn of several hashes, passes step 2 once. A machine of package transact then
-// says which requests to send, and each of them is a flight from step 3 on (txn.go).
+// An atomic batch, or a Txn of several hashes, passes step 2 once. A state machine of package transact then says
+// which requests to send, and each of them is a flight from step 3 on (txn.go).
 //
-// When a shard splits, a flight that is routed by its key goes on at a child. A pinned one ends, and
-// its caller divides the part again (package parts).
+// When a shard splits, a flight that is routed by its key goes on at a child. A flight that is tied to the old shard
+// ends, and its caller divides the part again (package parts).
 //
-// A flight runs on its caller's goroutine, the store's stream or a timer. It has its own goroutine
-// only while it waits for memory or in the throttle.
+// A flight runs on its caller's goroutine, the store's stream or a timer. It has its own goroutine only while it
+// waits, as for memory, the throttle, a quota or a script's claim.
 //
 //	to change                                      edit
 //	which errors are retried; the backoff          router/routing/retry/decide.go; router/routing/retry/config.go

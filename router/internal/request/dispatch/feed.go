@@ -12,11 +12,12 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// StartFeedPage asks for a page of changes from the shard that has the request's range of hashes. It fails with
-// EPOCH_STALE if that range lies in several shards.
+// StartFeedPage requests a batch of key changes (a feed page) for watches, from the shard that owns the request's
+// hash range. It fails with EPOCH_STALE if that range lies in several shards.
 //
-// The request may wait at its store for as long as no key changes. So it takes no admission slot, and is neither
-// timed nor logged as slow. The caller must bound how many such requests are in flight.
+// The request is a long poll, which the store may hold while no key changes. It therefore does not count towards the
+// router's limit on requests in flight, and is neither timed nor logged as slow. The caller must bound the number of
+// such requests itself.
 func (d *Dispatcher) StartFeedPage(ctx context.Context, page *kvpb.FeedPageRequest, deadline time.Time, respond func(*kvpb.Response)) {
 	req := &kvpb.Request{Call: &kvpb.Request_FeedPage{FeedPage: page}}
 	f := &flight{
@@ -31,8 +32,8 @@ func (d *Dispatcher) StartFeedPage(ctx context.Context, page *kvpb.FeedPageReque
 	f.attempt()
 }
 
-// routeOfFeed returns the route for a request for a page of changes, or nil if the requested hashes lie in several
-// shards.
+// routeOfFeed returns the route of the shard whose changes a watch requests, or nil if the requested hashes lie in
+// several shards.
 func routeOfFeed(page *kvpb.FeedPageRequest, table *routes.Table) *routes.Route {
 	route := table.FindHash(partition.Hash(page.GetRange().GetFirst()))
 	if !route.Range.Contains(partition.Hash(page.GetRange().GetLast())) {
@@ -41,7 +42,8 @@ func routeOfFeed(page *kvpb.FeedPageRequest, table *routes.Table) *routes.Route 
 	return route
 }
 
-// recordHeld counts a request that a store may have held for long: a page of changes, or a Wait.
+// recordHeld counts a request that a store holds until a key changes, as for a watch or a blocking command. It does
+// not record the latency, which would mostly be waiting time.
 func (m *metrics) recordHeld(f *flight, r *kvpb.Response) {
 	if d := r.GetError(); d != nil {
 		m.requests.WithLabelValues(f.name, reasonName(d.Reason)).Inc()

@@ -23,8 +23,8 @@ import (
 // write was applied. The client must still get one response in time, and a write must take effect at most once. So a
 // flight repeats these steps:
 //
-//  1. The method attempt looks up the shard, chooses a replica and queues the request on that store's stream. A store
-//     in this process may answer a read at once instead.
+//  1. f.attempt looks up the shard, chooses a replica and queues the request on that store's stream. A store in this
+//     process may answer a read at once instead.
 //  2. The stream calls Settled: the attempt was answered, was never sent, or was lost.
 //  3. The flight finishes, or returns to step 1, at once or after a backoff. Package retry decides that, and which
 //     replica is tried.
@@ -34,21 +34,22 @@ import (
 //   - A flight needs no lock, because it has one owner at a time: the goroutine that starts it, the store's stream,
 //     the backoff timer, or a goroutine that waits for memory or a quota. Queueing an attempt or starting a timer
 //     transfers the flight, and the former owner must not touch it afterwards.
-//   - Every path ends with exactly one call of the method finish, or of the method move if the flight is pinned to a
-//     shard that has been replaced.
+//   - Every path ends with exactly one call of f.finish, or of f.move if the flight is tied to a shard that has been
+//     replaced.
 //   - All attempts of a write carry the same session and sequence, so the write takes effect at most once. Every
-//     error for the client passes through the method fail, so no refusal hides that the write may have taken effect
-//     (R36).
+//     error for the client passes through f.fail, so no refusal hides that the write may have taken effect (R36).
 type flight struct {
 	dispatcher *Dispatcher
 	ctx        context.Context // ends when the client stops waiting
 	req        *kvpb.Request
 	pin        *parts.Pin // ties the request to one shard; nil if the request is routed by its key
 	deadline   time.Time
-	// respond is called exactly once and must not block. flight.move calls it with nil.
+	// respond is called exactly once and must not block. It gets nil if the request is tied to a shard that has been
+	// replaced, as by a split.
 	respond func(*kvpb.Response)
 
-	// At most one of these is set: the flight is a whole transaction, or one of its steps.
+	// txn is set if the request is a whole transaction. "step" is set instead if the request is one step of a
+	// transaction. For other requests both are nil.
 	txn  *transaction
 	step *transact.Step
 
@@ -56,37 +57,42 @@ type flight struct {
 	name        string // the name of the request's kind, for metrics and logs
 	caller      *guard.Caller
 	bytes       int64 // the encoded size of the request
-	memory      int   // the bytes that admission charges for the request
+	memory      int   // how much the request counts towards the router's limit on bytes in flight
 	began       time.Time
 	reservation *guard.Reservation // the storage quota that is reserved for the write
-	hold        guard.Hold         // delays the removal of the caller's namespace
+	hold        guard.Hold         // delays the removal of the caller's namespace until the request has ended
 	admitted    bool
-	keys        int32 // the number of keys, as load.CountKeys counts them
+	keys        int32 // the number of keys in the request, at least 1; equal to load.CountKeys
 
 	attempts retry.Attempts
-	// waiting is set once admission counts the flight as a waiting request, as in a backoff or in a wait for a quota.
+	// waiting is set once the request counts towards the limit on waiting requests, as in a backoff or in a wait for
+	// a quota.
 	waiting bool
 	// urgent is set if the request releases locks. Such a request bypasses the limits on requests in flight, because
 	// the requests that wait for those locks may have used up the limits (X8).
 	urgent bool
-	// routerWrite holds the write's sequence number in the router's session, if the client has no session.
+	// routerWrite holds the sequence number by which shards deduplicate the write's retries. It comes from the
+	// router's own session, and is set only if the client has no session.
 	routerWrite *session.Write
 
 	// releaseMemory frees the reservation for a large value; nil if there is none.
 	releaseMemory func()
 
-	permit *permit // the write's state in the throttle; nil unless the write may be costly
-	// costlyFor names the user whom the throttle charges for a write that the router makes on that user's
-	// behalf.
+	// permit is the write's state in the throttle, which spaces out expensive writes. It is nil if the request
+	// bypasses the throttle.
+	permit *permit
+	// costlyFor is set for an expensive write that the router makes on behalf of a user. It names that user, so that
+	// the write is throttled like the user's own writes.
 	costlyFor string
-	// reportsWork is set if the response must include the work that the stores have reported.
+	// reportsWork is set if the response must include Response.Work, the processing cost that the stores have
+	// reported.
 	reportsWork bool
 	cost        cost
 
 	trace *flightTrace // nil unless the call is traced
 
-	// roundTrip is the duration of the last attempt that was sent. The field took is the part of that time which the
-	// attempt spent in the store, as the store reports it.
+	// roundTrip is the duration of the last attempt that was sent. "took" is the part of that time which the attempt
+	// spent in the store, as the store reports it.
 	roundTrip, took time.Duration
 
 	// call is used for the first attempt only. Each later attempt allocates a new Call, because a stream may still be
@@ -138,8 +144,8 @@ func (f *flight) attempt() {
 	}
 }
 
-// find returns the route for the next attempt. It returns nil if the flight is tied to a shard that has been
-// replaced, as a pinned flight or a page of changes can be.
+// find returns the route for the next attempt. Some requests, such as those of scans and watches, are tied to one
+// shard. For those, find returns nil if the shard has been replaced, as by a split.
 func (f *flight) find(table *routes.Table) *routes.Route {
 	switch {
 	case f.attempts.Kind == retry.AtStore:
@@ -150,7 +156,8 @@ func (f *flight) find(table *routes.Table) *routes.Route {
 		return f.pin.Route(table)
 	case f.step != nil:
 		return table.FindHash(f.step.Hash)
-	// Only jobs send a request for a scan page without naming a shard, and all keys in its range have one hash (X30).
+	// Route a scan request by its start key if it is not tied to a shard. Only jobs send such requests, and only for
+	// ranges whose keys all have the same hash (X30).
 	case f.req.GetScanPage() != nil:
 		return table.Find(f.req.GetScanPage().Start)
 	}
@@ -159,8 +166,9 @@ func (f *flight) find(table *routes.Table) *routes.Route {
 
 func (f *flight) send(table *routes.Table) {
 	c, a := &f.call, &f.attempts
-	// Later attempts need a new Call. That also drops the Delay of a transaction step, whose group of steps has
-	// already been sent.
+	// Use a new Call for a retry, because a stream may still be using the previous Call. This also clears Call.Delay,
+	// the time that a call may wait to be batched. A transaction's request therefore waits for batching only on its
+	// first attempt.
 	if a.Count > 1 || f.waiting {
 		c = &callstream.Call{}
 	}
@@ -180,7 +188,7 @@ func (f *flight) send(table *routes.Table) {
 	}
 }
 
-// queue transfers the flight to the stream of its store.
+// queue queues the attempt on the stream to its store. That stream owns f from then on.
 func (f *flight) queue(table *routes.Table, c *callstream.Call) {
 	a := &f.attempts
 	c.Deadline, c.Owner = f.deadline, f
@@ -205,9 +213,9 @@ func (f *flight) session() *kvpb.Session {
 	return f.req.Session
 }
 
-// followsWriteInterval reports whether the request waits for --write-interval. Writes wait. Requests for pages of
-// changes wait too, because each write causes such a request. The steps of transactions are batched by txnGroups
-// instead.
+// followsWriteInterval reports whether --write-interval delays the request, to batch it with others. That applies to
+// writes. It also applies to the requests that fetch changes for watches, because each write triggers such a request.
+// It does not apply to the steps of transactions, which txnGroups batches instead.
 func (f *flight) followsWriteInterval() bool {
 	return f.step == nil && (f.attempts.Writes() || f.attempts.Kind == retry.FeedPage)
 }
@@ -242,7 +250,9 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 	}
 	f.attempts.Succeeded(f.dispatcher.retries, r)
 	if f.valueOmitted(r) {
-		go f.reserve(r.GetGet().Length) // the flight now belongs to another goroutine
+		// Reserve memory for the large value that the store has omitted, and repeat the get. The new goroutine owns f
+		// from here on.
+		go f.reserve(r.GetGet().Length)
 		return
 	}
 	f.finish(r)
@@ -264,12 +274,14 @@ func (f *flight) handleUnsent(cause error) {
 			"requests to store %d are queued too long in this router: send less at once", f.attempts.Store)
 		d.Store = uint64(f.attempts.Store)
 		if f.attempts.Doubt != nil {
-			f.retryUnsent(d) // a retry may reveal the earlier attempt's outcome
+			// If an earlier attempt may have taken effect, retry despite the overload. Failing now would leave the
+			// write's outcome unknown, whereas a retry can reveal it.
+			f.retryUnsent(d)
 			return
 		}
 		f.fail(d)
 	case errors.Is(cause, callstream.ErrTooLarge):
-		// Only unknown fields can make a validated request this large.
+		// A validated request can be this large only if it has protobuf fields that this router does not know.
 		f.fail(f.detail(kvpb.Reason_REASON_TOO_LARGE, "the request has more than %d MiB, the message size limit", callstream.MaxMessageBytes>>20))
 	case errors.Is(cause, callstream.ErrBusy):
 		f.retryUnsent(f.detail(kvpb.Reason_REASON_BUSY, "too many requests are in flight to store %d", f.attempts.Store))
@@ -282,7 +294,7 @@ func (f *flight) retryUnsent(why *kvpb.ErrorDetail) {
 	f.follow(f.attempts.AfterUnsent(f.dispatcher.retries, why, time.Since(f.began)))
 }
 
-// handleLost handles an attempt that may have taken effect.
+// handleLost handles an attempt that was sent but got no response, and so may have taken effect.
 func (f *flight) handleLost(cause error) {
 	a := &f.attempts
 	if errors.Is(cause, callstream.ErrDeadline) {
@@ -297,7 +309,8 @@ func (f *flight) handleLost(cause error) {
 	f.follow(a.AfterLoss(f.dispatcher.retries, why, time.Since(f.began)))
 }
 
-// follow carries out the decision after a failed attempt.
+// follow carries out the decision of package retry after a failed attempt. The request either fails, or is retried at
+// once, or is retried after a backoff.
 func (f *flight) follow(next retry.Decision) {
 	d, why := f.dispatcher, f.attempts.LastErr
 	if d.coordinator.IsAbandoned(next.Lock) {
@@ -319,11 +332,13 @@ func (f *flight) follow(next retry.Decision) {
 	}
 }
 
-// backOff makes the next attempt after a wait, which ends at the deadline at the latest.
+// backOff schedules the next attempt after the given wait, or at the request's deadline if that comes first.
 func (f *flight) backOff(wait time.Duration) {
-	if !f.waiting && f.attempts.Kind != retry.KeyWait { // waits for keys have a budget of their own
-		// The variable frees is true if the request releases locks or evicts keys. Other waiting requests may depend
-		// on such a request.
+	// Count the request towards the limit on waiting requests. Requests that wait for a key to change are exempt,
+	// because they have their own limit (admission.keyWaits).
+	if !f.waiting && f.attempts.Kind != retry.KeyWait {
+		// If this request releases locks or evicts keys, let it back off even if too many requests are already
+		// waiting. Those requests may be waiting for exactly this one.
 		frees := f.urgent || f.req.GetEvict() != nil
 		if d := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil || frees); d != nil {
 			f.fail(d)
@@ -333,10 +348,10 @@ func (f *flight) backOff(wait time.Duration) {
 	}
 	f.dispatcher.metrics.retry(f.attempts.LastErr.Reason)
 	f.unreserve()
-	time.AfterFunc(min(wait, time.Until(f.deadline)), f.attempt) // the flight now belongs to another goroutine
+	time.AfterFunc(min(wait, time.Until(f.deadline)), f.attempt) // the timer owns f from here on
 }
 
-// expire fails a flight whose deadline passed before its next attempt was sent.
+// expire fails a request whose deadline passed before its next attempt was sent.
 func (f *flight) expire() {
 	f.fail(f.deadlineError())
 }

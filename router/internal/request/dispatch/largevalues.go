@@ -8,18 +8,19 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// largeValueLimiter bounds the bytes of large values being fetched. If hundreds of clients
-// fetched them at once, routers and stores would have to drop most responses and fetch them
-// again.
+// largeValueLimiter bounds the bytes of large values being fetched. If hundreds of clients fetched large values at
+// once, routers and stores would exceed their memory budgets. They would have to drop most responses, and read the
+// values again.
 //
-// Only the store knows a value's size. Under load a get therefore first asks for at most
-// LargeValueBytes, and receives only the length of a larger value.
+// Only the store knows a value's size. Under load a get therefore first asks for at most LargeValueBytes. For a
+// larger value it receives only the length, reserves that much memory, and asks again.
 type largeValueLimiter struct {
 	window *budget.Window
 	unread *budget.Budget // the memory budget for responses that clients have not read
 }
 
-// valueLimit returns the largest value that an attempt may fetch, or 0 for no limit.
+// valueLimit returns the size above which the store should omit the value from a get's response, or 0 for no limit.
+// The router must reserve memory before it fetches a larger value.
 func (f *flight) valueLimit() uint32 {
 	if f.releaseMemory != nil || !f.getsString() || f.dispatcher.Inflight() <= fewRequests {
 		return 0
@@ -27,17 +28,20 @@ func (f *flight) valueLimit() uint32 {
 	return LargeValueBytes
 }
 
-// getsString reports whether the request is a plain get, as opposed to an op on a collection. The size of an op's
-// reply is unknown until the reply is built, so only the store's own memory budget limits such replies.
+// getsString reports whether the request is a plain get, as opposed to an op on a collection. The router can reserve
+// memory in advance only for a plain get. The size of an op's reply is unknown until the reply is built, so only the
+// store's own memory budget limits it.
 func (f *flight) getsString() bool { return f.req.GetGet() != nil && len(f.req.GetGet().Op) == 0 }
 
-// valueOmitted reports whether the value exceeded the attempt's valueLimit.
+// valueOmitted reports whether the store has left the value out of a get's response, because the value was larger
+// than f.valueLimit allowed.
 func (f *flight) valueOmitted(r *kvpb.Response) bool {
 	got := r.GetGet()
 	return got != nil && got.Length > uint64(len(got.Value)) && !f.req.GetGet().OmitValue
 }
 
-// reserve waits for memory for a value and then repeats the get.
+// reserve continues a get whose value the store has omitted as too large. It waits until memory for "length" bytes is
+// reserved, and then sends the get again.
 func (f *flight) reserve(length uint64) {
 	f.attempts.LastErr = f.detail(kvpb.Reason_REASON_BUSY, "the value has %d KiB, and is queued behind other large values: read fewer at once", length>>10)
 	large := f.dispatcher.largeValues
@@ -48,7 +52,9 @@ func (f *flight) reserve(length uint64) {
 	}
 	if large.unread.Scarce() {
 		ctx, cancel := context.WithTimeout(f.ctx, time.Until(f.deadline)/2)
-		large.unread.AwaitRoom(ctx, int(length)) // Continue even if this wait times out, because the response may still fit.
+		// Wait for clients to read their pending responses, which frees memory for this one. Continue even after a
+		// timeout, because enough memory may be free anyway.
+		large.unread.AwaitRoom(ctx, int(length))
 		cancel()
 	}
 	f.attempts.Repeat()
@@ -56,7 +62,7 @@ func (f *flight) reserve(length uint64) {
 }
 
 // unreserve frees the memory that is reserved for a large value or write. It is called before a backoff and when the
-// flight ends.
+// request ends.
 func (f *flight) unreserve() {
 	if f.releaseMemory != nil {
 		f.releaseMemory()

@@ -7,8 +7,8 @@ import (
 
 func (f *flight) isLargeWrite() bool { return f.attempts.Writes() && f.bytes > budget.FreeBytes }
 
-// attemptWithRoom makes the first attempt. A large write first waits until it fits the window that limits the bytes
-// of large writes in flight.
+// attemptWithRoom sends the request's first attempt. A large write first waits for room, because the total size of
+// large writes in flight is limited.
 func (f *flight) attemptWithRoom() {
 	bytes := f.bytes + f.permit.createdBytes()
 	if f.attempts.Writes() && bytes > budget.FreeBytes {
@@ -29,7 +29,7 @@ func (f *flight) attemptInWindow(bytes int64) {
 		f.attempt()
 		return
 	}
-	go func() { // the flight now belongs to another goroutine
+	go func() { // the new goroutine owns f from here on
 		if leave := d.largeWrites.Enter(f.ctx, bytes, stores, f.deadline); leave != nil {
 			f.holdRoom(leave)
 		} else if f.ctx.Err() == nil {
@@ -41,9 +41,11 @@ func (f *flight) attemptInWindow(bytes int64) {
 	}()
 }
 
-// holdRoom keeps the flight's reservation in the window that limits large writes. The argument leave frees the
-// reservation. It is called when the flight ends, or backs off because the shard is unavailable. A write that backs
-// off because its store is busy keeps the reservation, so that the store does not get even more large writes.
+// holdRoom arranges for "leave" to be called, which frees a write's room in the limit on large writes in flight. The
+// room is freed when the write ends, or when it backs off because its shard is unavailable.
+//
+// If the write backs off because its store is busy, it keeps its room. Otherwise the busy store would get even more
+// large writes.
 func (f *flight) holdRoom(leave func()) {
 	if f.txn != nil {
 		f.txn.leaveWindow = leave

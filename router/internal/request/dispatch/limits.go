@@ -2,8 +2,8 @@ package dispatch
 
 import "time"
 
-// maxRetryTime caps every deadline, because shards remember the result of a session's write
-// only this long.
+// maxRetryTime caps the timeout of every request, and thus how long a write is retried. Shards remember a write's
+// result only for this long, and could not recognize a later retry as a duplicate.
 const maxRetryTime = 10 * time.Minute
 
 // opBytes is the approximate memory that each operation of a batch or transaction takes in addition to its encoded
@@ -13,35 +13,38 @@ const opBytes = 256
 // How long a rejected client should wait.
 const (
 	retryMS = 10
-	// SlowRetryMS applies if the limit that was reached depends on a slow store or client to make room.
+	// SlowRetryMS is how long a client is told to wait before a retry, if its request was rejected because a store or
+	// client is slow.
 	SlowRetryMS  = 50
 	largeRetryMS = 1000
 )
 
-// Large values and writes (largevalues.go, largewrites.go).
+// These limits bound the memory for reading large values (largevalues.go).
 const (
 	// LargeValueBytes is the size of the largest value that a get may read without reserving memory.
 	LargeValueBytes = 256 << 10
 	// maxLargeBytes bounds the total memory that is reserved for reading large values. It is enough to saturate the
 	// network, and small enough for the values to stay in CPU caches.
 	maxLargeBytes = 16 << 20
-	// While at most fewRequests requests are in flight, no get has to reserve memory for its value.
+	// The load counts as light while at most fewRequests requests are in flight. Under light load, the router reads
+	// even large values without reserving memory first.
 	fewRequests = 32
 )
 
-// Gets that share a Fetch (sharedfetch.go).
+// These constants control how several gets are combined into one Fetch request (sharedfetch.go).
 const (
-	// Gets share a Fetch only while the router has at least minSharedGets requests in flight for each shard. At
-	// 8 requests per shard, sharing saved nothing.
+	// Under load, the router combines several single-key reads into one Fetch request. It does so only if it has at
+	// least minSharedGets requests in flight per shard. At 8 requests per shard, combining saved nothing.
 	minSharedGets = 10
-	// maxSharedGets bounds the gets in one Fetch. It is small because a store serves each Fetch with a single reader,
-	// whereas keys on disk should be read in parallel.
+	// maxSharedGets bounds how many gets are combined into one Fetch request. A store reads the keys of a Fetch one
+	// after the other, so a large Fetch would be slow if its keys must be read from disk.
 	maxSharedGets = 16
-	// sharedFetchTime is the timeout of a shared Fetch, and so bounds how long one slow key delays the others. A
-	// get shares only if its own timeout is at least minTimeToShare.
+	// sharedFetchTime is the timeout of a Fetch request that combines several gets. It bounds how long one slow key
+	// delays the others. A get is combined with others only if its own timeout is at least minTimeToShare.
 	sharedFetchTime = 100 * time.Millisecond
 	minTimeToShare  = 10 * sharedFetchTime
-	// sharingPause is how long gets are sent singly after a shared Fetch has failed.
+	// sharingPause is how long the router stops combining gets into one Fetch request after such a request has
+	// failed.
 	sharingPause = 5 * time.Second
 )
 
@@ -49,80 +52,97 @@ const (
 // add no throughput: they would overflow the stores' queues and logs, and delay small requests.
 const writeWindowBytes = 3 << 20
 
-// MaxResponseBytes bounds the values in the response to a batch. It leaves room in a message of
-// 16 MiB for one more record.
+// MaxResponseBytes bounds the total size of the values in the response to a batch. It is low enough that a response
+// may exceed it by one record and still fit in a message of 16 MiB.
 const MaxResponseBytes = 11 << 20
 
-// Costly writes (throttle.go).
+// These constants tune the throttle, which spaces out expensive writes: those that keep a store busy for a long time
+// (throttle.go).
 const (
-	// The throttle first lets firstWindow writes of one subject (a user's op on one key) be in flight. That number
-	// grows until the writes in flight add up to windowWork, assuming that each is as expensive as the last.
+	// A window limits how many writes with the same user, op and key are in flight. It starts at firstWindow writes,
+	// and grows with each success.
+	//
+	// windowWork caps the bytes that stores must process for a whole window, as reported in Response.Work. For
+	// example, if the last write processed 1 MiB, the window holds at most 4 writes.
 	firstWindow, windowWork = 2, 4 << 20
-	// maxTimePerWork caps the measured duration of a write for each unit of its work, because an election may
-	// have delayed the write.
+	// The router spaces out expensive writes according to how long they take. But a write that was delayed by an
+	// election would look far too expensive. So the measured time is capped at maxTimePerWork for each byte that the
+	// store had to process (Response.Work).
 	maxTimePerWork = 60 * time.Nanosecond
 
-	// A costly write holds back the next costly write of its user and of its shard (see lane) for a multiple of its
-	// own duration, but for at most maxTaken. For the user the factor is minFactor. For the shard it is the duration
-	// divided by factorStep, clamped between minFactor and maxShardFactor, because a longer write delays the shard's
-	// other requests more.
+	// These constants space out expensive writes. If such a write takes the time d, then:
+	//   - The same user's next expensive write may start d*minFactor later.
+	//   - The same shard's next expensive write may start d*factor later. The factor is d/factorStep, clamped between
+	//     minFactor and maxShardFactor. It grows with d, because a longer write delays the shard's other requests
+	//     more.
+	//
+	// Neither delay exceeds maxTaken.
 	minFactor, maxShardFactor = 2, 8
 	factorStep                = 20 * time.Millisecond
 	maxTaken                  = 4 * time.Second
-	// maxFurtherWait bounds how long a costly write may wait if another write of the same user is already waiting.
+	// maxFurtherWait bounds how long the throttle may delay an expensive write if another write of the same user is
+	// already waiting. A write that would wait longer is refused.
 	maxFurtherWait = time.Second
 
-	// maxRemembered bounds the entries of throttle.costs. Beyond this number, the throttle also forgets the shards
-	// and users in throttle.freeAt whose reserved time is over.
+	// maxRemembered bounds two maps of the throttle, which spaces out expensive writes. Above this many entries,
+	// throttle.costs loses arbitrary entries, and throttle.freeAt loses its expired entries.
 	maxRemembered = 4096
 )
 
-// replicasPerShard is the usual number of stores that a write occupies.
+// replicasPerShard is the usual number of stores that must apply each write.
 const replicasPerShard = 3
 
-// Transaction steps that are sent together as a group (txn_groups.go).
+// These constants control how concurrent transactions send their steps (requests to stores) together as a group
+// (txn_groups.go).
 const (
-	// minGrouped is how many transactions must run concurrently before their steps wait to be sent as a group. The
-	// steps of fewer transactions would seldom share a log entry.
+	// Concurrent transactions delay their requests to stores briefly, so that several requests can share a log entry.
+	// This pays only if at least minGrouped transactions are running. With fewer, requests are sent at once.
 	minGrouped = 16
-	// maxGroup bounds the size of a group. Under high load, the router then prepares one group while the stores
-	// process another.
+	// maxGroup bounds how many transactions send their steps together as one group. High load thus yields several
+	// groups, so that the router can prepare one while the stores process another.
 	maxGroup = 64
-	// A waiting group is sent once it has groupRatio times as many transactions as are still awaiting responses in
-	// earlier groups. Waiting for all responses would let the slowest step set the pace.
+	// Transactions send their requests to stores in groups. A group waits for most responses to earlier groups. It
+	// does not wait for all, or the slowest request would set the pace.
+	//
+	// A group is sent when it has groupRatio times as many transactions as are still unanswered. For example, a group
+	// of 30 is sent when only 3 are unanswered. A group of maxGroup transactions is always sent.
 	groupRatio = 10
-	// maxGroupDelay bounds how long a transaction's step waits for its group to be sent. It is about the time that a
-	// full group takes on a busy machine.
+	// maxGroupDelay bounds how long a transaction's step waits to be sent together with the steps of other
+	// transactions. It is about the time that a busy machine needs for the steps of maxGroup transactions.
 	maxGroupDelay = 5 * time.Millisecond
 )
 
-// The work on transactions that no client waits for (txn_background.go).
+// These constants apply to the background cleanup of finished and abandoned transactions (txn_background.go).
 const (
-	// maxResolvers bounds the running resolvers, which finish abandoned transactions and take about 2 KiB each. The
-	// limit applies separately to resolvers started because a request met a lock, and to resolvers started because a
-	// store listed a transaction. Otherwise, listed transactions whose home shard is down could use up the limit, and
-	// keep locks from being resolved.
+	// maxResolvers bounds how many resolvers run at once. A resolver finishes an abandoned transaction, and takes
+	// about 2 KiB.
+	//
+	// A resolver starts when a request runs into the transaction's lock, or when a store reports the transaction as
+	// abandoned. Each of these two causes has its own bound. With a shared bound, reports could use it up while a
+	// shard is unavailable. The locks that block requests would then not be released.
 	maxResolvers = 512
-	// The router tells a transaction's home shard, which stores the decision, to forget a finished commit. It does so
-	// after forgetAfter, or once maxUnforgotten commits are waiting. That is well before the shard would list the
-	// commit as abandoned (3 s).
+	// These constants apply to TxnForget requests, which let a shard drop its record of a finished commit. The router
+	// collects these requests, and sends them after forgetAfter or once maxUnforgotten are waiting. forgetAfter must
+	// be well below 3 s, after which the shard would report the transaction as abandoned.
 	forgetAfter    = 500 * time.Millisecond
 	maxUnforgotten = 4096
 	forgetTimeout  = 5 * time.Second
 )
 
-// Waits for keys (collection_wait.go).
+// These constants apply to Wait requests, with which blocking commands wait for a key to change (collection_wait.go).
 const (
-	// waitTime is how long a store holds a Wait. A store holds a request for at most half of its timeout, so
-	// waitTimeout is more than twice as long.
+	// waitTime is how long a store waits for a key to change before it answers "not changed". waitTimeout is the
+	// timeout of such a request. It must be more than twice waitTime, because a store waits for at most half of a
+	// request's timeout.
 	waitTime    = 20 * time.Second
 	waitTimeout = 2*waitTime + 5*time.Second
-	// cancelTimeout bounds the request that cancels a Wait. It can be short, because the Wait ends after
-	// waitTime anyway.
+	// cancelTimeout is the timeout of the request that tells a store to stop waiting for a key to change. It can be
+	// short, because the store stops after waitTime anyway.
 	cancelTimeout = time.Second
 
-	// Each Wait is charged waitBytes plus the length of its key. maxWaitBytes keeps a router's Waits well below
-	// the number of calls and bytes that a store accepts on one stream.
+	// waitBytes is the estimated memory of a request that waits for a key to change, not counting its key.
+	// maxWaitBytes bounds all such requests of a router together. The bound keeps them from using up a store's limits
+	// on the calls and bytes in flight on one stream.
 	waitBytes    = 1 << 10
 	maxWaitBytes = 16 << 20
 )

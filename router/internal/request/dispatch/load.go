@@ -9,7 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// sample counts a finished flight that the recorder has picked.
+// sample adds a finished request to the router's load statistics. Only a sample of all requests is recorded, and the
+// caller has already selected this one with Recorder.Pick.
 func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
 	q := load.Request{Request: f.req, Response: r}
 	if f.attempts.Route != nil {
@@ -21,7 +22,7 @@ func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
 	f.dispatcher.recorder.Add(pick, f.caller, q)
 }
 
-// keepSlow passes an entry of the slow log to the load.Recorder. It leaves out the text of an error, which may quote
+// keepSlow saves a slow request in the router's load statistics. It leaves out the error message, which may quote
 // keys.
 func (f *flight) keepSlow(outcome string, s stages) {
 	slow := &loadpb.SlowRequest{

@@ -8,14 +8,16 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// LocalStore is the part of router.LocalStore that reads on the caller's goroutine.
+// LocalStore lets the dispatcher read directly from a store in the same process, on the calling goroutine. It is a
+// subset of router.LocalStore.
 type LocalStore interface {
 	Identity() (ident.ClusterID, ident.StoreID)
 	ReadNow(r *kvpb.Request) *kvpb.Response
 }
 
-// readLocally completes an attempt if it is a read that the store in this process can answer at once. Only the trip
-// through the stream is skipped: the read is still checked and recorded like any other.
+// readLocally is a shortcut for a router that runs inside a store's process. If that store can answer a read at once,
+// readLocally puts the response into c and returns true. Only the transport is skipped: the read is still checked and
+// recorded like any other.
 func (f *flight) readLocally(c *callstream.Call) bool {
 	d := f.dispatcher
 	if d.local == nil || !readsKeys(f.req) {
@@ -24,7 +26,9 @@ func (f *flight) readLocally(c *callstream.Call) bool {
 	if cluster, store := d.local.Identity(); store != f.attempts.Store || cluster != d.cache.Cluster() {
 		return false
 	}
-	began := time.Since(f.began) // cheaper than time.Now, which also reads the wall clock
+	// Take the start time as an offset from f.began. time.Since is cheaper than time.Now, because it reads only the
+	// monotonic clock.
+	began := time.Since(f.began)
 	r := d.local.ReadNow(&c.Request)
 	if r == nil {
 		return false

@@ -9,14 +9,14 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// metrics instruments flights. Per-call counters are resolved up front, because a label lookup
-// costs more than the counting.
+// metrics holds the metrics of requests. The counters for each kind of request are looked up in advance, because a
+// lookup by label costs more than the counting.
 type metrics struct {
 	requests *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
 	retries  *prometheus.CounterVec
 	slow     prometheus.Counter
-	stages   [3]prometheus.Observer // router, wire, store
+	stages   [3]prometheus.Observer // the time spent in the router, on the network and in the store
 	calls    map[string]callMetrics
 
 	multiHashBatches prometheus.Counter

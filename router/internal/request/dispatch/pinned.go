@@ -11,16 +11,17 @@ import (
 	"github.com/miruvor/miruvor/router/routing/parts"
 )
 
-// Pinned is one shard's part of a call, such as a page of a scan. It makes sense only for the range
-// that the shard had when the call was divided, so it does not follow a split by itself.
+// Pinned is a request that is tied to one shard, such as the request for a page of a scan. It was built for that
+// shard's hash range, so the dispatcher cannot reroute it if the shard splits.
 type Pinned struct {
 	Pin      parts.Pin
 	Request  *kvpb.Request
 	Deadline time.Time
-	// RouterWrite numbers a write whose client has no session. It comes from BeginWrite.
+	// RouterWrite holds the sequence number by which shards deduplicate the write, if the client has no session of
+	// its own. Get it from Dispatcher.BeginWrite.
 	RouterWrite *session.Write
-	// Doubt is set if these writes were sent before, with an unknown outcome. It is the value that was passed to the
-	// callback Moved of that earlier request.
+	// Doubt is set when writes are resent after a split, and an earlier attempt may already have taken effect. Use
+	// the value that was passed to the earlier request's Moved callback.
 	Doubt *parts.Doubt
 
 	// Exactly one of the callbacks Respond and Moved is called, once, and must not block. Moved means that the shard
@@ -30,18 +31,21 @@ type Pinned struct {
 	Moved   func(*parts.Doubt)
 }
 
-// BeginWrite assigns a sequence number in the router's session to a write that has several parts. The caller must
-// call End on the result after the last part.
+// BeginWrite returns a sequence number by which shards recognize retries of a write. Use it if the write takes
+// several requests, and the client has supplied no session of its own. Call End on the result after the last request.
 func (d *Dispatcher) BeginWrite() *session.Write { return d.session.Begin() }
 
-// StartPinned is like Start, but sends one shard's part of a call, and does not reroute it if the shard splits.
+// StartPinned sends a request to one particular shard. Unlike Start, it does not reroute the request if the shard
+// splits, but calls p.Moved.
 func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
 	pin, respond, moved := p.Pin, p.Respond, p.Moved
 	f := &flight{dispatcher: d, ctx: ctx, req: p.Request, pin: &pin, deadline: p.Deadline}
 	switch {
 	case p.Doubt != nil:
 		f.req = &kvpb.Request{Call: p.Request.Call, Session: p.Doubt.Session}
-		f.attempts.Doubt = proto.CloneOf(p.Doubt.Err) // copied because other parts share the error
+		// An earlier attempt may have taken effect, and p.Doubt.Err is the error that says so. Give this request its
+		// own copy, because requests to several shards may share p.Doubt.
+		f.attempts.Doubt = proto.CloneOf(p.Doubt.Err)
 	case p.RouterWrite != nil:
 		f.routerWrite = p.RouterWrite.Fork()
 	}
@@ -55,8 +59,8 @@ func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
 	d.launch(f)
 }
 
-// move ends a flight that is pinned to a shard which has been replaced, as by a split. The metrics count no failure,
-// because the caller continues the call at the new shards.
+// move ends a request that is tied to one shard, after that shard has been replaced, as by a split. The metrics count
+// no failure, because the caller sends new requests to the new shards.
 func (f *flight) move() {
 	if f.routerWrite != nil {
 		f.routerWrite.End()

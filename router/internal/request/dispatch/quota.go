@@ -9,16 +9,16 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// A write may have to wait until the usage of its quota has been counted, or until keys have been evicted. It must
-// not block the goroutine that starts it, which may be the reader of a stream. So the write takes an admission slot
-// and waits on a goroutine of its own.
+// A write may have to wait until its quota's usage has been measured, or until keys have been evicted. It waits on a
+// goroutine of its own, because the goroutine that starts it may be reading a stream and must not block.
 //
-// Admission counts it as a waiting request. Waiting requests leave an eighth of the slots free, so the eviction that
-// they wait for can still run.
+// Meanwhile the write counts towards the router's limit on requests in flight. Waiting requests may fill only 7/8 of
+// that limit, so there is still room for the eviction requests that they are waiting for.
 
-// authorize checks the permissions and quotas of a flight, and reserves quota for the data that it may add. A write
-// that is resent after an attempt with an unknown outcome reserves nothing. It has to reach the store, because only
-// the response can tell whether the write took effect.
+// authorize checks the request's permissions and quotas, and reserves quota for the data that it may add.
+//
+// It skips the reservation for a resent write that may already have taken effect. A failed reservation would keep
+// that write from reaching the store, and its outcome would stay unknown.
 func (f *flight) authorize(wait *guard.Wait) *kvpb.ErrorDetail {
 	denied := f.caller.AuthorizePart(f.name, f.req, guard.Part{Wait: wait})
 	if denied == nil && f.attempts.Writes() && f.attempts.Doubt == nil {
@@ -27,14 +27,16 @@ func (f *flight) authorize(wait *guard.Wait) *kvpb.ErrorDetail {
 	return denied
 }
 
-// beginQuotaWait continues an admitted flight whose check has returned guard.ErrMustWait.
+// beginQuotaWait handles a write whose quota check has returned guard.ErrMustWait. Such a write must wait until the
+// quota's usage is measured again, or until keys are evicted. It waits on a new goroutine. If too many requests are
+// waiting already, it fails instead.
 func (f *flight) beginQuotaWait() {
 	if busy := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil); busy != nil {
 		f.fail(busy)
 		return
 	}
 	f.waiting = true
-	go f.awaitQuota() // the flight now belongs to another goroutine
+	go f.awaitQuota() // the new goroutine owns f from here on
 }
 
 func (f *flight) awaitQuota() {

@@ -12,20 +12,21 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// getQueue combines the gets that start together, such as those of pipelines, into one Fetch request for each shard.
+// getQueue combines Get requests that start together, as in a pipeline, into one Fetch request for each shard.
 //
-// Each get remains a flight, with its own permissions, quotas, metrics and deadline. Only its first attempt is
-// shared. The Fetch is sent after all its gets have arrived, so each get is linearizable.
+// Each Get keeps its own permissions, quotas, metrics and deadline. Only its first attempt is shared. The Fetch is
+// sent after all its Gets have arrived, so each Get is linearizable.
 //
-// A get uses the Fetch's result only if that is a whole string, or shows that the key is absent. In any other case
-// the get is sent again by itself, so that it receives only its own errors. A Fetch is as slow as its slowest key,
-// which may be locked or on disk. It therefore has a short timeout, and after a failure gets are sent singly for a
-// while.
+// A Get uses the Fetch's result only if it is a whole string, or if the key is absent. In any other case the Get is
+// sent again by itself, so that it never fails with another key's error.
 //
-// With 64 connections and pipelines of 16 over 16 shards, sharing cuts the CPU time of a GET to 0.85 (median of nine
+// A Fetch is as slow as its slowest key, which may be locked or on disk. It therefore has a short timeout. If a Fetch
+// fails, combining stops for a while.
+//
+// With 64 connections and pipelines of 16 over 16 shards, combining cuts the CPU time of a GET by 15% (median of nine
 // paired runs).
 type getQueue struct {
-	always      bool // a copy of Config.AlwaysShareGets
+	always      bool // combine gets even under low load or after a failure (Config.AlwaysShareGets)
 	pausedUntil atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
@@ -33,8 +34,8 @@ type getQueue struct {
 	count   int
 }
 
-// add takes ownership of a flight whose first attempt is ready, if the flight may share a Fetch. It reports whether
-// it has done so.
+// add queues a get, so that its first attempt is combined with other gets into one Fetch request. If it returns true,
+// the queue owns f. Otherwise the caller must send the request itself.
 func (q *getQueue) add(f *flight, table *routes.Table) bool {
 	busy := q.always || f.dispatcher.Inflight() >= int64(max(fewRequests, minSharedGets*len(table.Routes())))
 	if !busy || !f.mayShareFetch() {
@@ -83,8 +84,8 @@ func (q *getQueue) length() int {
 	return q.count
 }
 
-// sharedFetch is one Fetch request that serves as the first attempt of several gets to one shard. It owns the flights
-// of those gets.
+// sharedFetch is one Fetch request that serves as the first attempt of several gets to one shard. No other code may
+// touch those gets until the Fetch has ended.
 type sharedFetch struct {
 	dispatcher *Dispatcher
 	gets       []*flight
@@ -104,7 +105,8 @@ func (s *sharedFetch) send() {
 	}
 }
 
-// Settled gives each get its record.
+// Settled handles the result of the Fetch request that combines the gets. It answers each get from the result, or
+// sends that get again by itself.
 func (s *sharedFetch) Settled(c *callstream.Call) {
 	if c.Fate != callstream.Answered || !request.Matches(&c.Request, c.Response) {
 		s.fail()
@@ -116,7 +118,9 @@ func (s *sharedFetch) Settled(c *callstream.Call) {
 		case got.Type != kvpb.ValueType_VALUE_TYPE_STRING:
 			f.sendAlone()
 		case got.Length > uint64(len(got.Value)):
-			s.pause() // stop sharing for a while, or each such large value would be read twice
+			// The value was too large for the Fetch, and must be read again. Stop combining gets for a while, so that
+			// further large values are not read twice.
+			s.pause()
 			f.sendAlone()
 		default:
 			f.call.Fate, f.call.Response = callstream.Answered, responseToGet(got, c.Response.TookUs)
@@ -138,7 +142,7 @@ func (s *sharedFetch) pause() {
 	s.dispatcher.gets.pausedUntil.Store(&until)
 }
 
-// sendAlone sends a get by itself, although the getQueue had accepted the get for a shared Fetch.
+// sendAlone sends a get as a request of its own, after the get had been queued to be combined with others.
 func (f *flight) sendAlone() { f.queue(f.dispatcher.cache.Table(), &f.call) }
 
 // responseToGet wraps a record of a Fetch as the response to a get, with a single allocation.

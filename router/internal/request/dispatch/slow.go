@@ -23,7 +23,7 @@ type stages struct {
 	wire, store time.Duration
 }
 
-// stages returns the latency breakdown of a flight that ends now.
+// stages returns the latency breakdown of a request that ends now.
 func (f *flight) stages() stages {
 	s := stages{total: time.Since(f.began)}
 	s.store = min(f.took, f.roundTrip)
@@ -47,7 +47,7 @@ func newSlowLog(log *slog.Logger, threshold time.Duration) *slowLog {
 
 func (l *slowLog) isSlow(s stages) bool { return l.threshold > 0 && s.total >= l.threshold }
 
-// record logs a slow flight.
+// record logs a slow request.
 func (l *slowLog) record(f *flight, r *kvpb.Response, s stages) {
 	if !l.limit.Allow() {
 		l.suppressed.Add(1)
@@ -76,7 +76,7 @@ func (l *slowLog) record(f *flight, r *kvpb.Response, s stages) {
 	l.log.LogAttrs(context.Background(), slog.LevelWarn, "slow request", attrs...)
 }
 
-// excerpt makes the beginning of a key readable.
+// excerpt returns the first 64 bytes of a key as a quoted string, for the slow log.
 func excerpt(key []byte) string {
 	const most = 64
 	if len(key) <= most {

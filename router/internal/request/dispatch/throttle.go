@@ -9,37 +9,44 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// throttle keeps costly writes from crowding out others (docs/operations/quotas.md).
+// throttle keeps costly writes from crowding out other requests (docs/operations/quotas.md).
 //
 // A write of a few bytes can occupy every replica of its shard for a second. Once it is in the log, all later writes
-// of that shard wait for it, so it must be held back before it is sent. But its cost is known only after it has run.
-// So the throttle remembers the last cost of each subject, which is one user's op on one key:
+// of that shard wait for it. So it must be held back before it is sent, although its cost is known only afterwards.
+// The throttle therefore predicts the cost from the last write with the same user, op and key. That combination is
+// called a subject.
 //
-//   - A subject that is not known to be costly may have a limited number of writes in flight, its window. The window
-//     starts small and grows with each cheap result, so a burst puts few costly writes into the log.
-//   - A write with a costly subject books time in two schedules, called lanes: its shard's and its user's. It waits
-//     until both are free. It books a multiple of its expected duration, and the surplus is left to other requests.
-//   - If a user already has a write waiting, that user's further writes may book only a short time ahead. So users
-//     alternate.
+//   - If a subject is not known to be costly, a window limits its writes in flight. The window starts small, and
+//     grows with each cheap write. A sudden burst thus puts few costly writes into the log.
+//   - If a subject is costly, each write books time in two schedules, called lanes: its shard's and its user's. It
+//     starts when both are free. It books more time than it needs, which leaves gaps for other requests.
+//   - If a user already has a write waiting, further writes may book only a short time ahead. One user thus cannot
+//     fill a shard's schedule.
 //
-// Writes whose work follows from their size have no subject, and bypass the throttle.
+// Most writes, such as a plain put, cost no more than their size suggests. They bypass the throttle.
 type throttle struct {
 	mu      sync.Mutex
-	windows map[subject]*window       // a window for each subject with writes in flight
-	costs   map[subject]time.Duration // the duration of each subject's last write, if that was costly
+	windows map[subject]*window // limits the writes in flight that have the same user, op and key
+	// costs holds the duration of the last write for each combination of user, op and key, if that write was
+	// expensive.
+	costs   map[subject]time.Duration
 	freeAt  map[lane]time.Time
-	waiting map[string]int // counts each user's writes that wait for their reserved time
+	waiting map[string]int // counts each user's writes that wait for their scheduled start
 }
 
-// lane is a resource on which costly writes reserve time, one after the other. It stands either for a shard, or
-// for one user's share of a group of three stores.
+// lane identifies a schedule in which expensive writes start one after the other. Each shard has one lane.
+//
+// Each user has one lane for every three stores, because a write usually keeps three replicas busy. With nine stores,
+// a user can thus run three expensive writes in parallel.
 type lane struct {
 	shard ident.ShardID
 	user  string
 	group uint64
 }
 
-// takenBy returns how long a write of the given duration occupies the lane, counted from its start.
+// takenBy returns the gap between the start of an expensive write and the start of the next one. The lane says
+// whether the gap applies to a shard or to a user. The gap is a multiple of the write's duration, up to maxTaken,
+// which leaves time for other requests.
 func (l lane) takenBy(write time.Duration) time.Duration {
 	factor := minFactor
 	if l.user == "" {
@@ -48,7 +55,7 @@ func (l lane) takenBy(write time.Duration) time.Duration {
 	return min(time.Duration(factor)*write, maxTaken)
 }
 
-// window bounds how many writes of one subject (a user's op on one key) are in flight.
+// window bounds how many writes with the same user, op and key are in flight.
 type window struct {
 	size, running int
 	queue         []*permit
@@ -57,24 +64,30 @@ type window struct {
 // permit holds the throttle's state for one write.
 type permit struct {
 	user string
-	// targets are the operations of the write that may be costly. There is at least one. The write uses the window of
-	// the first target's subject.
+	// targets lists the operations in this write request that may be expensive, such as a SETRANGE at a high offset.
+	// It is never empty. Concurrent writes to one key are limited, but a request counts only towards the limit of its
+	// first target's key.
 	targets []target
-	// groups is how many costly writes the cluster can run at the same time without two of them sharing a store.
+	// groups is how many separate groups of three stores (replicasPerShard) the cluster has, but at least 1. Each
+	// group could apply one expensive write, so a user may run this many in parallel.
 	groups uint64
 
 	// Guarded by throttle.mu.
-	window   *window       // the window in which the write runs, if any
-	wake     chan struct{} // closed when the write leaves the queue of a window
-	shard    ident.ShardID // the shard in whose lane the write reserves time
+	// window limits the concurrent writes with the same user, op and key. It is nil unless this write has been given
+	// a place among them.
+	window   *window
+	wake     chan struct{} // closed when the write need no longer wait for earlier writes to its key
+	shard    ident.ShardID // the shard of the write's most expensive operation
 	reserved time.Duration // the time that the write is expected to take
 	startAt  time.Time
-	joined   bool // other writes with the same subject were in flight when this write arrived
+	joined   bool // writes with the same user, op and key were in flight when this write arrived
 }
 
-// createdBytes returns an upper bound on the bytes that the write adds to strings beyond its own size, as
-// SETRANGE does at a high offset. It is zero if other writes of the same subject were in flight, because they
-// share the rewrite of the value. x may be nil.
+// createdBytes estimates how many bytes of padding the write adds to strings, as SETRANGE does at a high offset. x
+// may be nil.
+//
+// The store rewrites a value only once for concurrent writes with the same user, op and key. So a write counts as
+// zero if such writes were already in flight (x.joined), unless it has several operations.
 func (x *permit) createdBytes() (bytes int64) {
 	if x == nil || x.joined && len(x.targets) == 1 {
 		return 0
@@ -101,22 +114,26 @@ type place int
 
 const (
 	mayStart place = iota
-	// inQueue means that the write waits for room in a window. The write must call throttle.enter again when the
-	// channel permit.wake is closed, or throttle.leaveQueue if it gives up.
+	// inQueue means that the write must wait, because too many writes with the same user, op and key are in flight.
+	// The caller must call throttle.enter again when the channel permit.wake is closed, or throttle.leaveQueue if it
+	// gives up.
 	inQueue
-	// inLanes means that the write has reserved a later time. The write must call throttle.endWait at the time
-	// permit.startAt, or when it gives up.
+	// inLanes means that the write is expected to be expensive, and must wait for its turn in the schedules (lanes)
+	// of its shard and user. It may start at permit.startAt. The caller must call throttle.endWait at that time, or
+	// when it gives up.
 	inLanes
 	turnedAway
 )
 
-// enter decides whether a write starts, waits or is refused. A write that gets to start or to reserve a time must
-// call t.leave in the end.
+// enter decides whether a write starts, waits or is refused. If the write may start now (mayStart) or at a scheduled
+// time (inLanes), the caller must call t.leave when the write ends.
 func (t *throttle) enter(x *permit, now, deadline time.Time) place {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	x.startAt, x.shard = now, x.targets[0].shard
-	if x.window != nil { // wakeQueue has already given the write room in the window
+	// A write calls enter again after it has queued behind other writes to its key. If x.window is set, t.wakeQueue
+	// has already counted the write as running, so it may start.
+	if x.window != nil {
 		return mayStart
 	}
 	for _, target := range x.targets {
@@ -143,8 +160,8 @@ func (t *throttle) enter(x *permit, now, deadline time.Time) place {
 	return inQueue
 }
 
-// reserve schedules a costly write for the earliest time that no other costly write has reserved, either in the
-// shard's lane or in the user's lane.
+// reserve books a start time for an expensive write, after the expensive writes that are already scheduled for its
+// shard and its user. It refuses the write if the wait would be too long.
 func (t *throttle) reserve(x *permit, now, deadline time.Time) place {
 	for _, l := range x.lanes() {
 		x.startAt = later(x.startAt, t.freeAt[l])
@@ -163,8 +180,8 @@ func (t *throttle) reserve(x *permit, now, deadline time.Time) place {
 	return inLanes
 }
 
-// endWait ends a write's wait for its reserved time. If the write has given up early, that time is freed for
-// others.
+// endWait records that a write no longer waits for its scheduled start. If the write has given up early, the time
+// that it had booked is freed for other writes.
 func (t *throttle) endWait(x *permit, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -185,8 +202,9 @@ func (t *throttle) leaveQueue(x *permit) {
 	}
 }
 
-// leave ends a write's passage through the throttle, and remembers its cost for later writes of the same subjects. A
-// write that did little work marks its subjects as cheap only if it has succeeded.
+// leave tells the throttle that a write has ended. If the write was expensive, the throttle remembers its duration.
+// It then expects the next write with the same user, op and key to take as long. A cheap, successful write clears
+// that expectation.
 func (t *throttle) leave(x *permit, now time.Time, work int, succeeded bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -209,7 +227,9 @@ func (t *throttle) leave(x *permit, now time.Time, work int, succeeded bool) {
 	if succeeded {
 		w.size = max(1, min(w.size+1, windowWork/max(1, work)))
 	} else {
-		w.size = max(1, w.size/2) // a write that has timed out may still be running at its store
+		// Allow fewer concurrent writes after a failure, because a write that has timed out may still be running at
+		// its store.
+		w.size = max(1, w.size/2)
 	}
 	t.wakeQueue(x.targets[0].subject, w)
 }
@@ -218,7 +238,9 @@ func (t *throttle) remember(x *permit, took time.Duration) {
 	for _, target := range x.targets {
 		t.costs[target.subject] = took
 	}
-	for s := range t.costs { // evict arbitrary entries: a forgotten subject just starts with a small window again
+	// If the map of write costs is too large, delete arbitrary entries. That does little harm. While a key's cost is
+	// unknown, only a few writes to it may run at once. The first of them reveals the cost again.
+	for s := range t.costs {
 		if len(t.costs) <= maxRemembered {
 			break
 		}
@@ -234,8 +256,9 @@ func (t *throttle) remember(x *permit, took time.Duration) {
 	}
 }
 
-// correctLanes replaces the duration that a write has reserved in the schedules of its shard and its user with the
-// write's actual duration.
+// An expensive write books time in the schedules (lanes) of its shard and its user, based on the estimate x.reserved.
+// correctLanes adjusts those bookings to the actual duration, "took". The next expensive write may then start earlier
+// or later.
 func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
 	for _, l := range x.lanes() {
 		before := later(t.freeAt[l], x.startAt)
@@ -247,9 +270,11 @@ func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
 	}
 }
 
-// wakeQueue admits the longest-waiting writes of a subject while its window has free slots. If the subject has turned
-// out to be costly, it wakes all waiting writes without giving them slots, so that they reserve time in the lanes
-// instead.
+// wakeQueue wakes the writes that are queued for one user, op and key, oldest first. Normally it lets them start
+// until w.size writes are running.
+//
+// If such writes have turned out to be expensive, they must be spaced out in time instead. wakeQueue then empties the
+// whole queue. Each write calls t.enter again, which schedules its start.
 func (t *throttle) wakeQueue(s subject, w *window) {
 	costly := t.costs[s] > 0
 	for len(w.queue) > 0 && (costly || w.running < w.size) {

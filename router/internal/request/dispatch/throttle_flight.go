@@ -9,7 +9,8 @@ import (
 
 const causeCostlyWrites Cause = "costly_writes"
 
-// attemptWithPermit makes the first attempt of an admitted flight, once the throttle lets it pass.
+// attemptWithPermit sends a request for the first time. If the request is a write that may keep a store busy for
+// long, it needs a permit first. It waits for that permit from the throttle, which spaces out such writes.
 func (f *flight) attemptWithPermit() {
 	f.permit = f.newPermit()
 	if f.permit == nil {
@@ -21,7 +22,7 @@ func (f *flight) attemptWithPermit() {
 		f.attemptWithRoom()
 		return
 	}
-	go func() { // the flight now belongs to another goroutine
+	go func() { // the new goroutine owns f from here on
 		if d := f.awaitPermit(at); d != nil {
 			f.fail(d)
 			return
@@ -30,11 +31,11 @@ func (f *flight) attemptWithPermit() {
 	}()
 }
 
-// newPermit returns the flight's permit for the throttle, or nil if the flight bypasses the throttle.
+// newPermit returns the request's state for the throttle, which spaces out expensive writes. It returns nil if the
+// request is not throttled.
 //
-// A write whose earlier attempt has an unknown outcome bypasses the throttle. So does a write that the router makes
-// for a job, unless the job has marked the write as costly. Otherwise one commit of hundreds of cheap jobs would look
-// costly.
+// A write is not throttled if an earlier attempt has an unknown outcome. The commit of a job is throttled only if
+// f.costlyFor names a user. Otherwise one commit for hundreds of cheap jobs would be mistaken for an expensive write.
 func (f *flight) newPermit() *permit {
 	if !f.attempts.Writes() || f.attempts.Doubt != nil {
 		return nil
@@ -57,8 +58,9 @@ func (f *flight) newPermit() *permit {
 	return &permit{user: user, targets: targets, groups: uint64(max(1, len(table.Addrs())/replicasPerShard))}
 }
 
-// awaitPermit waits until the throttle lets the write start, or returns the refusal. It may also return nil
-// because the client has gone, which the attempt then notices.
+// awaitPermit waits until the throttle lets the write start, and returns an error if the throttle refuses it. If the
+// client cancels, awaitPermit may return nil early. That is safe, because f.attempt checks for cancellation before it
+// sends anything.
 func (f *flight) awaitPermit(at place) *kvpb.ErrorDetail {
 	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
 	if at == inQueue {
@@ -86,8 +88,8 @@ func (f *flight) awaitPermit(at place) *kvpb.ErrorDetail {
 	return nil
 }
 
-// awaitWindow waits until the write's subject (its user, op and key) may have another write in flight. Admission
-// counts the flight as a waiting request, because the earlier writes may be stuck on a shard that is down.
+// awaitWindow waits for room in the write's window, which limits the concurrent writes with the same user, op and
+// key. The wait can be long if the shard is down, so it counts towards the router's limit on waiting requests.
 func (f *flight) awaitWindow() *kvpb.ErrorDetail {
 	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
 	if d := a.beginWait(f.ctx, false); d != nil {
@@ -108,15 +110,17 @@ func (f *flight) awaitWindow() *kvpb.ErrorDetail {
 	}
 }
 
-// returnPermit tells the throttle that the flight has ended, if the flight has a permit. r is nil if the flight ended
-// because its shard was replaced.
+// returnPermit tells the throttle that the write has ended, unless the write has bypassed the throttle. r is nil if
+// the write ended because its shard was replaced, as by a split.
 func (f *flight) returnPermit(r *kvpb.Response) {
 	if f.permit != nil {
 		f.dispatcher.throttle.leave(f.permit, time.Now(), f.cost.work, r != nil && r.GetError() == nil)
 	}
 }
 
-// cost sums the work and the created bytes that stores have reported for the attempts of a request.
+// cost holds the costs that a request's size does not show. Stores report them, and they are summed over all
+// attempts. "work" is the extra bytes that the stores had to process. "createdBytes" is the padding that was added to
+// strings, for example by SETRANGE at a high offset.
 type cost struct{ work, createdBytes int }
 
 // take adds a response's reported cost to c. It then clears those fields of the response, because they are not meant

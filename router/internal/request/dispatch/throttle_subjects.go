@@ -14,20 +14,22 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// subject is what the throttle remembers a cost for: one user's op on one key.
+// subject identifies writes with the same user, op and key. The throttle expects such writes to cost about the same,
+// and remembers one cost for each subject.
 type subject struct {
 	user   string
 	keySum uint64
-	op     collection.Code // zero for a string
+	op     collection.Code // the op on a collection; zero for SETRANGE and SETBIT
 }
 
-// target is an operation in a request that may be costly: the work that the operation causes does not follow from its
-// size.
+// target is an operation in a write request that may need to be throttled, because it can be expensive despite its
+// small size. An example is SETRANGE at a high offset.
 type target struct {
 	subject
 	key   []byte
 	shard ident.ShardID
-	// rewrittenBytes is a lower bound on the size of the string that the operation rewrites.
+	// rewrittenBytes estimates how many bytes a SETRANGE or SETBIT makes the store rewrite. The store rewrites the
+	// whole string. The estimate is the write's byte offset, because the string ends up at least that long.
 	rewrittenBytes int64
 }
 
@@ -36,8 +38,8 @@ func (t *target) resolve(user string, table *routes.Table) {
 	t.shard = table.Find(t.key).Shard
 }
 
-// appendTargets appends those operations of a writing request that may be costly. It does not set their fields user
-// and shard.
+// appendTargets appends a target for each operation in a write request that may be expensive for a store to apply.
+// The caller must set each target's user and shard.
 func appendTargets(targets []target, r *kvpb.Request) []target {
 	targets = appendWrite(targets, r.GetGeneric(), r.GetSetRange())
 	for _, w := range r.GetBatchWrite().GetWrites() {
@@ -53,8 +55,8 @@ func appendTargets(targets []target, r *kvpb.Request) []target {
 	return targets
 }
 
-// appendWrite appends a target for one write, if the write may be costly. Only generic writes and SetRange can be
-// costly. The arguments generic and setRange may both be nil.
+// appendWrite appends a write to "targets" if the write may be expensive for a store. Only SetRange, SetBit and ops
+// on collections can be expensive. Both pointer arguments may be nil.
 func appendWrite(targets []target, generic *kvpb.GenericWrite, setRange *kvpb.SetRangeRequest) []target {
 	switch {
 	case setRange != nil:
@@ -71,7 +73,8 @@ func appendString(targets []target, key []byte, offset int64) []target {
 	if offset <= budget.FreeBytes {
 		return targets
 	}
-	// Consecutive edits of one key, as in a pipeline, rewrite the value only once.
+	// If the previous operation edits the same key, as in a pipeline, merge the two. The store rewrites the value
+	// only once for consecutive edits.
 	if last := len(targets) - 1; last >= 0 && bytes.Equal(targets[last].key, key) {
 		targets[last].rewrittenBytes = max(targets[last].rewrittenBytes, offset)
 		return targets

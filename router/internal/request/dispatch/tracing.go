@@ -10,21 +10,22 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// flightTrace is the state of a flight whose call is traced.
+// flightTrace holds the tracing state of one request across its attempts.
 type flightTrace struct {
 	span   *tracing.Span
 	queued time.Time // when the wait for the next attempt began
 }
 
-// beginTrace starts tracing the flight if its context has a span. It must be called before that context is
-// replaced.
+// beginTrace starts tracing the request if f.ctx carries a tracing span. Call it before replacing f.ctx, or the span
+// is lost.
 func (f *flight) beginTrace() {
 	if span := f.dispatcher.tracer.From(f.ctx); span != nil {
 		f.trace = &flightTrace{span: span, queued: f.began}
 	}
 }
 
-// traceSent records an attempt that was answered or lost.
+// traceSent adds an attempt to the request's trace. It is for attempts that were sent to a store, whether or not a
+// response came.
 func (f *flight) traceSent(c *callstream.Call) {
 	if f.trace == nil {
 		return

@@ -9,27 +9,27 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// transaction connects a client's request to the state machine of package transact that runs it.
+// transaction connects a client's request to the state machine (transact.Txn) that executes the request.
 //
-// The request as a whole is a flight that sends nothing itself. Through that flight, the transaction is checked for
-// permissions once (X21), takes one admission slot and one sequence number, and appears once in the metrics and the
-// slow log. Each step of the state machine is a further flight that skips all of this.
+// The field "flight" stands for the client's request as a whole, and is never sent to a store. Permissions (X21), the
+// router's limits, the sequence number, the metrics and the slow log all apply to that flight, and so apply once per
+// transaction. They do not apply to the steps, which are the requests that the state machine sends to stores.
 type transaction struct {
 	options transact.Options
 	flight  *flight
 	machine *transact.Txn
 	result  transact.Result
-	// heldBytes is the size of the values that the steps of the transaction's current phase have returned. These
-	// bytes count towards the admission limit.
+	// heldBytes is the size of the values that stores have returned in the transaction's current phase. These bytes
+	// count towards the router's limit on bytes in flight.
 	heldBytes int
-	// leaveWindow frees the transaction's reservation in the window of large writes. It is nil if there is no
-	// reservation.
+	// leaveWindow stops counting the transaction towards the limit on large writes in flight. It is nil if the
+	// transaction was never counted.
 	leaveWindow func()
 	answered    bool
 }
 
-// StartTxn is like Start, for a Txn or an atomic batch over any keys, with options. The request must be within
-// the size limits of transactions over shards (X16).
+// StartTxn starts a Txn or an atomic batch with the given options, and passes the result to the callback. The keys
+// may lie in any shards. The request must be within the size limits of cross-shard transactions (X16).
 func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(transact.Result)) {
 	if req.GetBatchWrite() != nil && !hasOneHash(req) {
 		d.metrics.multiHashBatches.Inc()
@@ -42,8 +42,8 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 	d.launch(x.flight)
 }
 
-// startAtomic starts a Txn or an atomic batch. A Txn whose keys all have one hash needs no coordinator, because no
-// split can put those keys in different shards.
+// startAtomic starts a Txn or an atomic batch. A Txn whose keys all have one hash is sent as a single request,
+// because those keys lie in one shard even after a split.
 func (d *Dispatcher) startAtomic(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	if req.GetTxn() != nil && hasOneHash(req) {
 		d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
@@ -57,7 +57,8 @@ func hasOneHash(req *kvpb.Request) bool {
 	return hashes.First == hashes.Last
 }
 
-// begin starts the transaction's state machine. It is called where another request would send its first attempt.
+// begin starts the state machine that executes the transaction. The client's request is not itself sent to a store.
+// The state machine sends its own requests instead.
 func (x *transaction) begin() {
 	f := x.flight
 	x.machine = f.dispatcher.coordinator.Begin(transact.Call{
@@ -69,8 +70,9 @@ func (x *transaction) begin() {
 	f.dispatcher.startRun(&run{ctx: f.ctx, machine: x.machine, txn: x})
 }
 
-// noteStep charges the cost of a finished step, and the values that the step has returned. It also records the step's
-// route and times, so that the slow log shows the last step before the result. The caller holds run.mu.
+// noteStep accounts for a finished step, which is one of the transaction's requests to a store. It adds the step's
+// cost to the transaction, and counts the returned values towards the router's limit on bytes in flight. It copies
+// the step's route and times to the transaction, for the slow log. The caller holds run.mu.
 func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
 	f := x.flight
 	if x.answered {
@@ -96,8 +98,9 @@ func (x *transaction) releaseValues() {
 	x.heldBytes = 0
 }
 
-// beginPause tells admission that the transaction is now a waiting request, as any other flight does at its first
-// backoff. It returns false if the transaction has to give up. The caller holds the run's lock.
+// beginPause is called before a transaction backs off. It counts the transaction towards the router's limit on
+// waiting requests. If that limit is reached, it makes the transaction give up, and returns false. The caller holds
+// run.mu.
 func (x *transaction) beginPause() bool {
 	f := x.flight
 	if f.waiting {
@@ -111,8 +114,9 @@ func (x *transaction) beginPause() bool {
 	return true
 }
 
-// shareWindow lets a step free the transaction's reservation in the window of large writes if the step's shard is
-// unavailable. holdRoom does the same for a single flight.
+// A large transaction occupies room in the window, which limits the bytes of large writes in flight. shareWindow lets
+// one of its requests (a step) free that room if the step's shard is unavailable. Otherwise the stuck transaction
+// would block other large writes. flight.holdRoom does the same for ordinary writes.
 func (x *transaction) shareWindow(step *flight) {
 	if x.leaveWindow == nil {
 		return

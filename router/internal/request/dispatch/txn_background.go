@@ -15,8 +15,8 @@ import (
 // background is the work on transactions that no client waits for. It is safe to drop any of it: stores report
 // unfinished transactions as abandoned, and a router then completes them (X9).
 type background struct {
-	// active counts the running state machines and the TxnForget requests in flight. Drain waits until it is
-	// zero.
+	// active counts the running state machines of transactions, plus the requests in flight that tell shards to
+	// forget finished commits. Drain waits until it is zero.
 	active atomic.Int64
 
 	mu        sync.Mutex
@@ -25,7 +25,8 @@ type background struct {
 	draining  bool
 }
 
-// resolveCause says why a transaction is resolved.
+// resolveCause says what made the router complete an abandoned transaction: a request met its lock, or a store
+// reported it.
 type resolveCause int
 
 const (
@@ -34,21 +35,22 @@ const (
 	numResolveCauses
 )
 
-// resolution identifies what a resolver completes for one attempt of a transaction. That is the attempt's part in one
-// shard or, if the field shard is zero, the attempt's decision.
+// resolution identifies a cleanup task for an abandoned transaction, so that the router does not run the task twice
+// at once. "id" identifies the transaction's attempt. A task normally cleans up one shard. If "shard" is zero, the
+// transaction is known to have committed, and the task is to finish that commit.
 type resolution struct {
 	id    string
 	shard ident.ShardID
 }
 
-// resolve completes the transaction that holds a lock (X7).
+// resolve starts to commit or roll back the abandoned transaction that holds the given lock (X7).
 func (d *Dispatcher) resolve(lock *kvpb.TxnLock) {
 	part := resolution{string(lock.Attempt.Id), d.cache.Table().FindHash(partition.Hash(lock.Hash)).Shard}
 	d.startResolver(causeLock, part, d.coordinator.Resolve(lock))
 }
 
-// Adopt completes the abandoned transactions in a list that a store has sent on its own initiative (X9). It does
-// not block.
+// Adopt starts to complete the transactions that a store has reported as abandoned (X9). Stores send such lists
+// without being asked. Adopt does not block.
 func (d *Dispatcher) Adopt(list *kvpb.Response) {
 	if d.cache.Table() == nil {
 		return
@@ -65,7 +67,8 @@ func (d *Dispatcher) Adopt(list *kvpb.Response) {
 	}
 }
 
-// startResolver runs a resolver, unless another resolver is already doing the same work or too many are running.
+// startResolver starts a resolver, a state machine that completes an abandoned transaction. It does nothing if
+// another resolver is already doing the same work, or if too many are running.
 func (d *Dispatcher) startResolver(cause resolveCause, what resolution, resolver *transact.Resolver) {
 	b := &d.background
 	b.mu.Lock()
@@ -113,8 +116,8 @@ func (d *Dispatcher) flushForgets() {
 	}
 }
 
-// Drain waits until the router's transactions have released their locks and their TxnForget requests have ended, or
-// until ctx ends. The listeners must have drained.
+// Drain waits until the router's transactions have released their locks, and have told the shards to drop their
+// commit records. It returns early if ctx ends. Call it after the listeners have finished their requests.
 func (d *Dispatcher) Drain(ctx context.Context) {
 	b := &d.background
 	b.mu.Lock()
@@ -125,8 +128,8 @@ func (d *Dispatcher) Drain(ctx context.Context) {
 	b.awaitIdle(ctx)
 }
 
-// awaitIdle waits until no background work is active, or ctx ends. It polls, so that transactions need only
-// update a counter.
+// awaitIdle waits until no background work on transactions is active, or ctx ends. It polls the counter b.active,
+// which spares transactions the cost of signalling when they end.
 func (b *background) awaitIdle(ctx context.Context) {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()

@@ -5,42 +5,47 @@ import (
 	"time"
 )
 
-// txnGroups lets concurrent transactions send their steps together (X24).
+// txnGroups lets concurrent transactions send their steps (their requests to stores) together (X24).
 //
-// However few steps a message holds, it costs a store a Raft round and a sync, and each shard in it a log entry.
-// Sending each step at once would make many small messages. So while many transactions are under way, new steps stay
-// in the queues of their streams until most of the earlier steps are answered. The new steps are then sent as one
-// group, and their responses arrive together again.
+// Even a small message costs a store a Raft round, a disk sync, and a log entry for each shard involved. Sending each
+// step at once would make many small messages. So while many transactions are under way, new steps stay in the queues
+// of their streams until most of the earlier steps are answered. The new steps are then sent as one group, and their
+// responses arrive together again.
 //
 // Only the moment of sending changes. A step keeps its place in the queue, and is sent earlier if any other request
 // goes to its store.
 //
 // Groups count transactions, not steps, so one transaction over many shards never waits for itself.
 //
-// In groups, a transfer over two shards costs about a quarter less CPU (miruload transactions).
+// Grouping saves about a quarter of the CPU time of a two-shard transfer in the benchmark "miruload transactions".
 type txnGroups struct {
-	// flush sends the queued steps. It must not block.
+	// flush sends the transactions' queued requests to the stores. It must not block.
 	flush func()
-	// maxDelay is zero if steps never wait.
+	// maxDelay bounds how long a transaction's step waits to be sent together with others. With zero, steps never
+	// wait.
 	maxDelay time.Duration
 
 	mu sync.Mutex
-	// open is the group that transactions join now. The field waiting counts the transactions in that group.
+	// open identifies the group of transactions whose steps will be sent next. "waiting" counts the transactions in
+	// that group.
 	open    groupID
 	waiting int
-	// ending counts the waiting transactions that came through joinAndLeave. They stop being counted once their
-	// group is sent.
+	// Transactions send their requests to stores in groups, and a group normally waits for the responses to earlier
+	// groups. It need not wait for a transaction's final requests. "ending" is how many transactions in the next
+	// group are sending their final requests.
 	ending int
-	// sent counts the transactions whose steps have been sent and not yet answered. It leaves out the groups up to
-	// and including g.overdue.
+	// sent is how many transactions are waiting for responses from stores. New requests are held back until most of
+	// those responses have arrived, and then leave as one group. A transaction is no longer counted after it has held
+	// up a group for maxDelay.
 	sent int
-	// overdue is the newest group whose responses took longer than maxDelay. No later group waits for it or for
-	// older ones.
+	// Transactions send their requests to stores in groups. Each group waits for the responses to earlier groups, but
+	// for at most maxDelay. "overdue" is the latest group that was not answered in that time. New groups wait neither
+	// for it nor for any older group.
 	overdue groupID
-	timer   *time.Timer // runs while the open group is not empty
+	timer   *time.Timer // enforces maxDelay; runs while transactions wait for their steps to be sent
 }
 
-// groupID counts groups from 1.
+// groupID identifies a group of transactions whose steps are sent together. IDs start at 1.
 type groupID uint64
 
 func newTxnGroups(maxDelay time.Duration, flush func()) *txnGroups {
@@ -50,16 +55,18 @@ func newTxnGroups(maxDelay time.Duration, flush func()) *txnGroups {
 	return g
 }
 
-// join adds a transaction that has queued steps to the open group, which is the next to be sent. The argument is the
-// group that the transaction leaves, or zero.
+// join adds a transaction to the group whose steps will be sent together next, and returns that group's ID. The
+// transaction must have queued its steps already. The argument is its previous group, or zero.
 func (g *txnGroups) join(former groupID) groupID {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.add(former)
 }
 
-// joinAndLeave is like the method join, but for the last steps of a transaction. A store may delay the responses to
-// those steps, so no later group waits for them.
+// joinAndLeave adds a transaction's final requests to the next group of requests that are sent together.
+//
+// A group normally waits for the responses to earlier groups. But stores may answer final requests late. So the
+// transaction leaves its group as soon as the group is sent, and holds up no later group.
 func (g *txnGroups) joinAndLeave(former groupID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -79,7 +86,9 @@ func (g *txnGroups) add(former groupID) groupID {
 	return joined
 }
 
-// leave removes a transaction from its group. It is called once the transaction has no step in flight.
+// leave records that a transaction's requests to stores have all ended. The argument is the group in which they were
+// sent. The next group of requests may have been waiting for these responses. If it need not wait any longer, leave
+// sends it.
 func (g *txnGroups) leave(id groupID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -89,8 +98,8 @@ func (g *txnGroups) leave(id groupID) {
 	}
 }
 
-// expire sends the open group when it has waited for maxDelay. The earlier groups that are still unanswered then
-// delay no further group.
+// expire runs when a group of transaction steps has waited maxDelay for the responses to earlier groups. It sends the
+// group anyway. Later groups do not wait for those overdue responses either.
 func (g *txnGroups) expire() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -9,7 +9,7 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// txnMetrics instruments transactions over shards.
+// txnMetrics holds the metrics of cross-shard transactions.
 type txnMetrics struct {
 	committed, read, rolledBack, refused, unknown prometheus.Counter
 	attempts, conflicts, lockedReads              prometheus.Counter

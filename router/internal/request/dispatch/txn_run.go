@@ -11,30 +11,32 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// run drives a state machine of package transact: it starts a flight for each step, and a timer for each pause. It
-// has no goroutine.
+// A run executes one transaction's state machine from package transact. It sends the requests (steps) that the
+// machine asks for, and sets timers for the machine's pauses. It has no goroutine of its own.
 //
-// Steps end on the goroutines of different streams, and a step may end before the call that starts it has returned.
-// The first goroutine to report an event becomes the driver, and does the machine's work until none is left. Other
-// goroutines only record their events. So the work is done in order, without recursion, and without holding the lock.
+// Responses arrive on different goroutines, sometimes even before the sending call has returned. The first goroutine
+// that delivers a response or a timer event runs the machine until no work is left. Meanwhile, other goroutines only
+// record their events. The work is thus done in order, without recursion, and without holding the lock.
 type run struct {
 	dispatcher *Dispatcher
 	ctx        context.Context // the context of the client's request
-	txn        *transaction    // nil if the machine is a resolver
-	done       func()          // may be nil
+	txn        *transaction    // the client's transaction; nil if the run completes an abandoned transaction
+	done       func()          // called when the state machine has finished; may be nil
 
 	mu      sync.Mutex
 	machine transact.Machine
 	driving bool
-	pending bool // an event has come since the last call of Next
+	pending bool // an event has occurred since the state machine was last asked for work
 	ended   bool
-	// inFlight counts the steps that the machine has given out and that have not ended.
+	// inFlight counts the requests (steps) that the state machine has asked to send and that have not ended yet.
 	inFlight int
 
-	// Owned by the driver.
-	group      groupID // the run's group in txnGroups, or zero
-	wakeAt     time.Time
-	cleaningUp bool // the client has its result, and the run holds an admission slot of its own
+	// These fields need no lock. Only the goroutine that has set r.driving uses them.
+	group  groupID // the group of transactions with which this one sends its steps, or zero
+	wakeAt time.Time
+	// cleaningUp is set while the transaction still has work to do, such as releasing locks, after the client has its
+	// result. That work counts as one request towards the router's limit on requests in flight.
+	cleaningUp bool
 }
 
 func (d *Dispatcher) startRun(r *run) {
@@ -48,8 +50,9 @@ func (r *run) wake() {
 	r.drive()
 }
 
-// drive does the state machine's work after an event, unless another goroutine is already doing so. The caller must
-// hold the lock, and drive releases it.
+// drive advances a transaction's state machine after a response has arrived or a timer has fired. If another
+// goroutine is already advancing it, that goroutine does the work instead. The caller must hold the lock, and drive
+// releases it.
 func (r *run) drive() {
 	defer r.mu.Unlock()
 	r.pending = true
@@ -103,8 +106,8 @@ func (r *run) do(work *transact.Work) {
 	for _, lock := range work.Resolve {
 		d.resolve(lock)
 	}
-	// Send the steps before the result. The client's next request is then queued behind the TxnFinish that
-	// releases the locks.
+	// Send the transaction's requests before giving the client its result. They may include TxnFinish, which releases
+	// the locks. The client's next request is then queued behind TxnFinish, so that it does not run into those locks.
 	r.startSteps(work.Steps)
 	if work.Result != nil {
 		r.cleaningUp = !work.Done
@@ -167,8 +170,8 @@ func (r *run) end() {
 	r.dispatcher.background.active.Add(-1)
 }
 
-// endStep handles the result of a step's flight. The response is nil if the step's shard has been replaced, as by a
-// split.
+// endStep passes the result of a transaction step to the state machine. The response is nil if the step's shard has
+// been replaced, as by a split.
 func (r *run) endStep(f *flight, response *kvpb.Response) {
 	r.dispatcher.syncClock(response)
 	r.mu.Lock()
@@ -185,8 +188,11 @@ func (r *run) endStep(f *flight, response *kvpb.Response) {
 	r.drive()
 }
 
-// syncClock sets the clock of the router's session to a store's time, if the store has refused a step because of its
-// timestamp. A flight does this by itself only for writes to which it has assigned the sequence number.
+// syncClock handles a store's complaint about the timestamp of a transaction's request. It makes the router's later
+// timestamps follow that store's clock.
+//
+// For ordinary writes, the retry code does this through the write's entry in the router's session. A transaction's
+// single requests have no such entry.
 func (d *Dispatcher) syncClock(r *kvpb.Response) {
 	if failure := r.GetError(); failure != nil && retry.Mistimed(failure) && failure.NowMs > 0 {
 		d.session.SyncClock(failure.NowMs)
@@ -196,8 +202,8 @@ func (d *Dispatcher) syncClock(r *kvpb.Response) {
 	}
 }
 
-// newStep returns the flight for a transaction step. The caller must call the flight's method attempt. The flight has
-// the router's own permissions, and never blocks. A step that releases locks continues even if the client has gone.
+// newStep prepares the request for a transaction step. The caller sends it with flight.attempt, which does not block.
+// The request has the router's own permissions. A step that releases locks continues even if the client has gone.
 func (d *Dispatcher) newStep(ctx context.Context, s *transact.Step, end func(*flight, *kvpb.Response)) *flight {
 	f := &flight{dispatcher: d, ctx: ctx, req: s.Request, deadline: s.Deadline, step: s, began: time.Now()}
 	f.respond = func(r *kvpb.Response) { end(f, r) }

@@ -8,11 +8,11 @@ import (
 // Config configures a Scanner. It has no defaults: router.Config holds and validates them.
 type Config struct {
 	Calls *calls.Runner
-	// Gathered is charged for records that do not fit a scan's WindowBytes.
+	// Gathered limits the extra memory for records that are too large for a scan's own buffer of WindowBytes.
 	Gathered *calls.GatherLimiter
 	// MaxScans bounds the scans that run at once.
 	MaxScans int
-	// Account puts the scans under the router's memory ceiling. It may be nil.
+	// Account makes the scans count against the router's overall memory limit. It may be nil.
 	Account *budget.Account
 	// WindowBytes is how many bytes one scan may buffer. The scan divides them among the shards.
 	WindowBytes int
@@ -25,26 +25,26 @@ const (
 	messageRecords = 512
 )
 
-// The first page that a scan reads from a shard may have firstPageBytes, and the limit doubles with each page.
-// However small Config.WindowBytes is, a page may have minPageBytes.
+// firstPageBytes is the size limit of the first page that a scan reads from a shard. The limit doubles with each
+// page. It is never below minPageBytes, however small Config.WindowBytes is.
 const (
 	firstPageBytes = 16 << 10
 	minPageBytes   = 4 << 10
 )
 
-// maxCounterReads bounds the shards that one read of counters asks at once.
+// maxCounterReads bounds how many shards ReadCounters asks concurrently for the storage usage of namespaces.
 const maxCounterReads = 64
 
-// maxDoublings bounds how often the record limit of a cursor's pages doubles, starting from cursor.share.
+// maxDoublings bounds how often a scan doubles the number of records that it requests per page from a shard.
 const maxDoublings = 16
 
-// maxMergedPages is how many pages a scan lets a store merge from several shards. After that it reads each shard
-// separately. That is faster for a long scan: a merged page seeks in all its shards on one goroutine, while
-// single shards are read in parallel and ahead.
+// maxMergedPages is how many pages a scan lets a store merge from several shards. After that the scan reads each
+// shard separately, which is faster for a long scan. A store builds a merged page on one goroutine, whereas the pages
+// of separate shards are prefetched in parallel.
 const maxMergedPages = 3
 
 // deleteStep is how many keys one command of a range deletion removes.
 const deleteStep = 512
 
-// maxMeasured bounds how many keys a count measures at the same time with separate requests.
+// maxMeasured bounds the concurrent requests with which Scanner.Measure asks for the sizes of single keys.
 const maxMeasured = 8

@@ -13,16 +13,19 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Count implements guard.Scan.
+// Count calls the callback for each key in a range, until the callback returns false. It passes each key's size if
+// asked to. It implements guard.Scan, which measures the usage of storage quotas.
 func (s *Scanner) Count(ctx context.Context, of guard.Span, sized bool, visit func(key []byte, bytes uint64) bool) error {
 	return s.Measure(ctx, of, partition.Whole, sized, func(record *kvpb.Record) bool { return visit(record.Key, record.Size) })
 }
 
-// Measure implements keycount.Scan. It takes none of the clients' scan slots. The span must be able to contain keys
-// in the given range of hashes.
+// Measure scans the keys that lie in both the given key range and the given hash range. It passes each key's record
+// to the callback, until the callback returns false. The ranges must be compatible: if the key range is limited to
+// one hash tag, the hash range must include that tag's hash. Measure implements keycount.Scan, and does not count
+// towards Config.MaxScans.
 //
-// Scan pages include the sizes of strings and small collections. Each other key is measured by separate requests
-// (C27).
+// If "sized" is true, each record includes its size. The scan itself returns the sizes of strings and small
+// collections. Other keys need separate requests (C27).
 func (s *Scanner) Measure(ctx context.Context, of guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error {
 	fetch := func(ctx context.Context, from parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
 		r.WithSizes = sized
@@ -50,8 +53,9 @@ func (s *Scanner) Measure(ctx context.Context, of guard.Span, hashes partition.R
 	})
 }
 
-// popUpToUnsized returns the next records of a merge. If sizes are wanted, it stops after maxMeasured records that
-// have no size yet.
+// popUpToUnsized returns the next batch of a scan's records. "sized" is true if the caller needs the size of each
+// record. A record that came without its size then costs an extra request, so a batch ends after maxMeasured such
+// records.
 func popUpToUnsized(m *merge, sized bool) (records []*kvpb.Record, err error) {
 	for unsized := 0; unsized < maxMeasured && len(records) < messageRecords; {
 		record, err := m.pop()
@@ -81,8 +85,8 @@ func (s *Scanner) completeSizes(ctx context.Context, records []*kvpb.Record) err
 	return group.Wait()
 }
 
-// measure returns the size of a string's value, or of all elements of a collection. A store of an older release
-// reports no sizes in its scan pages, and can only estimate the size of a collection.
+// measure asks a store for the size of one string or collection. It is needed if a scan did not report that size, for
+// example because the store is of an older release. For a collection, such a store can give only an estimate.
 func (s *Scanner) measure(ctx context.Context, of *kvpb.Record) (bytes uint64, err error) {
 	if of.Type == kvpb.ValueType_VALUE_TYPE_STRING {
 		response := s.readForCount(ctx, &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: of.Key, OmitValue: true}}})
@@ -100,7 +104,10 @@ func (s *Scanner) measure(ctx context.Context, of *kvpb.Record) (bytes uint64, e
 		if d != nil {
 			return 0, kvpb.Error(d)
 		}
-		if len(v.Items) != 2 { // the reply is an estimate, or the key has become a string
+		// The store measures a collection piece by piece. A normal reply has two items: the size of one piece, and
+		// the position of the next. Any other reply means that there are no more pieces: either the store has
+		// estimated the whole size above, or the key has become a string.
+		if len(v.Items) != 2 {
 			return bytes, nil
 		}
 		bytes += uint64(v.Items[0].Int)

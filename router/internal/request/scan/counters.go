@@ -13,9 +13,9 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// ReadCounters implements guard.ReadCounters, with one linearizable read for each shard that holds a part of
-// the namespaces. Like a scan, it reads different shards at different moments. A shard that fails spoils
-// only the results of its own namespaces.
+// ReadCounters returns the storage usage of each namespace, summed from the counters that shards keep. It implements
+// guard.ReadCounters. Each shard's read is linearizable, but different shards are read at different moments. If a
+// shard fails, only the namespaces with a part in that shard get an error.
 func (s *Scanner) ReadCounters(ctx context.Context, namespaces ...keyspace.Namespace) []guard.Counters {
 	ctx = guard.Trusted(ctx)
 	for {
@@ -26,11 +26,11 @@ func (s *Scanner) ReadCounters(ctx context.Context, namespaces ...keyspace.Names
 	}
 }
 
-// counterRead is the request to one shard.
+// counterRead is a request to one shard for the storage usage of some namespaces, together with its response.
 type counterRead struct {
 	pin       parts.Pin
 	request   kvpb.CountersRequest
-	positions []int          // the index in the results of each namespace in the request
+	positions []int          // for each namespace in the request, its index in the result of ReadCounters
 	response  *kvpb.Response // nil if the shard has been replaced, as by a split
 }
 

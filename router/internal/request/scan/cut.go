@@ -10,13 +10,14 @@ import (
 	"github.com/miruvor/miruvor/router/routing/parts"
 )
 
-// SendCut is like Send, but reads a cut: a consistent snapshot that the stores have pinned (B4). It must be called
+// SendCut is like Send, but reads from a cut, which is a consistent snapshot of all shards (B4). It must be called
 // from the function that is passed to Admit.
 func (s *Scanner) SendCut(ctx context.Context, c *cut.Cut, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	return s.mergeFrom(ctx, s.pinsOf(c), r, func(m *merge) error { return sendRecords(m, r, send) })
 }
 
-// pinsOf returns a source that reads the shards' snapshots which are pinned for a cut.
+// pinsOf returns the functions with which a scan reads from a cut, a consistent snapshot of all shards. Each shard's
+// part of the cut is called a pin. Requests go to the store that holds the pin.
 func (s *Scanner) pinsOf(c *cut.Cut) source {
 	pins := make(map[ident.ShardID]cut.Pin, len(c.Pins))
 	for _, p := range c.Pins {

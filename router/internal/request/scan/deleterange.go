@@ -56,7 +56,7 @@ type deletion struct {
 	steps    uint64
 }
 
-// run takes steps until the last shard is done.
+// run deletes the range page by page and shard by shard, and reports the progress to the client.
 func (x *deletion) run() error {
 	for !x.progress.Done() {
 		route, page, err := x.step()
@@ -75,10 +75,13 @@ func (x *deletion) run() error {
 	return x.report(&kvpb.DeleteRangeResponse{Deleted: x.progress.Deleted()})
 }
 
-// session returns the session for the next step. A client may resume one deletion in several calls. The step's
-// sequence number is higher than all numbers of the earlier calls, so shards reject delayed steps of those calls from
-// now on. Each step also carries the timestamp of its call, so a shard that has dropped the session still rejects a
-// delayed step as too old.
+// session returns the session header for the next request of a range deletion. Each request deletes one page of keys.
+//
+// A client may resume a deletion with a new DeleteRange call, while a request of the old call is still under way. The
+// header makes shards reject that late request:
+//   - The new call uses higher sequence numbers. Once a shard has seen a number, it rejects lower numbers.
+//   - Each request carries its call's timestamp. If a shard has forgotten the session, it rejects the request as too
+//     old.
 func (x *deletion) session() *kvpb.Session {
 	call := x.request.Session
 	if call.GetClient() == 0 {
@@ -89,9 +92,11 @@ func (x *deletion) session() *kvpb.Session {
 	return &kvpb.Session{Client: call.Client, Sequence: step, AnsweredBelow: step, FirstSentMs: call.FirstSentMs}
 }
 
-// step deletes one page of keys, and returns the route of the shard that responded. The request takes effect at most
-// once: a late duplicate would otherwise delete keys that were written after the deletion had finished. If the shard
-// splits, a child shard gets the request in the same session (S20).
+// step deletes one page of keys, and returns the route of the shard that responded.
+//
+// A late duplicate of the request could delete keys that were written afterwards. So the request carries a session's
+// sequence number, by which the shard recognizes duplicates. If the shard splits, the request goes to a child shard
+// with the same number (S20).
 func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
 	ctx, s := x.ctx, x.scanner
 	responses, moves := make(chan *kvpb.Response, 1), make(chan *parts.Doubt, 1)

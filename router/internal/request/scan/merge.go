@@ -29,37 +29,41 @@ import (
 //   - A record is yielded only when every shard's next key is known. One slow shard therefore stalls the scan, and
 //     the last key returned is all that a page token needs.
 //   - Pages start small and double, so a scan with a low limit reads little more than it returns.
-//   - All pages together fit in Config.WindowBytes. A record that is larger than a page is charged separately,
-//     through the field held.
+//   - All pages together fit in Config.WindowBytes. A record that is larger than a page counts against a separate
+//     memory limit.
 //   - When a shard splits, each child gets a cursor that continues after the parent's last key (S20).
 //   - At first, the shards that one store leads share a cursor, and that store merges their records. A short scan
-//     needs no more than that. A shard gets its own cursor if the store leaves the shard out, or if the scan goes on.
+//     needs no more than that. A shard gets its own cursor if the store's response omits the shard, or if the scan
+//     turns out to be long.
 //
 // The goroutine of the Scan call owns the merge.
 type merge struct {
 	ctx    context.Context
 	span   span
 	limit  uint64 // records still to return
-	shards int    // shards counts the pieces (hash ranges within one shard) that the scan reads, including finished ones.
-	hashes uint64 // the number of hashes that the scan's pieces cover
-	// ofAll is set while the merge asks every shard for its first page. The cost of that grows with each split (S25).
+	shards int    // how many shards, or parts of shards, the scan reads, including finished ones
+	hashes uint64 // the total width of the hash ranges that the scan reads
+	// Stores count the scans that cover all shards. Each new shard makes those scans more expensive, so the placement
+	// driver holds back splits if they are frequent (S25). ofAll is true while such a scan requests its first pages.
+	// Those requests are marked FirstOfAll, which tells the stores to count the scan.
 	ofAll   bool
 	from    source
 	held    *calls.Gathering // accounts for the memory of records that are larger than a page
 	cursors []*cursor        // a heap, ordered by each cursor's first record; no cursor here is empty
-	// empty holds the cursors that have no record left. Each must get its next page before the merge continues.
+	// empty holds the shard readers (cursors) that have run out of buffered records. Each must receive its next page
+	// before the scan can return another record.
 	empty []*cursor
 }
 
-// source is what a merge reads: either the live shards, or the snapshots that stores have pinned for a cut (a
-// consistent snapshot of all shards).
+// source holds the functions with which a scan reads its records. They read either the live shards, or a consistent
+// snapshot of all shards (a cut).
 type source struct {
 	divide func(partition.Range) []parts.Piece
 	fetch  fetcher
 }
 
-// leadersOf returns a source that reads from the current leader of each shard. The cache must have a route table
-// before the merge begins.
+// leadersOf returns the functions with which a scan reads from the current leader of each shard. The route cache must
+// have received a table before the scan begins.
 func leadersOf(cache *routes.Cache, fetch fetcher) source {
 	divide := func(hashes partition.Range) []parts.Piece { return parts.Divide(cache.Table(), hashes) }
 	return source{divide: divide, fetch: fetch}
@@ -79,7 +83,7 @@ type span struct {
 	stale      *kvpb.Stale
 }
 
-// newMerge returns a merge without cursors.
+// newMerge returns the state of a scan that merges the records of several shards. It reads nothing yet.
 func newMerge(ctx context.Context, from source, r *kvpb.ScanRequest, s span, held *calls.Gathering) *merge {
 	m := &merge{ctx: ctx, span: s, limit: r.Limit, from: from, held: held}
 	if m.limit == 0 {
@@ -111,17 +115,20 @@ func (s *span) skipPast(key []byte) {
 	s.start = append(bytes.Clone(key), 0)
 }
 
-// begin waits for the first page of every shard that owns some of the hashes. The argument window is how many bytes
-// all cursors together may hold.
+// begin starts the scan. It requests the first page from every shard that overlaps the given hash range, and waits
+// for the responses. "window" is how many bytes the whole scan may buffer.
 func (m *merge) begin(hashes partition.Range, window int) error {
 	m.ofAll = hashes == partition.Whole
 	m.open(hashes, m.span, window)
 	err := m.fill()
-	m.ofAll = false // cursors that are opened later only continue the scan
+	// m.ofAll has told the stores to count this scan in their load statistics. Clear it, so that later requests, as
+	// after a split, do not count the scan again.
+	m.ofAll = false
 	return err
 }
 
-// open asks every shard that owns some of the hashes for its first page of a span.
+// open creates readers (cursors) for the shards that overlap the given hash range. Each cursor requests its first
+// page of records within the key range s. Together, the new cursors may buffer "window" bytes.
 func (m *merge) open(hashes partition.Range, s span, window int) {
 	pieces := m.from.divide(hashes)
 	m.shards += len(pieces)
@@ -131,7 +138,9 @@ func (m *merge) open(hashes partition.Range, s span, window int) {
 		c := &cursor{
 			merge:  m,
 			pieces: group,
-			// Load statistics attribute the whole page to the target shard, so the target is chosen at random.
+			// One request reads all the shards that a store leads, but is addressed to just one of them. Pick that
+			// shard at random. Load statistics attribute the whole page to it, so a fixed choice would make one shard
+			// look busy.
 			target:    group[rand.IntN(len(group))],
 			merged:    len(group) > 1,
 			remaining: s,
@@ -146,8 +155,8 @@ func (m *merge) open(hashes partition.Range, s span, window int) {
 	}
 }
 
-// reopen creates new cursors for the given pieces (hash ranges within one shard) of the cursor c. The new cursors
-// continue from the position of c, and take over the memory that c was allowed for those pieces.
+// reopen moves some hash ranges from the shard reader c to new readers (cursors), for example after a split. The new
+// cursors continue at the key that c has reached. Each hash range keeps the buffer size that it had in c.
 func (m *merge) reopen(c *cursor, pieces []parts.Piece) {
 	for i, p := range pieces {
 		m.shards--
@@ -163,7 +172,8 @@ func hashesOf(pieces []parts.Piece) (total uint64) {
 	return total
 }
 
-// fill waits for the next page of each empty cursor, and puts the cursors that get records into the heap.
+// fill waits for the next page of each shard reader (cursor) that has run out of records. It puts the cursors that
+// get more records into the heap.
 func (m *merge) fill() error {
 	for len(m.empty) > 0 {
 		c := m.empty[0]
@@ -181,7 +191,8 @@ func (m *merge) fill() error {
 	return nil
 }
 
-// pop returns the next record, nil at the end. An error ends the scan, and may come with a last record.
+// pop returns the scan's next record, or nil at the end. An error ends the scan. If pop returns both a record and an
+// error, the record is still valid.
 func (m *merge) pop() (*kvpb.Record, error) {
 	if m.limit == 0 || len(m.cursors) == 0 {
 		return nil, nil
@@ -212,14 +223,15 @@ func (m *merge) more() bool {
 	return false
 }
 
-// fixHeap restores the heap after the first cursor has moved on.
+// A scan keeps its shard readers (cursors) in a heap, ordered by their next key. fixHeap restores that order after a
+// record was taken from the top cursor, c.
 func (m *merge) fixHeap(c *cursor) error {
 	if len(c.records) > 0 {
 		heap.Fix(m, 0)
 		return nil
 	}
-	// heap.Pop would compare the cursor, which has no first key now. So remove it by moving the last cursor into its
-	// place.
+	// The first cursor has run out of records. Remove it from the heap by moving the last cursor into its place. It
+	// must not stay there, because the heap compares cursors by their first record.
 	last := len(m.cursors) - 1
 	m.cursors[0] = m.cursors[last]
 	m.cursors = m.cursors[:last]
@@ -254,19 +266,27 @@ func (m *merge) Pop() any { panic("only fixHeap removes cursors") }
 
 // cursor reads a scan's records from one shard, or from several shards whose records one store merges.
 type cursor struct {
-	merge     *merge
-	pieces    []parts.Piece
-	target    parts.Piece // the piece to whose shard the requests are addressed
-	merged    bool        // the cursor began with several pieces
-	reduced   bool        // the store has left some pieces out of a page
-	perShard  int         // how many bytes a page may have for each piece
-	remaining span        // the range not yet received
-	page      int         // the byte limit of the next page; doubles up to the field max
+	merge  *merge
+	pieces []parts.Piece
+	// One request can read several shards of a store, but is addressed to only one of them. target is that shard,
+	// with its hash range.
+	target parts.Piece
+	// merged is true if this cursor was opened to read several shards that one store leads. The store then merges
+	// their records into one sorted page.
+	merged bool
+	// reduced is true if the store was asked for several shards, but answered for only some. The cursor is then
+	// reopened before it requests another page.
+	reduced bool
+	// perShard is the page size limit for one shard, in bytes. A page that covers three shards may be three times as
+	// large.
+	perShard  int
+	remaining span // the key range that is still to be read from the store
+	page      int  // the byte limit of the next page; doubles with each page, up to "max"
 	max       int
 	pages     int // how many pages have been requested
 
 	records  []*kvpb.Record
-	held     int                 // bytes charged to merge.held for an oversized record in the current page
+	held     int                 // the extra memory that is reserved because a record exceeds the page size
 	more     bool                // the shard may have more records
 	next     chan *kvpb.Response // the page in flight
 	fetching bool                // a page is in flight
@@ -274,9 +294,11 @@ type cursor struct {
 
 func (c *cursor) head() []byte { return c.records[0].Key }
 
-// share estimates how many of the records still to be returned will come from this cursor. Keys are hashed, so a
-// shard's fraction of the keys is usually close to its fraction of the hashes. A shard with few hashes still gets at
-// least an equal share, because it may hold a whole namespace.
+// share estimates how many of the scan's remaining records will come from this cursor's shards. It uses the larger of
+// two estimates, plus a margin:
+//   - Each shard contributes in proportion to the width of its hash range.
+//   - All shards contribute equally. This matters because a shard with very few hashes can still hold a whole
+//     namespace.
 func (c *cursor) share() uint64 {
 	if c.merge.shards == 1 || c.merge.limit > math.MaxUint32 {
 		return c.merge.limit
@@ -287,16 +309,18 @@ func (c *cursor) share() uint64 {
 	return min(c.merge.limit, uint64(math.Ceil(mean+2*math.Sqrt(mean))))
 }
 
-// requestPage requests the next page. The limit on records doubles with each page, because keys with a common hash
-// tag can give a shard more records than c.share estimates.
+// requestPage asks the store for the cursor's next page of records. The first request asks for only as many records
+// as the shard is expected to contribute. That estimate is far too low if many keys have the same hash tag, so each
+// further request asks for twice as many.
 func (c *cursor) requestPage() {
 	limit := uint32(min(c.merge.limit, c.share()<<min(c.pages, maxDoublings), math.MaxUint32))
 	r := &kvpb.ScanPageRequest{
 		Start: c.remaining.start, End: c.remaining.end, Limit: limit, MaxBytes: uint32(c.page),
 		Reverse: c.remaining.reverse, KeysOnly: c.remaining.keysOnly, Stale: c.remaining.stale,
 		FirstOfAll: c.pages == 0 && c.merge.ofAll,
-		// Always accept collections here. If the client does not accept them, merge.pop fails only when the scan
-		// really reaches a collection.
+		// If the client accepts only strings, the scan must fail when it reaches a collection. Leave that check to
+		// merge.pop, and let the store return all types. The store reads ahead, so it could fail on a key that the
+		// scan would never reach.
 		WithTypes: true,
 		WithHeads: c.remaining.withPieces,
 	}
@@ -312,8 +336,8 @@ func (c *cursor) requestPage() {
 	})
 }
 
-// excess returns the size of the last record if that record alone is larger than a page, and otherwise 0. Such a
-// record is always the last of its page.
+// excess returns how much extra memory a page of records needs, beyond the scan's normal buffer. A page can end with
+// one value that is larger than the page size limit. The result is that value's length, or 0 if there is none.
 func (c *cursor) excess(records []*kvpb.Record) int {
 	if len(records) == 0 || len(records[len(records)-1].Value) <= c.max {
 		return 0
@@ -321,7 +345,8 @@ func (c *cursor) excess(records []*kvpb.Record) int {
 	return len(records[len(records)-1].Value)
 }
 
-// errReopen ends a cursor whose target shard has been replaced, or whose shards must now be read separately.
+// errReopen tells a scan to replace one of its shard readers (cursors). Either the shard has been replaced, as by a
+// split, or the shards that were read together must now be read separately.
 var errReopen = errors.New("the pieces need new cursors")
 
 // nextPage loads the next page and prefetches another if it is likely to be needed. It returns
@@ -369,16 +394,18 @@ func (c *cursor) nextPage() (bool, error) {
 	return len(c.records) > 0, nil
 }
 
-// releaseLeftOut opens new cursors for the shards that the store has left out of a merged page. It must be called
-// before c advances past the start of that page.
+// The cursor c can ask a store for several shards in one request, but the store may answer for only some.
+// releaseLeftOut moves each omitted shard to a cursor of its own. The new cursors start at the position of c, so call
+// releaseLeftOut before advancing c.
 func (c *cursor) releaseLeftOut(page *kvpb.ScanPageResponse) {
 	covered, leftOut := parts.Covered(c.pieces, c.target.Pin.Shard, page)
 	c.pieces, c.reduced = covered, len(leftOut) > 0
 	c.merge.reopen(c, leftOut)
 }
 
-// keepOwnRecords drops the records of a new page whose hashes are outside the cursor's range. If it drops an
-// oversized record, it releases the memory that was charged for that record.
+// keepOwnRecords drops the records of a new page that lie outside the cursor's hash range. Such records occur after a
+// split is undone, because two cursors then read the same shard. If extra memory was reserved for a dropped record,
+// it is released.
 func (c *cursor) keepOwnRecords() {
 	admitted := c.excess(c.records)
 	c.records = c.target.Own(c.records)

@@ -5,8 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// checkRange checks the bounds of a scan or range deletion. The start may be one byte longer
-// than a key, to resume after a key of maximum length.
+// checkRange checks the bounds of a scan or range deletion. The start may be one byte longer than the longest key,
+// because appending a zero byte to a key is the way to start just after it.
 func checkRange(prefix, start, end []byte) *kvpb.ErrorDetail {
 	if len(prefix) > 0 && len(start)+len(end) > 0 {
 		return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "a range is either a prefix, or a start and an end")

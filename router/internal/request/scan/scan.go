@@ -72,12 +72,14 @@ func (s *Scanner) Admit(ctx context.Context, r *kvpb.ScanRequest, run func() err
 	return run()
 }
 
-// mergeShards starts a merge of all shards, and passes the merge to the callback.
+// mergeShards starts a scan of the shards' leaders. The callback gets a *merge, which yields the records in key
+// order.
 func (s *Scanner) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
 	return s.mergeFrom(ctx, leadersOf(s.calls.Routes, s.fetchPage), r, consume)
 }
 
-// mergeFrom starts a merge that reads from the given source, and passes the merge to the callback.
+// mergeFrom starts a scan of the live shards or of a snapshot, as "from" determines. The callback gets a *merge,
+// which yields the records in key order.
 func (s *Scanner) mergeFrom(ctx context.Context, from source, r *kvpb.ScanRequest, consume func(*merge) error) error {
 	keys, d := spanOf(r)
 	if d != nil {
@@ -127,7 +129,7 @@ func sendRecords(m *merge, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) er
 	}
 }
 
-// gather fills one message with the next records of a merge. At the end of the scan, the message is empty.
+// gather builds one response message from the scan's next records. At the end of the scan, the message is empty.
 func gather(m *merge) (*kvpb.ScanResponse, error) {
 	message := &kvpb.ScanResponse{}
 	for size := 0; size < MessageBytes && len(message.Records) < messageRecords; {

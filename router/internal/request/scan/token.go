@@ -15,10 +15,11 @@ import (
 //
 //	format u8, checksum u32 of the requested range, position
 //
-// For a scan the position is the last key returned. For a range deletion it is a hash in the
-// shard (resumeHash) and the key to resume at. Tokens are opaque to clients; the checksum
-// detects those of another call. A scan's token is valid in any cluster. token_split.go has the
-// position of a range deletion in a shard that comes from a split.
+// For a scan, the position is the last key returned, and is valid in any cluster. For a range deletion, it is a hash
+// that identifies the current shard (resumeHash), followed by the key to resume at. If that shard was created by a
+// split, the format in token_split.go is used instead.
+//
+// Tokens are opaque to clients. The checksum detects a token that was issued for a different request.
 const (
 	tokenFormat = 1
 	tokenHead   = 5
@@ -29,7 +30,7 @@ func token(checksum uint32, position []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(b, checksum), position...)
 }
 
-// position validates a token and returns its position.
+// position validates a page token, and returns the part of it that says where to resume.
 func position(token []byte, checksum uint32) ([]byte, *kvpb.ErrorDetail) {
 	switch {
 	case len(token) <= tokenHead || len(token) > tokenHead+4+command.MaxKey+1:
@@ -82,11 +83,14 @@ func damagedToken() *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token is damaged: restart without a token")
 }
 
-// resumeHash returns the hash that identifies a shard in the token of a range deletion.
+// resumeHash returns the hash that stands for a shard in the page token of a range deletion.
 //
-// The token implies that all earlier shards are done, which is true only in the cluster that issued it. To make
-// tokens of other clusters recognizable, the cluster ID selects one of the shard's hashes, of which there are at
-// least 2^20. Routers of older releases accept any hash of the shard, and issue its first hash.
+// Any hash in the shard's range would identify the shard. resumeHash picks one based on the cluster ID, so that the
+// token identifies the cluster too. A range has at least 2^20 hashes, so two clusters almost never pick the same one.
+// This matters because a token implies that all earlier shards are done. In another cluster, it would make the
+// deletion skip keys.
+//
+// Routers of older releases accept any hash in the range, and put the range's first hash in their own tokens.
 func resumeHash(cluster ident.ClusterID, shard partition.Range) partition.Hash {
 	return shard.Last - partition.Hash(uint64(cluster)%max(1, uint64(shard.Last-shard.First)))
 }

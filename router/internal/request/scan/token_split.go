@@ -12,10 +12,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A range deletion's token of format 1 identifies its shard by a single hash. After a split, that hash could mean the
-// parent or its second child. If the parent's token were taken for the second child's, the deletion would skip the
-// first child. So format 1 is used only for the shards with which a cluster was created. All other shards use format
-// 2:
+// The page token of a range deletion has two formats. Format 1 identifies the current shard by a single hash, which
+// is ambiguous after a split. Suppose that a shard splits into A and B, and the hash in an old token lies in B. If
+// the deletion resumed in B, it would skip the rest of A.
+//
+// So format 1 is used only for a cluster's original shards. Shards that result from a split use format 2:
 //
 //	format u8, checksum u32, cluster u64, first and last hash of the shard u32, key
 //
@@ -41,7 +42,8 @@ func ResumeToken(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID, route *rou
 }
 
 // parseResumeToken returns the position at which a range deletion resumes. It returns nil if the deletion must start
-// over: there is no token, the token is from another cluster, or it has format 1 and its shard has split.
+// over. That happens if there is no token, if the token is from another cluster, or if it names one of the cluster's
+// original shards and that shard has since split.
 func parseResumeToken(r *kvpb.DeleteRangeRequest, table *routes.Table) (*parts.Checkpoint, *kvpb.ErrorDetail) {
 	if len(r.PageToken) == 0 {
 		return nil, nil

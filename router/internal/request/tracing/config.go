@@ -17,12 +17,12 @@ type Config struct {
 }
 
 const (
-	// maxQueuedSpans bounds the spans that wait for export. They take less than 3 MiB, because all have the same
-	// size.
+	// maxQueuedSpans bounds the spans that wait for export. Each span has a fixed size, so a full queue takes less
+	// than 3 MiB.
 	maxQueuedSpans = 16384
 	// maxBatchSpans keeps a message far below the 4 MiB that collectors accept.
 	maxBatchSpans = 1024
-	// batchDelay is how long a span waits for others to share its message.
+	// batchDelay is how long a finished span waits, so that later spans can be exported in the same batch.
 	batchDelay    = 200 * time.Millisecond
 	exportTimeout = 5 * time.Second
 	// flushTimeout is how long a stopping router tries to send its last spans to a connected collector.

@@ -32,7 +32,8 @@ type Attempt struct {
 	Number  int    // counts the request's attempts from 1
 	Shard   ident.ShardID
 	Store   ident.StoreID
-	// Queued is when the request began, or its previous attempt ended.
+	// Queued is when this attempt started waiting to be sent. For the first attempt, that is the start of the
+	// request. For a retry, it is the end of the previous attempt.
 	Queued, Sent, Ended time.Time
 	// InStore is how long the attempt took inside the store, as the store reports it.
 	InStore time.Duration
@@ -41,7 +42,8 @@ type Attempt struct {
 }
 
 // Start continues a client's trace with a new span. It returns nil unless the traceparent header is valid and marks
-// the trace as sampled. The span's name must not come from the client.
+// the trace as sampled. The span's name must not come from the client, which could otherwise make spans arbitrarily
+// large.
 func (t *Tracer) Start(traceparent, name string) *Span {
 	if t == nil || traceparent == "" {
 		return nil
@@ -105,7 +107,8 @@ func newID() trace.SpanID {
 	return id
 }
 
-// FailureOf names the reason of an error, which may be nil. It leaves out the message, which may quote a key.
+// FailureOf returns the name of the error's reason, or "" if d is nil. It leaves out the error's message, which may
+// quote a key.
 func FailureOf(d *kvpb.ErrorDetail) string {
 	if d == nil {
 		return ""

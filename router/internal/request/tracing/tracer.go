@@ -81,7 +81,7 @@ func (t *Tracer) openExporter(endpoint string) error {
 	return nil
 }
 
-// Run exports spans until ctx ends. The argument instance identifies this router in the spans. At the end Run sends
+// Run exports spans until ctx ends. The argument "instance" identifies this router in the spans. At the end Run sends
 // the remaining spans, but only if the collector is connected.
 func (t *Tracer) Run(ctx context.Context, instance string) {
 	if t == nil {
@@ -107,7 +107,8 @@ func (t *Tracer) Run(ctx context.Context, instance string) {
 	}
 }
 
-// nextBatch waits for spans. Once ctx has ended it returns only those that are queued.
+// nextBatch waits for a finished span, and then collects further spans for up to batchDelay. Once ctx has ended, it
+// returns the queued spans without waiting.
 func (t *Tracer) nextBatch(ctx context.Context) []record {
 	var batch []record
 	var due <-chan time.Time

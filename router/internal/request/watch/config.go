@@ -19,128 +19,139 @@ type Config struct {
 	// Scan passes the records of a range to the callback, on behalf of the guard.Caller in ctx.
 	Scan       func(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 	MaxWatches int
-	// Account puts the watches under the router's memory ceiling. It may be nil.
+	// Account makes the watches count against the router's overall memory limit. It may be nil.
 	Account *budget.Account
-	// RingBytes bounds the memory for the recent changes that the hub keeps of all shards, including the values that
-	// were read separately for those changes.
+	// RingBytes bounds the router's cache of recent changes, for all shards together. Large values are read and
+	// cached separately from their changes, but count towards this limit too.
 	RingBytes int
 	// Timeout is how long a shard may be unavailable before its watches end with an error.
 	Timeout time.Duration
 	Metrics prometheus.Registerer
 }
 
-// For cursor.go.
+// These constants control how the router follows a shard's changes (cursor.go).
 const (
-	// lingerTime is how long a cursor keeps running after its last watch has ended. A watch that reconnects within
-	// that time can catch up from the cursor's recent pages.
+	// lingerTime is how long the router keeps fetching a shard's changes after the last watch of that shard has
+	// ended. A watch that reconnects within that time can catch up from the router's memory.
 	lingerTime = 30 * time.Second
-	// pageWait is how long a store may hold a request for a page while there are no changes. Each new request lets
-	// the router notice new routes and unresponsive stores, and costs an idle shard one message.
+	// The router fetches a shard's changes by long polling. If there is no change, the store waits up to pageWait
+	// before it answers, and the router then asks again. A shorter wait would reveal new routes and unresponsive
+	// stores sooner, but would cost more requests.
 	pageWait = 2 * time.Second
 )
 
-// For deliver.go.
+// These limits apply to the messages that a watch sends to its client (deliver.go).
 const (
 	// maxMessageBytes bounds a message that has more than one change.
 	maxMessageBytes = 64 << 10
-	// freeMessageBytes is the size up to which a message is not charged to a budget. The limit on watches bounds
-	// the memory of such messages.
+	// freeMessageBytes is the size up to which a watch sends a message without reserving memory for it. The total
+	// memory of such messages is still bounded, because the number of watches is limited.
 	freeMessageBytes = 2 << 10
 	// maxRoomWait bounds how long a watch waits to reserve memory for a message.
 	maxRoomWait = 30 * time.Second
 )
 
-// For hub.go.
+// These constants control the resume tokens of idle watches, the use of memory, and requests to stores (hub.go).
 const (
-	// idleTokenBytes is how many bytes of changes a cursor reads before idle watches are due a new resume token. It
-	// is a small part of the smallest history that a shard keeps.
+	// Idle watches get a new resume token whenever a shard has produced idleTokenBytes of changes.
 	//
-	// A busy shard keeps less than a minute of history. With an older token, an idle watch could not resume although
-	// it has missed nothing. A token costs about as much to send as a change, so tokens are sent as rarely as the
-	// history allows.
+	// They need new tokens because a shard keeps only a short history of changes, less than a minute's worth if it is
+	// busy. A token from before that history is refused, even if the watch has missed nothing. So this value is far
+	// below the size of any shard's history. A much lower value would be wasteful, because a token costs about as
+	// much to send as a change.
 	idleTokenBytes = 1 << 20
-	// idleTokenEvery is how often idle watches get a resume token even if few changes pass. These messages also keep
-	// proxies from closing the connection.
+	// An idle watch gets a new resume token at least once per idleTokenEvery. Besides keeping the token fresh, this
+	// keeps proxies from closing the connection.
 	idleTokenEvery = 20 * time.Second
-	// When the hub sends tokens to all idle watches, it pauses after every tokenGroup watches, so that changes
-	// are not delayed.
+	// When the router sends resume tokens to all idle watches, it pauses for tokenGroupPause after every tokenGroup
+	// watches, so that the delivery of changes is not delayed.
 	tokenGroup      = 100
 	tokenGroupPause = 5 * time.Millisecond
-	// Hub.values gets 1/valuesShare of Config.RingBytes.
+	// valuesShare sets the size of the cache of large values for watches: Config.RingBytes/valuesShare. The rest of
+	// RingBytes holds the shards' recent changes.
 	valuesShare = 4
-	// The size limit of a page of changes is a quarter of Hub.ringShare, clamped between these bounds.
+	// These bound how many bytes of a shard's changes one request fetches. Within the bounds, the amount is a quarter
+	// of the router's buffer for that shard (see Hub.ringShare).
 	minPageBytes = 4 << 10
 	maxPageBytes = 256 << 10
 	// busyPause is the wait before the hub retries a request that this router has refused as BUSY.
 	busyPause = 50 * time.Millisecond
 )
 
-// For pace.go.
+// These constants control how often the router asks for a shard's changes (pace.go).
 const (
-	// promptTime is how long a cursor asks for pages without pauses after a change that some watch has selected.
+	// The router pauses between its requests for a shard's changes, as long as no watch wants those changes. When a
+	// change matches a watch, the pauses stop for the duration promptTime.
 	promptTime = 100 * time.Millisecond
-	// unwantedEvery is the interval between a cursor's requests for pages once no watch has selected any of its
-	// changes for promptTime.
+	// unwantedEvery is how often the router asks for a shard's changes while no watch is interested in them. It
+	// applies once no change has matched a watch for promptTime.
 	unwantedEvery = 20 * time.Millisecond
 )
 
-// For parts.go.
+// These limits apply to the events that one watch has yet to send (parts.go).
 const (
-	// maxQueueBytes bounds the events that cursors queue for one watch.
+	// maxQueueBytes bounds the size of the events that are queued for one watch.
 	maxQueueBytes = 32 << 10
-	// maxReplayBytes bounds the events that a lagging watch takes at a time from the pages that cursors keep.
+	// maxReplayBytes bounds how many bytes of events a lagging watch takes at a time from the router's cache of
+	// recent changes.
 	maxReplayBytes = 64 << 10
 )
 
-// For resume.go.
+// This limit applies when a watch resumes from a token (resume.go).
 const (
-	// maxVerifyTime is how long an unavailable shard holds up the first message of a resumed watch.
+	// Before a resumed watch sends its first message, it waits for the stores to accept its resume token. If a shard
+	// is unavailable, the watch stops waiting after maxVerifyTime, and starts anyway.
 	maxVerifyTime = time.Second
 )
 
-// For ring.go.
+// These limits apply to the router's cache of a shard's recent changes (ring.go).
 const (
-	// maxOlderPages bounds the length of ring.older, and thus the time to search it. maxPagesAtOnce bounds the pages
-	// that a lagging watch takes from a ring at a time.
+	// maxOlderPages bounds how many batches (pages) of a shard's older changes are cached for lagging watches, and
+	// thus the time to search them. maxPagesAtOnce bounds how many cached pages a lagging watch takes at a time.
 	maxOlderPages  = 256
 	maxPagesAtOnce = 64
 )
 
-// For start.go.
+// These limits apply when a watch starts (start.go).
 const (
-	// maxPositionReads bounds the shards that one watch asks at once.
+	// maxPositionReads bounds the concurrent requests of a starting watch, which asks each shard for the position of
+	// its latest change.
 	maxPositionReads = 32
-	// maxSplitRetries bounds how often a watch asks for the shards' positions again because one has split
-	// meanwhile.
+	// maxSplitRetries bounds the retries of a starting watch. The watch asks each shard for the current position in
+	// its changes, and must ask again if a shard splits meanwhile.
 	maxSplitRetries = 4
 )
 
-// For token.go.
+// This limit applies to resume tokens (token.go).
 const (
 	// maxParts bounds the hash ranges in a resume token. No cluster has more shards than this.
 	maxParts = 4096
 )
 
-// For token_timers.go.
+// This constant applies to the timers that make watches send resume tokens (token_timers.go).
 const (
-	// timerSpread is how early a watch's timer for a resume token may fire, because several watches share one Go
-	// timer. The nominal delay is tokenWithin, and even an early timer waits at least tokenEvery.
+	// Watches use timers to send their resume tokens. Timers that are due within timerSpread of each other are merged
+	// into one Go timer. A token may therefore be sent early by this much. The value is small enough to preserve the
+	// minimum gap between tokens, tokenEvery.
 	timerSpread = 100 * time.Millisecond
 )
 
-// For values.go.
+// These constants apply to reading and caching the values of changed keys (values.go).
 const (
 	maxValueReads = 512
-	// valueOverhead is the memory that a cached read takes in addition to its key and value.
+	// valueOverhead is the memory that an entry in the cache of changed values takes in addition to its key and
+	// value.
 	valueOverhead = 512
 )
 
-// For watch.go.
+// These constants control when a watch sends a resume token (watch.go).
 const (
-	// tokenWithin bounds how long after a change a watch sends the next resume token.
+	// If a watch sends a change without a resume token, a token follows within this time.
 	tokenWithin = time.Second
-	// tokenEvery is the shortest interval at which a watch of many shards attaches a resume token to its changes. A
-	// token takes 16 bytes for each shard. The interval is shorter than tokenWithin, so that under steady changes no
-	// token needs a message of its own.
+	// A resume token takes 16 bytes for each shard, which is too much for every message. So a watch of several shards
+	// attaches a token to its changes at most once per tokenEvery.
+	//
+	// A separate message with just a token is sent only after the longer time tokenWithin. A steady flow of changes
+	// therefore needs no such messages.
 	tokenEvery = 750 * time.Millisecond
 )

@@ -12,30 +12,35 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// cursor reads the changes of one shard on behalf of all watches of the router. It requests one page at a time, and
-// queues each change for the matching watches that are live (caught up) in this shard.
+// cursor reads the changes of one shard on behalf of all watches of the router. It requests one batch of changes (a
+// page) at a time. It queues each change for the matching watches that have caught up with this shard.
 //
-// Invariant: the field position advances only after the changes up to it are queued, and both happen under mu. So a
-// watch that joins under mu misses nothing, and a live watch is never behind the cursor's position.
+// Invariant: c.position advances only after the changes up to it are queued, and both happen under mu. So a watch
+// that joins under mu misses nothing, and a watch that has caught up is never behind the cursor's position.
 type cursor struct {
-	hub      *Hub
-	hashes   partition.Range
-	ctx      context.Context // cancelled when the cursor is stopped
-	cancel   context.CancelFunc
-	users    atomic.Int64             // counts the parts of watches that use this cursor
-	position atomic.Pointer[position] // nil before the first page
+	hub    *Hub
+	hashes partition.Range
+	ctx    context.Context // cancelled when the cursor is stopped
+	cancel context.CancelFunc
+	// users is the cursor's reference count. A watch adds one reference for each hash range that it reads through
+	// this cursor.
+	users    atomic.Int64
+	position atomic.Pointer[position] // how far the shard's changes are read; nil before the first response
 
 	mu          sync.Mutex
 	ring        ring
 	backfilling bool
-	// waiters holds the watches to wake when the cursor gets its first position, or when a call of the method
-	// backfill ends.
+	// waiters holds the lagging watches that need data from the store to catch up. They are woken when the store
+	// first answers this cursor, and after each request for older changes.
 	waiters map[*watch]struct{}
 
 	// Only the goroutine of cursor.run uses the following fields.
-	matches     []*watch
-	round       uint64 // the value of Hub.round that the cursor last saw
-	passedBytes int64  // the bytes of changes read since Hub.round last changed
+	matches []*watch
+	// round is the last value of Hub.round that this cursor has seen. A different value means that all watches have
+	// since been sent a new resume token. The cursor then restarts its count of bytes read since the last token
+	// (passedBytes).
+	round       uint64
+	passedBytes int64 // bytes of changes read since all watches were last sent a resume token
 	pace        pace
 }
 
@@ -74,7 +79,7 @@ func (c *cursor) run() {
 	}
 }
 
-// publish queues the changes of a page for their watches.
+// publish takes a store's response with new changes, and queues each change for the watches of its key.
 func (c *cursor) publish(after *kvpb.FeedPosition, got *kvpb.FeedPageResponse) *kvpb.ErrorDetail {
 	p := page{after: positionOf(after), reached: positionOf(got.Reached), changes: got.Changes}
 	if after != nil && p.reached == p.after {
@@ -131,8 +136,9 @@ func malformedPage(hashes partition.Range, err error) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_FAULT, "the shard of the hashes %v sent a malformed page of changes: %v", hashes, err)
 }
 
-// countPassed counts the bytes of changes that the cursor has read since all watches last got a resume token. Once
-// the count reaches idleTokenBytes, it tells the hub that idle watches need new tokens.
+// countPassed keeps the resume tokens of idle watches usable. A shard keeps only its recent changes, and refuses a
+// token from before them. So countPassed adds up the bytes of the shard's changes since the last tokens were sent. At
+// idleTokenBytes, it asks the Hub to send new tokens.
 func (c *cursor) countPassed(bytes int) {
 	if round := c.hub.round.Load(); round != c.round {
 		c.round, c.passedBytes = round, 0
@@ -147,8 +153,9 @@ func (c *cursor) handleFailure(d *kvpb.ErrorDetail) {
 	switch {
 	case c.retired():
 	case d.Reason == kvpb.Reason_REASON_EPOCH_STALE, d.Reason == kvpb.Reason_REASON_HISTORY_GONE:
-		// Stop this cursor. Its watches will attach to new cursors, and the stores will check the position of each
-		// watch separately.
+		// Stop reading if the shard's epoch has changed, as by a split, or if the shard no longer has the requested
+		// changes. Each watch then tries to continue from its own position, and fails only if a store refuses that
+		// position.
 		c.retire()
 	default:
 		for _, w := range c.hub.index.all() {
@@ -158,7 +165,7 @@ func (c *cursor) handleFailure(d *kvpb.ErrorDetail) {
 	}
 }
 
-// retire stops the cursor, and detaches all watches from it.
+// retire stops reading the shard's changes, and detaches all watches from this cursor.
 func (c *cursor) retire() {
 	c.hub.unlist(c, true)
 	c.mu.Lock()
@@ -169,9 +176,10 @@ func (c *cursor) retire() {
 	}
 }
 
-// join switches a watch's part (its progress in one hash range) to live delivery if the part has caught up with the
-// cursor. Otherwise it returns the next pages that the part must replay. If those pages are not available yet, it
-// returns nil, and the watch is woken later.
+// join advances a watch that lags behind this shard's changes in the hash range p. There are three outcomes:
+//   - If the watch has caught up, join subscribes it to new changes, and returns nil.
+//   - If the missed changes are in memory, join returns the next batches of them.
+//   - Otherwise join returns nil. The watch is woken when more changes have arrived from the store.
 func (c *cursor) join(w *watch, p *part) []page {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -195,12 +203,13 @@ func (c *cursor) join(w *watch, p *part) []page {
 	return nil
 }
 
-// backfill fetches from the store the page of changes that follows the position of a lagging watch. The store also
-// verifies that position.
+// backfill asks the store for the next batch of changes that a lagging watch has missed, starting after "from". If
+// the store can no longer continue from that position, backfill fails the watch.
 func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
 	r := &kvpb.FeedPageRequest{After: from.message()}
 	if verified {
-		// These changes exist already, so the request waits only at a deposed leader that lacks them.
+		// The requested changes exist, so the current leader answers at once. But a former leader may not have them
+		// yet. Let it wait briefly for them, or its empty answer would trigger the next request immediately.
 		r.WaitMs = uint32(busyPause.Milliseconds())
 	}
 	got, d := c.hub.fetch(c.ctx, c.hashes, r)
@@ -224,7 +233,8 @@ func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
 	c.wakeWaiters()
 }
 
-// wakeWaiters notifies and forgets all waiting watches. The caller must hold mu.
+// wakeWaiters wakes the watches that were waiting for changes from the store, and empties that set. The caller must
+// hold mu.
 func (c *cursor) wakeWaiters() {
 	for w := range c.waiters {
 		w.notify()

@@ -9,9 +9,10 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 )
 
-// sendEvents sends the events in as few messages as possible, and puts the token into the last message. Clients that
-// do not read can fill the memory budget w.sink.Budget indefinitely. So while that budget is nearly full, sendEvents
-// uses messages that are too small to be charged.
+// sendEvents sends the events in as few messages as possible, and puts the resume token into the last message.
+//
+// While w.sink.Budget has little free memory, it sends small messages, which need no reservation. A large message
+// might wait indefinitely, because other clients can hold that memory by not reading their responses.
 func (w *watch) sendEvents(events []*event, token []byte, reachesTarget bool) error {
 	for {
 		n, bytes := fitting(events, maxMessageBytes)
@@ -69,9 +70,13 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	if err := w.send(m, charged); err != nil {
 		return err
 	}
-	runtime.KeepAlive(reads) // keep the values in memory until here, so that other watches can share them
+	// The cache of large values holds only weak pointers. Keep these values alive until the message is sent, so that
+	// other watches find them in the cache meanwhile.
+	runtime.KeepAlive(reads)
 	w.hub.metrics.changes.Add(float64(len(events)))
-	// Events of the initial state are not charged here, because the dispatcher has already charged for reading them.
+	// Count the sent changes against the client's rate quota. Events with the cause STATE are not changes, but
+	// existing records that a watch sends when it starts. Skip those, because they were already counted when they
+	// were read.
 	if w.caller.Metered() && len(events) > 0 && events[0].change.Cause != kvpb.ChangeCause_CHANGE_CAUSE_STATE {
 		w.caller.ChargeResponse(bytes)
 		w.caller.Pace(w.ctx)
@@ -86,8 +91,9 @@ func (w *watch) send(m *kvpb.WatchResponse, charged int) error {
 	return w.sink.Send(m, charged)
 }
 
-// reserve waits until it can charge the memory of a message to w.sink.Budget. One large change may go to thousands of
-// watches, which have to take turns if their messages do not all fit.
+// reserve reserves the memory for a message from w.sink.Budget. If the budget is full, it waits, and fails after
+// maxRoomWait. Waiting is normal: one large change may go to thousands of watches, whose messages may not all fit at
+// the same time.
 func (w *watch) reserve(bytes int) (charged int, err error) {
 	if bytes <= freeMessageBytes {
 		return 0, nil
@@ -108,10 +114,11 @@ func (w *watch) reserve(bytes int) (charged int, err error) {
 	return bytes, nil
 }
 
-// fill adds the changes of the events to a message. It concurrently reads the values that the events lack.
+// fill adds the events' changes to a message. Events omit large values, so fill first reads those values from the
+// stores, concurrently.
 func (w *watch) fill(m *kvpb.WatchResponse, events []*event) ([]*valueRead, *kvpb.ErrorDetail) {
 	var reads []*valueRead
-	var deadline time.Time // one deadline for all reads, including their wait for a slot
+	var deadline time.Time // one deadline for all reads, including the time that they wait to start
 	for _, e := range events {
 		if e.unread == 0 {
 			continue

@@ -1,19 +1,18 @@
 // Package watch sends the changes of keys to their watchers (docs/internals/watch.md).
 //
-// A page is a batch of one shard's changes. A token encodes a watch's position in each shard, from which a
-// client can resume. The state is the set of current records that a watch may send before any change.
-// Recording the changes belongs to the stores, and reconnecting to router/client.
+// A page is a batch of one shard's changes. A token encodes a watch's position in each shard, from which a client can
+// resume. The state is the set of current records that a watch may send before any change. This package neither
+// records changes, which the stores do, nor reconnects, which router/client does.
 //
-// Hub.Watch runs one watch, for the gRPC and HTTP listeners and for any other part of a router
-// that must learn of changes. With a guard.Trusted context it needs no rights and uses no quota.
-// Hub.Serve runs many on one stream.
+// Hub.Watch runs one watch, for the gRPC and HTTP listeners and for any other part of a router that must learn of
+// changes. With a guard.Trusted context it needs no rights and uses no quota. Hub.Serve runs many on one stream.
 //
 //	store ─ page ─> cursor ─ index ─> the queues of matching watches ─> Sink
 //	                  └─> ring <─ watches that are behind
 //
-// A cursor follows one range of hashes for all watches, on a goroutine of its own. A watch runs on
-// its caller's goroutine, or on that of its stream. Locks are taken in this order: Hub.mu,
-// cursor.mu, index.mu, watch.mu, shared.mu.
+// A cursor follows one range of hashes for all watches, on a goroutine of its own. A watch runs on its caller's
+// goroutine, or on that of its stream. Locks are taken in this order: Hub.mu, cursor.mu, index.mu, watch.mu,
+// shared.mu.
 //
 //	to change                                     edit
 //	a limit, timeout or interval                  config.go

@@ -8,12 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// event is a change in the form in which watches send it. It is shared by all watches that have queued it, and
+// event describes one change of a key, ready to be sent to clients. All watches of the key can share one event, so it
 // is immutable.
 type event struct {
 	change kvpb.Change
-	// unread is the length of the key's value if the change does not include the value (F1), and otherwise zero. Such
-	// a value is read only when a watch is about to send it, so values that no watch selects never reach the router.
+	// A shard's history of changes omits large values (F1). "unread" is the length of such an omitted value, and is
+	// otherwise zero. The router reads the value only when a watch is about to send it, and so never fetches
+	// unwatched values.
 	unread int
 }
 

@@ -18,32 +18,33 @@ import (
 // Hub serves the watches of one router. It is safe for concurrent use.
 //
 // Ten thousand watches must cost the stores no more than a single watch, and must cost nothing while their keys do
-// not change. So all watches share one cursor per shard (F14), and an index finds the watches of a changed key. A
-// watch that is up to date need not track its own position, because it has the positions of its cursors.
+// not change. So each shard's changes are read only once, by a cursor that all watches share (F14). An index finds
+// the watches of a changed key. A watch that is up to date need not track its progress, because its position is
+// simply that of the cursors.
 type Hub struct {
 	config  Config
 	index   *index
 	slots   budget.Shared // limits the number of watches; each watch takes one slot
 	values  *values
 	metrics metrics
-	// trusted is the context of the hub's own requests. The field running is derived from that context, and is
-	// cancelled when the hub stops.
+	// "trusted" is the context for the requests that the router makes on behalf of all watches. Such requests skip
+	// permission checks. "running" is derived from it, and is cancelled when the router stops serving watches.
 	trusted, running context.Context
 	stop             context.CancelFunc
-	// passedBytes is set by a cursor that has read at least idleTokenBytes of changes since all watches were
-	// last sent a token.
+	// passedBytes tells Hub.Run that idle watches need new resume tokens. A shard's reader sets it after reading
+	// idleTokenBytes of changes since the previous tokens. The value is the number of bytes read.
 	passedBytes atomic.Int64
-	round       atomic.Uint64 // how often all watches have been sent a token
+	round       atomic.Uint64 // incremented each time that all watches are sent a resume token
 	tokenTimers tokenTimers
-	// allCursors holds the cursors of all shards. Watches that cover all hashes share this one slice, through the
-	// method share.
+	// allCursors holds the reader of changes (cursor) for every shard. Watches that span all shards share this slice
+	// instead of each having a copy.
 	allCursors atomic.Pointer[[]*cursor]
 
 	mu      sync.Mutex
 	cursors map[partition.Range]*cursor
 }
 
-// NewHub returns a hub and registers its metrics. The caller must then call Run.
+// NewHub returns a Hub, which serves a router's watches, and registers its metrics. The caller must then call Run.
 func NewHub(c Config) *Hub {
 	h := &Hub{config: c, index: newIndex(), trusted: guard.Trusted(context.Background()), cursors: map[partition.Range]*cursor{}}
 	h.slots.Max = int64(c.MaxWatches)
@@ -69,8 +70,8 @@ func (h *Hub) Run(stopping <-chan struct{}) {
 			}
 			h.stop()
 			return
-		// When the policy changes, send all watches a token, because a watch checks its permissions before each
-		// token.
+		// When the access policy changes, make all watches send a resume token. A watch checks its permissions before
+		// it sends, so even an idle watch ends if it has lost them.
 		case <-policy:
 			policy = h.config.Guard.Changed()
 		case <-tick.C:
@@ -102,8 +103,8 @@ func (h *Hub) requestTokens(stopping <-chan struct{}) {
 	}
 }
 
-// acquire returns the cursor for a shard's hash range, and starts that cursor if necessary. The caller must release
-// the cursor.
+// acquire returns the cursor that reads the changes of the shard with this hash range, and starts it if necessary.
+// The caller must release the cursor.
 func (h *Hub) acquire(hashes partition.Range) *cursor {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -117,8 +118,9 @@ func (h *Hub) acquire(hashes partition.Range) *cursor {
 	return c
 }
 
-// share lets the watches that cover all hashes use one slice of cursors. It returns h.allCursors if that slice has
-// the same elements as the argument. Otherwise it stores the argument in h.allCursors, and returns the argument.
+// share lets all watches that cover every shard use the same slice of cursors (the readers of the shards' changes).
+// If the cached slice h.allCursors equals the argument, share returns the cached slice. Otherwise it caches and
+// returns the argument.
 func (h *Hub) share(cursors []*cursor) []*cursor {
 	if last := h.allCursors.Load(); last != nil && slices.Equal(*last, cursors) {
 		return *last
@@ -127,8 +129,8 @@ func (h *Hub) share(cursors []*cursor) []*cursor {
 	return cursors
 }
 
-// unlist removes a cursor from the hub, so that no further watch acquires it. It does nothing and returns false
-// if the cursor is in use, unless evenIfUsed is set.
+// unlist unregisters the cursor that reads a shard's changes, so that no further watch can attach to it. It does
+// nothing and returns false if the cursor is in use, unless evenIfUsed is set.
 func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -137,7 +139,7 @@ func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
 	}
 	if h.cursors[c.hashes] == c {
 		delete(h.cursors, c.hashes)
-		h.allCursors.Store(nil) // otherwise the slice would keep the cursor's pages in memory
+		h.allCursors.Store(nil) // otherwise this slice would keep c and its buffered changes in memory
 	}
 	return true
 }
@@ -163,8 +165,8 @@ func intersection(a, b partition.Range) partition.Range {
 	return partition.Range{First: max(a.First, b.First), Last: min(a.Last, b.Last)}
 }
 
-// ringShare returns how many bytes one cursor may use for its newest pages of changes. The cursor may use as much
-// again for the older pages that it fetches for lagging watches.
+// ringShare returns the size in bytes of one buffer in a shard's cache of changes (its ring). Each shard has two such
+// buffers. One holds the newest changes, and the other holds older changes for lagging watches.
 func (h *Hub) ringShare() int {
 	table, d := h.config.Dispatcher.Routes()
 	if d != nil {
@@ -186,7 +188,7 @@ func (h *Hub) ringBytes() float64 {
 	return float64(total)
 }
 
-// pageBytes is the size at which a page is full.
+// pageBytes returns how many bytes of changes to ask a store for in one request.
 func (h *Hub) pageBytes() int { return min(max(h.ringShare()/4, minPageBytes), maxPageBytes) }
 
 // fetch requests a page of changes for a range of hashes. It retries for up to Config.Timeout.

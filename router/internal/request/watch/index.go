@@ -5,12 +5,13 @@ import (
 	"sync"
 )
 
-// index finds the watches that may select a key, so that a change costs nothing for all other watches. A watch of a
-// key range is listed under the common prefix of the range's start and end.
+// index finds the watches that may be interested in a changed key, without visiting all watches. A watch of a key
+// range is listed under the common prefix of the range's start and end.
 type index struct {
 	mu             sync.RWMutex
 	keys, prefixes map[string][]*watch
-	// lengths holds the length of each listed prefix, in ascending order.
+	// lengths holds the length of each watched prefix, in ascending order. To match a changed key, only its prefixes
+	// of these lengths need to be looked up.
 	lengths []int
 	count   int
 	closed  bool
@@ -25,7 +26,7 @@ func (x *index) listsOf(w *watch) map[string][]*watch {
 	return x.prefixes
 }
 
-// add lists a watch, unless the index is closed.
+// add adds a watch to the index. It returns false if the index is closed.
 func (x *index) add(w *watch) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()

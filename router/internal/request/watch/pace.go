@@ -2,16 +2,18 @@ package watch
 
 import "time"
 
-// pace slows down the requests for a shard's changes while no watch selects any of them (F14). On a busy shard,
-// fetching a page after each batch of writes costs about a tenth as much as the writes themselves.
+// pace slows down the requests for a shard's changes while no watch selects any of them (F14). Otherwise the router
+// would ask a busy shard after each batch of writes, which adds about a tenth to the cost of those writes.
 type pace struct {
-	wanted     bool // some watch has selected a change of the current page
+	wanted     bool // some watch was interested in the shard's latest batch of changes
 	lastWanted time.Time
 }
 
-// pauseAfter returns how long to wait after a page of the given size. The pauses of all cursors end at the same
-// instants, so that their requests to a store share a message. There is no pause after a full page, because the
-// cursor might otherwise never catch up.
+// pauseAfter returns how long to wait before requesting more changes from a shard. The router pauses to save CPU time
+// while no watch wants the shard's changes. It does not pause after a response of the maximum size, because it might
+// then never catch up.
+//
+// The pauses of all shards end at the same instants, so that the requests to one store can share a message.
 func (p *pace) pauseAfter(bytes, fullBytes int, now time.Time) time.Duration {
 	if p.wanted {
 		p.wanted, p.lastWanted = false, now

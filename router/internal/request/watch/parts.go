@@ -9,29 +9,34 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// part is a watch's progress in one range of hashes, which lies within one shard. The lock watch.mu guards the part.
+// part is a watch's progress in one hash range, which lies within one shard. The lock watch.mu guards the part.
 //
-// A part is either live or behind. For a live part, the shard's cursor queues each change. For a part that is behind,
-// the watch itself reads the changes from the pages that the cursor keeps, until the part has caught up. When the
-// watch's queue is full, a live part falls behind, so a cursor never waits for a watch.
+// One cursor reads the shard's changes for all watches. If the part has caught up, it is live, and the cursor adds
+// each new change to the watch's queue. Otherwise the part is behind, and the watch itself takes the changes from the
+// cursor's buffer. A live part falls behind when the watch's queue is full, so a cursor never waits for a watch.
 type part struct {
-	// Every selected change up to the position is queued or sent.
+	// mark holds the hash range, and the watch's position in that range's changes. Every matching change up to that
+	// position is queued or sent.
 	mark
-	cursor *cursor // nil before watch.bind, and after the cursor has stopped
+	cursor *cursor // reads the shard's changes; nil before watch.bind, and after the cursor has stopped
 	live   bool
-	// verified is set once a store has accepted the position. A position from a token may be too old, or from
-	// another history.
+	// verified is set once a store has confirmed that the watch can continue from this position. A position from a
+	// resume token may be too old, or refer to changes that the shard has lost in a recovery.
 	verified bool
-	// listed is set while the part is in watch.ahead.
+	// listed keeps this hash range from being added to watch.ahead twice. That list holds the ranges in which the
+	// watch may be ahead of the shard's shared reader.
 	listed bool
-	// until is the version at which the initial state is complete, or at which a resumed watch has caught up. The
-	// part does not switch to live delivery before that version, because a live part would not be told when its
-	// cursor passes the version.
+	// A starting watch tells its client when it has caught up. "until" is the shard version that it must first reach
+	// in this hash range.
+	//
+	// Up to that version, the watch examines all of the shard's changes itself. It cannot rely on being notified,
+	// because the change with that version may be to a key that it does not watch.
 	until uint64
 }
 
-// reached returns the position of the part. For a live part it returns the cursor's position instead, if that is
-// later.
+// reached returns how far the watch has come in this hash range's history of changes. A watch that has caught up
+// (p.live) is told only of changes to its own keys. But it has implicitly passed all other changes too, up to the
+// position of the shard's reader, p.cursor.
 func (p *part) reached() position {
 	if p.live {
 		return later(p.position, *p.cursor.position.Load())
@@ -39,7 +44,9 @@ func (p *part) reached() position {
 	return p.position
 }
 
-// reviewAhead removes from w.ahead the parts that are no longer ahead of their cursors. The caller must hold mu.
+// A watch can be briefly ahead of a shard's cursor, which reads the shard's changes for all watches. w.ahead lists
+// the hash ranges where that may be so. reviewAhead drops the ranges where it is no longer so. While the list is
+// empty, resume tokens are cheaper to build. The caller must hold mu.
 func (w *watch) reviewAhead() {
 	w.ahead = slices.DeleteFunc(w.ahead, func(p *part) bool {
 		p.listed = p.live && p.reached() != *p.cursor.position.Load()
@@ -47,8 +54,11 @@ func (w *watch) reviewAhead() {
 	})
 }
 
-// noteAhead adds a part to w.ahead. It must be called whenever a live part may have got ahead of its cursor. The
-// caller must hold mu.
+// Resume tokens normally use the position of each shard's cursor, which reads the shard's changes for all watches.
+// But a watch can be ahead of a cursor, for example while the cursor is handing out a batch. noteAhead records this
+// for the hash range p, so that tokens use the watch's own position.
+//
+// A range that is still catching up needs no such record. The caller must hold mu.
 func (w *watch) noteAhead(p *part) {
 	if !p.listed {
 		p.listed = true
@@ -56,8 +66,11 @@ func (w *watch) noteAhead(p *part) {
 	}
 }
 
-// cut splits the parts at the boundaries of the given ranges, which must cover all parts. The callback receives every
-// resulting part and the index of its range. None of the parts may be bound to a cursor.
+// cut splits a watch's hash ranges ("parts") at the boundaries of "ranges". For example, the part 0-99 and the ranges
+// 0-49 and 50-199 give the pieces 0-49 and 50-99. The callback gets each piece, and the index of the range that
+// contains it.
+//
+// The ranges must cover all parts. Call watch.unbind on the parts first, to detach them from their shards' readers.
 func cut(parts []part, ranges []partition.Range, each func(*part, int)) []part {
 	pieces := make([]part, 0, len(parts)+len(ranges)-1)
 	at := 0
@@ -75,8 +88,10 @@ func cut(parts []part, ranges []partition.Range, each func(*part, int)) []part {
 	return pieces
 }
 
-// bind attaches each part of the watch to the cursor of the part's shard. It divides a part whose shard has split. If
-// the callback is not nil, bind first replaces the watch's parts with the callback's result.
+// bind connects the watch to its shards. Each shard has one cursor, which reads its changes for all watches. bind
+// attaches each of the watch's hash ranges to the right cursor, and divides a range if its shard has split.
+//
+// The optional callback can replace the ranges (w.parts) first, for example to set their starting positions.
 func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
 	shards, d := w.hub.shards(w.selection.hashes)
 	if d != nil {
@@ -106,7 +121,8 @@ func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
 	return nil
 }
 
-// unbind detaches parts from their cursors, and keeps their positions. The caller must hold mu.
+// unbind detaches hash ranges of the watch from the cursors that read their changes. The ranges keep their positions.
+// The caller must hold mu.
 func (w *watch) unbind(parts []part) {
 	for i := range parts {
 		p := &parts[i]
@@ -122,14 +138,15 @@ func (w *watch) unbind(parts []part) {
 	}
 }
 
-// fallBehind ends the live delivery of a part. The caller must hold mu.
+// fallBehind marks a hash range of the watch as lagging. New changes are no longer pushed to it, and the watch must
+// catch up from the given position. The caller must hold mu.
 func (w *watch) fallBehind(p *part, at position) {
 	p.position = at
 	p.live = false
 	w.behind++
 }
 
-// partsIn returns the parts that have some of the hashes. The caller must hold mu.
+// partsIn returns the watch's hash ranges that overlap the given range. The caller must hold mu.
 func (w *watch) partsIn(hashes partition.Range) []part {
 	first := sort.Search(len(w.parts), func(i int) bool { return w.parts[i].hashes.Last >= hashes.First })
 	end := first
@@ -139,8 +156,8 @@ func (w *watch) partsIn(hashes partition.Range) []part {
 	return w.parts[first:end]
 }
 
-// partAt returns the part that contains a hash, as a slice like that of partsIn. Most shards have the same size, so
-// it first tries the index that equal sizes would give.
+// partAt returns the watch's hash range that contains a hash, as a slice of at most one element. Most ranges are
+// equally wide, so it first computes the likely index from the hash, and searches only if that is wrong.
 func (w *watch) partAt(hash partition.Hash) []part {
 	if i := uint64(hash) * uint64(len(w.parts)) >> 32; len(w.parts) > 0 && w.parts[i].hashes.Contains(hash) {
 		return w.parts[i : i+1]
@@ -148,8 +165,11 @@ func (w *watch) partAt(hash partition.Hash) []part {
 	return w.partsIn(partition.Range{First: hash, Last: hash})
 }
 
-// offer queues a change that the watch selects. It does so only if the part that contains the hash gets its changes
-// live from the cursor c, and has not yet passed this change.
+// offer adds a new change to the watch's queue. It is called by c, the shared reader of the shard's changes. It
+// ignores the change in three cases:
+//   - The watch does not read this hash through c.
+//   - The watch is still catching up, and will find the change by itself.
+//   - The watch has already passed the change.
 func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -160,7 +180,9 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 		case w.queuedBytes >= maxQueueBytes:
 			w.fallBehind(p, position{at.generation, at.version - 1})
 			w.hub.metrics.overflows.Inc()
-			w.notify() // The watch may have just seen that no part lags, and be about to sleep.
+			// Wake the watch so that it catches up. Otherwise it could sleep without noticing that it has just fallen
+			// behind.
+			w.notify()
 		default:
 			p.position = at
 			w.noteAhead(p)
@@ -176,8 +198,11 @@ func (w *watch) enqueue(e *event) {
 	w.queuedBytes += e.queuedBytes()
 }
 
-// goLive switches a part to live delivery unless the part is behind its cursor. The argument at is the cursor's
-// position, or nil if the cursor has no position yet. The caller holds the cursor's lock.
+// goLive checks whether the watch has caught up in the hash range p. If so, the range becomes live: the shard's
+// reader (cursor) adds new changes directly to the watch's queue.
+//
+// "at" is how far the cursor has read, or nil if the store has not answered it yet. The caller holds the cursor's
+// lock.
 func (w *watch) goLive(p *part, at *position) (from position, verified, live bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -194,7 +219,8 @@ func (w *watch) goLive(p *part, at *position) (from position, verified, live boo
 	return p.position, p.verified, p.live
 }
 
-// skipTo advances a lagging part past a page that contains no changes.
+// skipTo moves a lagging watch forward in the change history of the hash range p. Call it when a store has confirmed
+// that there are no changes between the watch's position and "at".
 func (w *watch) skipTo(p *part, at position) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -202,7 +228,8 @@ func (w *watch) skipTo(p *part, at position) {
 	p.verified = true
 }
 
-// leave detaches the watch's parts from a cursor that has stopped.
+// leave detaches the watch from a cursor that has stopped reading a shard's changes. It wakes the watch, which then
+// attaches to a new cursor.
 func (w *watch) leave(c *cursor) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -225,9 +252,9 @@ func (w *watch) failIfBound(c *cursor, d *kvpb.ErrorDetail) {
 	}
 }
 
-// catchUp queues changes for the parts that lag behind their cursors. The argument room bounds the bytes that are
-// queued. Parts that reach their cursors switch to live delivery. The first result is true if another call would find
-// more to do at once.
+// catchUp adds missed changes to the watch's queue, up to about "room" bytes. If a hash range has no missed changes
+// left, the watch starts to receive its new changes directly. If the result "more" is true, the caller should call
+// again without waiting.
 func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	w.mu.Lock()
 	behind, unbound := w.behind, w.unbound
@@ -240,7 +267,7 @@ func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 			return false, d
 		}
 	}
-	w.turn++ // rotates which part is served first
+	w.turn++ // start with another hash range each time, so that none is starved
 	for i := range w.parts {
 		p := &w.parts[(w.turn+i)%len(w.parts)]
 		w.mu.Lock()
@@ -259,8 +286,9 @@ func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	return more, nil
 }
 
-// replay queues a lagging part's changes from the pages that follow the part's position. The argument room is how
-// many bytes may be queued. The first result is how many of those bytes are left.
+// replay searches batches of missed changes for the watch's keys, and adds the matches to the watch's queue. It
+// advances the watch's position in the hash range p accordingly. It stops after queueing about "room" bytes, and
+// returns the unused room.
 func (w *watch) replay(p *part, next []page, room int) (int, *kvpb.ErrorDetail) {
 	w.mu.Lock()
 	at := p.position

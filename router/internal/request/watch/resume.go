@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// resume starts the watch at the positions in a token. It sends that token back as the first message, because the
-// missed changes may fill several messages, of which only the last carries a new token.
+// resume continues a watch from a resume token. The first message echoes that token, so that the stream begins with a
+// token. Without the echo, the client might get several messages of missed changes before any token.
 func (w *watch) resume(token []byte) error {
 	marks, d := parseToken(token, &w.issuer, &w.selection)
 	if d != nil {
@@ -28,8 +28,10 @@ func (w *watch) resume(token []byte) error {
 	return w.findPresent()
 }
 
-// verify waits until the stores have accepted the positions in the resume token. A token that is too old therefore
-// fails before the first message, while the error can still be reported as an HTTP status.
+// verify waits until the stores confirm that the watch's resume token is still usable, but for at most maxVerifyTime.
+//
+// This must happen before the watch sends anything. Over HTTP, the first message fixes the status code, which could
+// then no longer report an outdated token.
 func (w *watch) verify() error {
 	late := time.After(maxVerifyTime)
 	for {
@@ -50,8 +52,9 @@ func (w *watch) verify() error {
 	}
 }
 
-// findPresent asks the shards for their current positions, which the watch must reach to have caught up (F20). It
-// sends changes meanwhile, so that one unavailable shard does not delay the changes of the other shards.
+// findPresent asks each shard for the position of its latest change. A resumed watch counts as caught up once it has
+// reached all those positions (F20). While findPresent waits for the answers, it keeps sending changes to the client,
+// so that one unavailable shard does not delay the changes of the others.
 func (w *watch) findPresent() error {
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()

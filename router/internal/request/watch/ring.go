@@ -5,34 +5,37 @@ import (
 	"sort"
 )
 
-// page holds all changes of a cursor's hashes between two positions. A page is immutable.
+// page is a batch of changes from one shard: all changes between two positions. A page is immutable.
 type page struct {
 	after, reached position
 	changes        []byte // the changes in the encoding of keys.Page
 }
 
-// pageOverhead is the memory that a page takes in addition to its changes.
+// pageOverhead is the memory that a buffered batch of changes takes in addition to the encoded changes.
 const pageOverhead = 96
 
-// continues reports whether the page contains the changes that directly follow a position. The position's generation
-// may be any from p.after.generation to p.reached.generation. A store has accepted the first of these generations,
-// and so would accept the later ones too.
+// continues reports whether a watch at the given position can go on with this batch of changes, without a gap. The
+// position's version and generation must both lie between the batch's start (p.after) and its end (p.reached).
+//
+// Such a position needs no validation by a store. A store has already accepted the batch's starting generation, and
+// so would accept any later generation within the batch.
 func (p *page) continues(at position) bool {
 	return p.after.version <= at.version && at.version < p.reached.version &&
 		p.after.generation <= at.generation && at.generation <= p.reached.generation
 }
 
-// ring keeps a cursor's pages of changes for the watches that lag behind the cursor (F14).
+// ring buffers a shard's recent changes, so that lagging watches can catch up from memory (F14).
 type ring struct {
-	// live holds the newest pages of the cursor, without a gap.
+	// live holds the newest batches of changes that were read from the shard, without a gap.
 	live pages
-	// older holds the pages that were fetched for watches which lag behind the pages in the field live. After another
-	// router has failed, its watches arrive here with similar positions, and one read from the store serves them all.
+	// older caches earlier batches of changes, which were fetched for watches that lag far behind. This helps when
+	// another router fails. Its watches then reconnect to this router at similar positions, and one read from the
+	// store serves them all.
 	older pages
 }
 
-// after returns consecutive pages, starting with the page that follows the position. It returns none if the ring
-// lacks that page.
+// The method "after" looks up the cached changes that follow a position, and returns them as consecutive batches. It
+// returns nil if the very next changes are not in the cache.
 func (r *ring) after(at position) []page {
 	live := r.live.list
 	i := sort.Search(len(live), func(i int) bool { return live[i].reached.version > at.version })
@@ -49,13 +52,14 @@ func (r *ring) after(at position) []page {
 
 func (r *ring) bytes() int { return r.live.bytes + r.older.bytes }
 
-// pages is a queue of pages that drops the oldest pages when it is full.
+// pages is a queue of batches of changes. It drops the oldest batches when it is full.
 type pages struct {
 	list  []page
 	bytes int
 }
 
-// add appends a page, and drops the oldest ones beyond the limits. It always keeps the new page.
+// add appends a batch of changes, and drops the oldest batches while a limit is exceeded. It always keeps the new
+// batch.
 func (q *pages) add(p page, maxBytes, maxPages int) {
 	q.list = append(q.list, p)
 	q.bytes += len(p.changes) + pageOverhead

@@ -13,21 +13,22 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// selection describes the keys that a watch selects.
+// selection says which keys a watch covers: one key, the keys with a prefix, or a key range.
 type selection struct {
 	span guard.Span
-	// prefix is what all selected keys begin with. If the field exact is set, the prefix itself is the only selected
-	// key. If the field whole is set, every key with the prefix is selected.
+	// prefix is what all selected keys begin with. If "exact" is set, the prefix itself is the only selected key. If
+	// "whole" is set, every key with the prefix is selected.
 	prefix       []byte
 	exact, whole bool
-	// skipsReserved is set if the watch is on database 0 of the root namespace, and its range of keys overlaps other
-	// databases, whose keys it must skip.
+	// skipsReserved says that the watched range contains keys of other databases, which the watch must skip. That
+	// happens only in database 0 of the root namespace, whose keys are stored without a prefix.
 	skipsReserved bool
 	hashes        partition.Range
 }
 
-// selectionOf validates a request whose keys are full keys, as stored, and returns the keys that the request selects.
-// The argument keys is the keyspace that the client has chosen, or nil.
+// selectionOf validates a watch request, and describes which keys it watches. The keys in the request must already
+// have their namespace and database prefix. The second argument is the namespace and database that the client has
+// chosen, or nil.
 func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kvpb.ErrorDetail) {
 	ways := min(1, len(r.Key)) + min(1, len(r.Prefix)) + min(1, len(r.Start)+len(r.End))
 	longest := max(len(r.Key), len(r.Prefix), len(r.Start), len(r.End))
@@ -53,7 +54,9 @@ func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kv
 	}
 	_, s.skipsReserved = keys.Divide(nil, s.span.Start, s.span.End)
 	s.whole = !s.skipsReserved && bytes.Equal(s.span.Start, s.prefix) && bytes.Equal(s.span.End, kvpb.PrefixEnd(s.prefix))
-	if s.exact || len(partition.Tag(s.prefix)) < len(s.prefix) { // all selected keys have one hash
+	// Narrow the watch to a single hash if it covers one key, or a prefix with a complete hash tag. It then has to
+	// follow only one shard.
+	if s.exact || len(partition.Tag(s.prefix)) < len(s.prefix) {
 		hash := partition.Of(s.prefix)
 		s.hashes = partition.Range{First: hash, Last: hash}
 	}
@@ -75,7 +78,8 @@ func (s *selection) holds(key []byte) bool {
 	return bytes.Compare(key, s.span.Start) >= 0 && (len(s.span.End) == 0 || bytes.Compare(key, s.span.End) < 0)
 }
 
-// checksum identifies the selection in a token, so that the token of a watch on other keys is refused.
+// checksum returns a checksum of the watched key range. Resume tokens include it, so that a token from a watch of
+// other keys is refused.
 func (s *selection) checksum() uint32 {
 	b := binary.AppendUvarint(nil, uint64(len(s.span.Start)))
 	b = append(append(b, s.span.Start...), s.span.End...)

@@ -11,31 +11,33 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Stream is the transport of Hub.Serve.
+// Stream connects Hub.Serve to a client that runs many watches over one gRPC stream.
 type Stream struct {
 	// Receive returns the client's next message. It must not go on blocking after Serve has returned.
 	Receive func() (*kvpb.WatchesRequest, error)
-	// Send sends an encoded kvpb.WatchesResponse, and must not keep the slice. It may block. The argument charged is
-	// a number of bytes that Send must release from the field Budget.
+	// Send sends an encoded kvpb.WatchesResponse, and must not keep the slice. It may block. "charged" is how many
+	// bytes were reserved from Budget for the message. Send must release them.
 	Send   func(encoded []byte, charged int) error
 	Budget *budget.Budget
-	// StateTimeout bounds the wait for a client that does not read the initial state of a watch.
+	// StateTimeout applies while a watch sends its initial state, the records that exist when it starts. The watch
+	// fails if it must wait this long for the client to read.
 	StateTimeout time.Duration
 }
 
-// shared serves the watches of one stream (F19).
+// The type "shared" runs many watches over one gRPC stream (F19).
 //
-// A goroutine and a gRPC message for each watch would cost several times as much as the change itself. So an idle
-// watch has no goroutine, and the stream's goroutine sends the changes of all watches together.
+// If each watch had its own goroutine and gRPC messages, that overhead would be several times the cost of handling a
+// change. So an idle watch has no goroutine. The stream has one goroutine, which sends the changes of all watches
+// together.
 //
-// The stream's goroutine never waits for a single watch. For slow work, such as sending the initial state, catching
-// up or reading a large value, a watch gets its own goroutine until it is idle again.
+// The stream's goroutine never waits for a single watch. A watch gets its own goroutine for slow work, such as
+// sending existing records, catching up or reading a large value.
 type shared struct {
 	hub    *Hub
 	stream Stream
 	ctx    context.Context
 	end    context.CancelCauseFunc
-	// work wakes shared.run when a watch has work or has ended, or when the batch has messages.
+	// work wakes the stream's goroutine when a watch has work or has ended, or when the send buffer has messages.
 	work  chan struct{}
 	batch batch
 
@@ -62,8 +64,8 @@ func (h *Hub) Serve(ctx context.Context, stream Stream) error {
 	return nil
 }
 
-// run is the stream's goroutine. After an error it continues until all watches of the stream have ended, because idle
-// watches need this goroutine in order to end.
+// run is the goroutine that sends the messages of all watches on the stream. After an error it continues until all
+// those watches have ended. An idle watch has no goroutine of its own, so only run can clean it up.
 func (s *shared) run() {
 	var ready []*member
 	for done := false; !done; {
@@ -144,8 +146,8 @@ func (s *shared) control(c *kvpb.WatchControl) {
 	}
 }
 
-// start begins a watch, or sends its refusal. It first waits for room in the batch, so that refusals cannot pile
-// up for a client that does not read.
+// start begins a watch, or tells the client why it is refused. It first waits for room in the stream's send buffer,
+// so that refusals cannot pile up for a client that does not read.
 func (s *shared) start(id uint64, r *kvpb.WatchRequest) error {
 	if err := s.batch.awaitRoom(s.ctx); err != nil {
 		return err
@@ -180,7 +182,8 @@ func (s *shared) leave(m *member) {
 	s.signal()
 }
 
-// schedule queues an idle watch for the stream's goroutine.
+// schedule asks the stream's goroutine to run an idle watch that has new work. An idle watch has no goroutine of its
+// own.
 func (s *shared) schedule(m *member) {
 	s.mu.Lock()
 	s.ready = append(s.ready, m)

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// batchBytes is the size at which a batch is full. It equals one frame of HTTP/2.
+	// batchBytes is the size at which a stream's send buffer counts as full. It equals one frame of HTTP/2.
 	batchBytes = 16 << 10
 	// maxBatchBytes bounds what is sent as one message of gRPC, unless a single change is larger.
 	maxBatchBytes = 1 << 20
@@ -19,15 +19,18 @@ const (
 	messagesField = 1
 )
 
-// batch collects the messages of a stream. It encodes each message at once, because the watch reuses the message.
+// batch is the send buffer that all watches of a stream share. It encodes each message at once, because the watch
+// reuses the message's struct.
 //
-// When a full batch is emptied, every watch that was waiting adds its message. So the batch may hold one message for
-// each watch, which is what separate streams would hold too.
+// The size limit is soft. When a full buffer is emptied, all waiting watches add their messages at the same time. The
+// excess is at most one message per watch. With a stream for each watch, the router would hold that much too.
 type batch struct {
 	mu     sync.Mutex
 	chunks []chunk
 	bytes  int
-	room   chan struct{} // closed when the batch is empty again; nil without waiters
+	// Watches wait on "room" while the send buffer is full. The channel is closed when the buffer is emptied, and is
+	// nil while no watch waits.
+	room chan struct{}
 }
 
 // chunk holds an encoded kvpb.WatchesResponse, and the number of bytes that are charged to Stream.Budget for that
@@ -63,7 +66,7 @@ func (b *batch) add(m *kvpb.WatchMessage, charged int) {
 	b.bytes += size
 }
 
-// take empties the batch.
+// take empties the send buffer and returns its messages. It wakes the watches that wait for room.
 func (b *batch) take() []chunk {
 	b.mu.Lock()
 	defer b.mu.Unlock()

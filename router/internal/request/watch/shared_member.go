@@ -8,10 +8,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// member is a watch on a shared stream. At any time it is in one of three conditions:
-//   - It is parked: idle, and without a goroutine. The next notification schedules it.
-//   - It is scheduled: queued for the stream's goroutine.
-//   - It is being run by exactly one owner: the stream's goroutine, or a goroutine of its own.
+// member is one of many watches that share a gRPC stream. It is always in one of three states:
+//   - Parked: it is idle, and has no goroutine. New work makes it scheduled.
+//   - Scheduled: it is queued to be run by the stream's goroutine.
+//   - Running: exactly one goroutine runs it, either the stream's or one of its own.
 type member struct {
 	stream *shared
 	watch  *watch
@@ -22,16 +22,17 @@ type member struct {
 	unread       atomic.Int64
 	acknowledged chan struct{}
 
-	// Only the member's current owner uses the following fields.
-	onStream bool // the owner is the stream's goroutine, which must not wait
+	// Only the goroutine that currently runs this watch uses the following fields.
+	onStream bool // the watch runs on the goroutine that serves the whole stream, and so must not block
 	inState  bool
 }
 
-// These are the states of a member. The state is one atomic word, so that a goroutine can mark the member as idle
-// (parked) and give up its ownership in a single operation.
+// These are the states of a watch that shares a gRPC stream with other watches. Here, parked means idle and without a
+// goroutine. The state is one atomic value, so that a single compare-and-swap can check for new work and park the
+// watch.
 const (
 	running  = iota
-	notified // queued for the stream's goroutine, or running and due to look for work again
+	notified // there is new work: the watch is queued to run, or must run again before it becomes idle
 	parked
 )
 
@@ -88,19 +89,20 @@ func (m *member) resume(now time.Time) {
 	m.park()
 }
 
-// unpark marks the member as running. That clears any earlier notification, which the caller is about to handle.
+// unpark marks the watch as running. That discards any pending wake-up, so the caller must look for work afterwards.
 func (m *member) unpark() { m.state.Store(running) }
 
-// park marks the member as idle, which ends the caller's ownership. If the member was notified meanwhile, it is
-// queued for the stream's goroutine instead.
+// park marks the watch as idle. If new work has arrived meanwhile, it queues the watch for the stream's goroutine
+// instead. Either way, the calling goroutine must no longer use the watch.
 func (m *member) park() {
 	if !m.state.CompareAndSwap(running, parked) {
 		m.stream.schedule(m)
 	}
 }
 
-// wake marks the member as notified. If the member was idle (parked), wake schedules it and returns true. The caller
-// then has no goroutine to wake.
+// wake records that the watch has new work. If the watch was idle, wake asks the stream's goroutine to run it, and
+// returns true. If wake returns false, the watch may be waiting on a goroutine of its own. The caller must then
+// signal that goroutine.
 func (m *member) wake() bool {
 	wasParked := m.state.Swap(notified) == parked
 	if wasParked {
@@ -117,7 +119,8 @@ func (m *member) end(err error) {
 	m.stream.leave(m)
 }
 
-// send implements Sink.Send for a watch on a shared stream.
+// send adds a watch's message to the send buffer of the stream that it shares with other watches. It implements
+// Sink.Send.
 func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 	m.inState = (m.inState || r.StateBegins) && !r.StateComplete
 	s := m.stream
@@ -133,9 +136,12 @@ func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 	return nil
 }
 
-// awaitRoom waits until the client has read enough of this watch's messages, and the stream's batch has room. While
-// the initial state is sent the wait has a timeout, because the watch holds one of the router's scan slots. A router
-// that stops does not wait for a slow watch.
+// awaitRoom waits until the client has acknowledged enough of this watch's messages, and the stream's send buffer has
+// room. If the router shuts down, the wait for acknowledgements ends with an error.
+//
+// The wait has a timeout only while the watch is sending its initial state, the existing records. Those come from a
+// scan, and a router allows only a few scans at once. Without the timeout, a client that does not read could keep its
+// scan open forever.
 func (m *member) awaitRoom() error {
 	ctx := m.watch.ctx
 	if timeout := m.stream.stream.StateTimeout; m.inState {
@@ -163,7 +169,8 @@ func (m *member) acknowledge(bytes int64) {
 	}
 }
 
-// UnreadState returns the error for a watch whose client has read none of the initial state within the timeout.
+// UnreadState returns the error for a client that has asked a watch to send the existing records first, but has read
+// none of them within the timeout.
 func UnreadState(timeout time.Duration) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "watch canceled because the client read none of the state for %v: watch again", timeout)
 }

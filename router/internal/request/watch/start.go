@@ -23,14 +23,14 @@ func (w *watch) start(r *kvpb.WatchRequest) error {
 	if err != nil {
 		return err
 	}
-	// Attach the watch to the cursors first. Their requests keep the shards recording changes, however long it takes
-	// to send the initial state.
+	// Start reading the shards' changes before sending the existing records, which may take long. Otherwise the watch
+	// could miss changes, because a shard stops recording them if no router asks for them.
 	if d := w.bind(func([]part) []part { return partsAt(now, true) }); d != nil {
 		return kvpb.Error(d)
 	}
 	if !r.WithState {
-		// Send a token before any change. After a failure, a client without a token would start a new watch, and
-		// miss the changes in between.
+		// Send a resume token at once, before any change. Otherwise, if the connection broke, the client could only
+		// start a new watch, and would miss the changes in between.
 		return w.flush()
 	}
 	return w.sendState(now)
@@ -44,7 +44,8 @@ func partsAt(marks []mark, verified bool) []part {
 	return parts
 }
 
-// now returns the present position of each shard.
+// The method "now" returns the position of the latest change in each of the watch's shards. It asks the stores for
+// these positions.
 func (w *watch) now(ctx context.Context) ([]mark, error) {
 	for retries := 0; ; retries++ {
 		shards, d := w.hub.shards(w.selection.hashes)
@@ -72,9 +73,12 @@ func (w *watch) now(ctx context.Context) ([]mark, error) {
 	}
 }
 
-// sendState sends the watch's initial state (F9). The argument holds the shards' positions from before the scan. A
-// record that has changed after those positions is skipped and arrives later as a change, so no key arrives twice or
-// goes back in time. The state is complete once the watch reaches the positions that the shards have after the scan.
+// sendState scans the watched keys and sends their current records, called the initial state (F9). The argument holds
+// each shard's version from just before the scan.
+//
+// A record that was written during the scan is skipped, and is sent later as a change. The client thus gets no write
+// twice or out of order. The state lacks the skipped records until those changes are sent. Only then does the watch
+// report the state as complete.
 func (w *watch) sendState(first []mark) error {
 	w.stateBegins, w.incomplete = true, true
 	err := w.readState(func(scanned *kvpb.ScanResponse) error {
@@ -99,7 +103,9 @@ func (w *watch) sendState(first []mark) error {
 	return w.aimAt(second)
 }
 
-// aimAt sets the positions at which the initial state is complete, or at which a resumed watch has caught up.
+// aimAt sets the version that the watch must reach in each shard to be up to date. Once it has reached them all, the
+// watch tells the client. For a new watch, that means that all existing records have been sent. For a resumed watch,
+// it means that all missed changes have been sent.
 func (w *watch) aimAt(target []mark) error {
 	ranges := make([]partition.Range, len(target))
 	for i := range target {
@@ -115,11 +121,12 @@ func (w *watch) aimAt(target []mark) error {
 	return nil
 }
 
-// stateEvent converts a record of the initial state to an event, and takes ownership of the record.
+// A new watch can begin by sending the records that already exist. stateEvent converts one such record to an event,
+// and takes ownership of the record.
 //
-// For a watch of a single key it drops a large value, which is read again once memory is reserved for its message.
-// Until then no budget would count that value, and thousands of watches may ask for it at once. The values of a scan
-// are kept, because they count against the scan's window.
+// If the watch covers a single key, a large value is dropped here. It is read again once memory is reserved for the
+// message. Otherwise thousands of watches could each hold the value outside any memory limit. Other watches keep
+// their values, because they get them from a scan, which has its own memory limit.
 func (w *watch) stateEvent(r *kvpb.Record) *event {
 	e := &event{change: kvpb.Change{
 		Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Cause: kvpb.ChangeCause_CHANGE_CAUSE_STATE,

@@ -10,10 +10,10 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A resume token names no shard, store or router, so it outlives all of them (F8). Integers are
-// big-endian:
+// A resume token names no shard, store or router, so it stays valid when they are replaced (F8). This is its format,
+// with big-endian integers:
 //
-//	format u8, cluster u64 or signature (see issuer), checksum of the selection u32
+//	format u8, cluster u64 or signature (see issuer), checksum of the watched key range u32
 //	for each range of hashes, ascending: last hash u32, generation u32, version u64
 //	checksum of all this u32
 const (
@@ -23,8 +23,8 @@ const (
 	checksumBytes  = 4
 )
 
-// position is a point in the changes of a range of hashes. Versions alone order positions. The generation lets a
-// store tell whether the position is still valid after recoveries of the shard (F5).
+// position is a point in the change history of a hash range. Positions are compared by version only. The generation
+// lets a store tell whether the position is still valid after recoveries of the shard (F5).
 type position struct {
 	generation uint32
 	version    uint64
@@ -43,7 +43,7 @@ func later(a, b position) position {
 	return b
 }
 
-// mark is a range of hashes, together with a position in the changes of that range.
+// mark says how far a watch has come in the change history of one hash range.
 type mark struct {
 	hashes partition.Range
 	position
@@ -63,8 +63,8 @@ func appendMark(b []byte, m mark) []byte {
 
 func endToken(b []byte) []byte { return binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)) }
 
-// parseToken decodes a resume token into positions that cover all hashes of the selection. It also accepts the
-// shorter format that PackToken writes.
+// parseToken decodes a resume token into a position for each hash range of the watch. It also accepts the shorter
+// format that PackToken writes.
 func parseToken(token []byte, by *issuer, s *selection) ([]mark, *kvpb.ErrorDetail) {
 	malformed := kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token is malformed: pass one of an earlier watch unchanged")
 	body := token[:max(0, len(token)-checksumBytes)]

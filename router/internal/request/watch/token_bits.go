@@ -23,8 +23,11 @@ func (w *bitWriter) write(v uint64, n int) {
 	}
 }
 
-// writeNumber appends v in an exponential Golomb code of the given order. The code has a zero for each bit by which
-// the length of v exceeds the order, then a one, and then v. The leading bit of v is left out if the zeros imply it.
+// writeNumber appends v in an exponential Golomb code, in which small numbers take fewer bits.
+//   - If v fits in "order" bits, the code is a 1 followed by those bits.
+//   - Otherwise the code is a 0 for each extra bit, followed by all bits of v.
+//
+// For example, with order 2, the number 2 becomes 110, and the number 9 becomes 001001.
 func (w *bitWriter) writeNumber(v uint64, order int) {
 	zeros, rest := numberBits(bits.Len64(v), order)
 	w.write(1, zeros+1)
@@ -55,7 +58,7 @@ func bestOrder(numbers []uint64) (best int) {
 	return best
 }
 
-// bitReader reads what a bitWriter has written. A read beyond the end returns zeros, and sets the field failed.
+// bitReader reads what a bitWriter has written. A read beyond the end returns zeros, and sets r.failed.
 type bitReader struct {
 	bytes  []byte
 	at     int // the read position, in bits

@@ -9,22 +9,24 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// issuer stamps the resume tokens of a watch, and refuses tokens that it would not have issued (F22).
+// issuer writes the cluster's ID or a signature into a watch's resume tokens, and checks that ID or signature when a
+// client resumes (F22).
 //
-// A shard's change history may still hold the changes of a removed namespace, and a client can write any position
-// into a token. So for a user of a namespace, a token has a signature in place of the cluster's ID. Such a user can
-// only resume from a position that a watch of the same namespace has reached.
+// The tokens of a namespace's users are signed. Otherwise such a user could forge an old position, and read the
+// changes of a removed namespace that had the same name. With the signature, the user can only resume from a position
+// that a watch of the current namespace has reached.
 //
-// It is not safe for concurrent use.
+// An issuer is not safe for concurrent use.
 type issuer struct {
 	cluster ident.ClusterID
 	mac     hash.Hash // signs the tokens; nil if they are not signed (see guard.Reading.NamespaceMAC)
 	scratch []byte
 }
 
-// markFor returns the field that follows the format byte of a token: the cluster's ID, or a signature. The argument
-// first is the watch's lowest hash. The signature must cover that hash too, because a token names only the last hash
-// of each range. Otherwise the position for one key could be presented as the position for all lower hashes.
+// markFor returns the signature for a resume token. If tokens are not signed, it returns the cluster's ID instead.
+//
+// A token stores only the upper end of each hash range. So the watch's lowest hash, "first", is added to the signed
+// data. Without it, a signature for the single hash 500 would also be valid for the range 0-500.
 func (i *issuer) markFor(first partition.Hash, ranges []byte) uint64 {
 	if i.mac == nil {
 		return uint64(i.cluster)
@@ -38,7 +40,8 @@ func (i *issuer) markFor(first partition.Hash, ranges []byte) uint64 {
 	return binary.BigEndian.Uint64(i.scratch)
 }
 
-// sign writes the result of markFor into an unpacked token that is complete except for its checksum.
+// sign writes a signature into the header of a resume token. If tokens are not signed, it writes the cluster's ID
+// there instead. The token must be uncompressed, and complete except for its checksum.
 func (i *issuer) sign(first partition.Hash, token []byte) {
 	binary.BigEndian.PutUint64(token[1:], i.markFor(first, token[tokenHeadBytes:]))
 }

@@ -9,25 +9,28 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A packed token says the same as a plain one in a fraction of the bytes, for HTTP headers (F21):
+// A packed token is a resume token that is compressed to fit into HTTP headers (F21). Many hash ranges have the same
+// size and generation. Each such pair, called a shape, is stored only once:
 //
-//	format u8, packedMark u64, checksum of the selection u32, cluster u64
-//	number of shapes u16; for each: hashes - 1 u32, generation u32
-//	number of ranges u16, order u8
+//	format u8, packedMark u64, checksum of the watched key range u32, cluster u64
+//	number of shapes u16; for each: size - 1 u32, generation u32
+//	number of ranges u16, order of the Golomb code u8
 //	for each range, as bits: index of its shape; version - previous version, zigzag, by writeNumber
 //	checksum of all this u32
 //
-// It has the head of a plain token of another cluster. So a router that knows only plain tokens
-// answers HISTORY_GONE, from which clients recover, and not INVALID_ARGUMENT, at which they give up.
+// packedMark stands where an uncompressed token has the cluster's ID. An older router that cannot decompress the
+// token therefore mistakes it for another cluster's, and answers HISTORY_GONE. That is intended: clients recover from
+// this error, but would give up at INVALID_ARGUMENT.
 const (
 	packedMark = math.MaxUint64
-	// maxPlainRanges is the most hash ranges that a token may have without being packed. Such a token takes 7,490
-	// characters in base64, and proxies commonly allow 8 KiB.
+	// maxPlainRanges is the most hash ranges that a resume token may have without being compressed. Such a token
+	// takes 7,490 characters in base64, and proxies commonly allow 8 KiB.
 	maxPlainRanges = 350
 )
 
-// shape is the size and the generation of a hash range. Many ranges have the same shape, because all shards begin
-// with one size, and most split into halves.
+// shape holds the width of a hash range and the generation of its shard. A compressed resume token stores each
+// distinct shape only once. There are few, because a cluster's first shards are equally wide, and most splits halve a
+// shard.
 type shape struct{ hashesLess1, generation uint32 }
 
 // PackToken returns an equivalent, shorter token if the given token is too long for HTTP proxies. Otherwise it
@@ -60,8 +63,9 @@ func PackToken(token []byte) []byte {
 
 func isPacked(token []byte) bool { return binary.BigEndian.Uint64(token[1:]) == packedMark }
 
-// columnsOf splits the ranges of an unpacked token into three lists: the distinct shapes, the index of each range's
-// shape, and the zigzag-encoded difference between each range's version and the previous version.
+// columnsOf prepares the hash ranges of a resume token for compression. It returns the distinct pairs of range size
+// and generation (shapes), and each range's index in that list. The third result holds each range's version as a
+// zigzag-encoded difference from the previous one.
 func columnsOf(ranges []byte) (shapes []shape, indexes []int, steps []uint64) {
 	indexes, steps = make([]int, 0, len(ranges)/tokenPartBytes), make([]uint64, 0, len(ranges)/tokenPartBytes)
 	known := map[shape]int{}
@@ -86,8 +90,9 @@ func columnsOf(ranges []byte) (shapes []shape, indexes []int, steps []uint64) {
 
 func indexBits(shapes int) int { return bits.Len(uint(shapes - 1)) }
 
-// unpackRanges decodes the bytes between the head and the checksum of a packed token. It returns the cluster, and the
-// ranges in the encoding of a plain token.
+// unpackRanges reverses the compression of PackToken. Its argument is a compressed resume token, with the header and
+// the checksum already removed. It returns the cluster's ID, and the token's hash ranges in their uncompressed
+// encoding.
 func unpackRanges(packed []byte) (cluster ident.ClusterID, ranges []byte, ok bool) {
 	r := bitReader{bytes: packed}
 	cluster = ident.ClusterID(r.read(64))

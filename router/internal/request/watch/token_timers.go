@@ -6,23 +6,26 @@ import (
 	"time"
 )
 
-// tokenTimers tells watches to send a resume token once tokenWithin has passed.
+// If a watch sends a change without a resume token, it must send a token within the time tokenWithin. tokenTimers
+// holds the timers for that.
 //
 // One change may start the timers of thousands of watches, and the next change stops them all. A Go timer for each
-// watch would take a tenth of the watches' CPU time, so watches whose timers start together share one Go timer.
+// watch would take a tenth of the watches' CPU time. So timers that start together share one Go timer.
 type tokenTimers struct {
 	mu     sync.Mutex
 	newest *sharedTimer
 }
 
-// sharedTimer is one Go timer for all watches that start their token timers within timerSpread of its creation.
+// sharedTimer is one Go timer that tells several watches to send a resume token. It accepts further watches only
+// while it is younger than timerSpread.
 type sharedTimer struct {
 	began   time.Time
 	used    int // how many entries of the array are taken; guarded by tokenTimers.mu
 	watches [64]tokenTimer
 }
 
-// tokenTimer is the entry of one watch in a sharedTimer.
+// tokenTimer is one watch's pending reminder to send a resume token. Several reminders share a Go timer
+// (sharedTimer).
 type tokenTimer struct{ watch atomic.Pointer[watch] }
 
 func (t *tokenTimers) start(w *watch, now time.Time) *tokenTimer {
@@ -42,7 +45,7 @@ func (t *tokenTimers) start(w *watch, now time.Time) *tokenTimer {
 
 func (t *tokenTimers) fire(s *sharedTimer) {
 	t.mu.Lock()
-	s.used = len(s.watches) // Mark the timer as full, so that a delayed call of t.start cannot add a watch now.
+	s.used = len(s.watches) // Mark the timer as full, so that t.start adds no watch to a timer that has already fired.
 	t.mu.Unlock()
 	for i := range s.watches {
 		if w := s.watches[i].watch.Swap(nil); w != nil {

@@ -9,20 +9,21 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// values reads the values that are not included in the recorded changes (F1).
+// The type "values" fetches and caches large values for watches. A shard's history of changes omits such values, so
+// the router must read them with separate requests (F1).
 //
-// After a router has failed, thousands of its watches reconnect to another router, and each replays the same changes.
-// They must not each read the same value, nor crowd out client requests. So watches share the read of a given key and
-// version, whose value never changes, and the number of concurrent reads is limited.
+// After a router fails, thousands of its watches may reconnect to another router and replay the same changes. To
+// avoid duplicate reads, watches share one read for each key and version. The number of concurrent reads is limited
+// too, so that they do not crowd out client requests.
 type values struct {
-	// slots holds an element for each running read.
+	// slots is a semaphore that limits how many values are being read from the stores at once.
 	slots chan struct{}
-	// maxBytes bounds the size of each of the two maps below.
+	// The cache of values has two halves, the maps "newer" and "older". Each holds at most maxBytes.
 	maxBytes int
 
 	mu sync.Mutex
-	// These two maps form a cache. New reads go into the first map. When the first map is full, it replaces the
-	// second.
+	// These two maps cache the values that were read. New entries go into "newer". When that map is full, it becomes
+	// "older", and the previous older entries are dropped.
 	newer, older map[valueID]knownRead
 	newerBytes   int
 }
@@ -30,17 +31,21 @@ type values struct {
 type valueID struct {
 	key     string
 	version uint64
-	cause   kvpb.ChangeCause // tells an event of the initial state from a change with the same version
+	// A watch can send the same version of a key in two ways: as an existing record when it starts, or as a change.
+	// The cause is part of the ID, so that the two get separate cache entries.
+	cause kvpb.ChangeCause
 }
 
-// knownRead is a cached read of a value. A small value is kept in memory. A large value stays available only while
-// some watch is sending it, because only during that time is the value charged to a memory budget.
+// knownRead is an entry in the cache of values that were read for watches. For a small value, "kept" holds an
+// ordinary pointer. A large value has only the weak pointer, so that it is freed once no watch is sending it.
+// Otherwise it would hold memory that no limit accounts for.
 type knownRead struct {
 	read weak.Pointer[valueRead]
 	kept *valueRead
 }
 
-// valueRead is the read of a value. Its results are valid once the channel done is closed.
+// valueRead is a request for the value of a changed key, which several watches may share. Its results are valid once
+// the "done" channel is closed.
 type valueRead struct {
 	done    chan struct{}
 	change  *kvpb.Change
@@ -51,8 +56,8 @@ func newValues(maxBytes int) *values {
 	return &values{slots: make(chan struct{}, maxValueReads), maxBytes: maxBytes / 2, newer: map[valueID]knownRead{}}
 }
 
-// readValue returns the shared read of an event's value, and starts that read if necessary. It waits while too many
-// reads are running.
+// readValue starts to read the large value that an event omits, and returns the pending read. If another watch has
+// already requested the same value, both share that read. readValue waits while too many reads are running.
 func (h *Hub) readValue(e *event, deadline time.Time) *valueRead {
 	r, isNew := h.values.find(e)
 	if isNew {
@@ -93,10 +98,10 @@ func (r *valueRead) hasFailed() bool {
 	}
 }
 
-// getValue gets the value for the read r, and then frees the read's slot in h.values.slots. It retries after BUSY
-// until the deadline.
+// getValue fetches a changed key's value into r, and retries after BUSY until the deadline. The caller must have
+// acquired the semaphore h.values.slots, which getValue releases when the read has finished.
 func (h *Hub) getValue(r *valueRead, c *kvpb.Change, deadline time.Time) {
-	// Accept any type, because a collection may have replaced the value.
+	// Set WithTypes, so that the Get does not fail if the key has meanwhile become a collection, such as a hash.
 	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: c.Key, WithTypes: true}}}
 	h.config.Dispatcher.Start(h.trusted, get, deadline, func(response *kvpb.Response) {
 		r.failure = response.GetError()

@@ -15,50 +15,65 @@ import (
 
 // Sink receives the messages of one watch.
 type Sink struct {
-	// Budget is charged for large messages before their values are read.
+	// Budget limits the memory of large messages. A watch reserves that memory before it reads the message's values.
 	Budget *budget.Budget
-	// Copies is how many copies of the values the function Send makes. The copies are charged to the field Budget
-	// too.
+	// Copies says how many times Send copies each value. The watch reserves memory from Budget for those copies too.
 	Copies int
-	// Send sends one message. It may block, which makes only its own watch fall behind. The argument charged is a
-	// number of bytes that Send must release from the field Budget. Send must not modify the message, or keep the
-	// message or its token. It may keep the message's changes.
+	// Send sends one message. It may block, which delays only this watch. The argument "charged" is how many bytes
+	// the watch has reserved from Budget for the message. Send must release them.
+	//
+	// Send must not modify the message. The watch reuses the message and its resume token, so Send must not keep them
+	// either. Only the individual changes may be kept.
 	Send func(m *kvpb.WatchResponse, charged int) error
 }
 
 // watch is one call of Hub.Watch, or one of the watches on a stream of Hub.Serve.
 //
-// Before it sends, a watch takes its queued changes and the positions after them under one lock. A token therefore
-// resumes exactly after the changes that were sent before it (F10).
+// A watch empties its queue of changes and builds its resume token in one critical section. A token therefore resumes
+// exactly after the changes that were sent before it (F10).
 type watch struct {
 	hub       *Hub
 	selection selection
 	keysOnly  bool
 	wake      chan struct{}
-	slot      int // slot is the watch's position in its list in Hub.index. The index's lock guards it.
-	// member is unused unless the watch is on a shared stream. This field and the watch's parts are stored by value.
-	// A change may go to thousands of watches, and a pointer would cost each of those watches a cache miss.
+	// slot is the watch's position among the watches of the same key or prefix in Hub.index. The index's lock guards
+	// it.
+	slot int
+	// member holds the extra state of a watch that shares a stream with other watches. Like the elements of w.parts,
+	// it is stored by value for speed. A change may go to thousands of watches, and a pointer would cost each of them
+	// a CPU cache miss.
 	member member
 
-	mu    sync.Mutex
-	parts []part // sorted by hash; only the watch's goroutine replaces the slice
-	// cursors holds the cursor of each part. It is nil unless every part covers all hashes of its cursor. Watches may
-	// share the slice.
-	cursors     []*cursor
-	behind      int     // counts the parts that do not get live delivery from a cursor
-	ahead       []*part // includes all live parts that are beyond their cursors
-	aheadRoom   [2]*part
-	unbound     bool // some part has no cursor
-	queue       []*event
-	firstRoom   [2]*event // firstRoom is the initial storage for the fields queue and spare, which mostly hold one event.
+	mu sync.Mutex
+	// parts holds the watch's progress in each hash range, sorted by hash. Only the watch's goroutine replaces the
+	// slice.
+	parts []part
+	// Each shard has one cursor, which reads its changes for all watches. This slice lists those cursors as a
+	// shortcut: building a resume token from them is faster than from w.parts. It is set only if the watch covers
+	// every shard, with exactly one hash range in each. Several watches may share the slice.
+	cursors []*cursor
+	behind  int // the number of hash ranges in which the watch is still catching up
+	// Resume tokens normally use the position of each shard's cursor, which reads the shard's changes for all
+	// watches. But a watch can be ahead of a cursor, for example while the cursor is handing out a batch. "ahead"
+	// lists the hash ranges where that may be so. Ranges that are still catching up need not be listed.
+	ahead     []*part
+	aheadRoom [2]*part
+	// unbound is true if the watch has lost its connection to a shard's reader (cursor), for example after a split.
+	// The watch must then call w.bind to connect again.
+	unbound bool
+	queue   []*event
+	// firstRoom is the initial backing array of w.queue and w.spare, each of which usually holds just one event.
+	firstRoom   [2]*event
 	queuedBytes int
 	tokenDue    bool
 	err         error // why the watch must end, or nil
 
 	// Only the goroutine that currently runs the watch uses the following fields.
-	ctx      context.Context
-	caller   *guard.Caller
-	keys     *plainkeys.Keyspace // nil if the client uses full keys
+	ctx    context.Context
+	caller *guard.Caller
+	// The field "keys" converts stored keys to the form that the client sees, without the namespace and database
+	// prefix. It is nil if the client has selected neither a namespace nor a database.
+	keys     *plainkeys.Keyspace
 	reading  guard.Reading
 	sink     Sink
 	issuer   issuer
@@ -68,21 +83,26 @@ type watch struct {
 	// ignoreContext unregisters the callback that fails the watch when ctx ends.
 	ignoreContext func() bool
 	releaseQuota  func()
-	owner         string // the user who is charged for the watch's slot in Hub.slots
-	// stateBegins is set until the first message of the initial state has been sent. The field incomplete is set
-	// until the whole initial state has been sent.
+	owner         string // the user to whom this watch is counted, in the router's limit on watches
+	// A new watch can begin by sending the records that already exist, called the state. stateBegins is true if the
+	// next message is the first of the state. "incomplete" stays true until the whole state has been sent.
 	stateBegins, incomplete bool
-	// catchingUp is set when the watch resumes from a token. It is cleared by the message that reports that the watch
-	// has caught up (F20).
+	// catchingUp is true while a resumed watch is still sending the changes that the client has missed. Each message
+	// passes this flag on to the client (F20).
 	catchingUp bool
-	// hasTarget is set while the parts have yet to reach the positions that were passed to aimAt.
-	hasTarget  bool
-	lastToken  time.Time
-	tokenTimer *tokenTimer // nil unless changes were sent after the last token
+	// hasTarget is set while the watch is catching up to a target version in each shard (see aimAt). When it has
+	// reached them all, the client is told that the watch is up to date.
+	hasTarget bool
+	lastToken time.Time
+	// tokenTimer reminds the watch to send a resume token. It is nil unless the watch has sent changes since its last
+	// token.
+	tokenTimer *tokenTimer
 }
 
-// Watch sends the changes that r selects to the sink, until ctx ends or there is an error. ctx must carry a
-// guard.Caller. Once the sink has received a message with a resume token, the watch misses no later write.
+// Watch runs one watch. The request says which keys to watch, and the sink receives their changes. Watch returns when
+// ctx ends or an error occurs. ctx must carry a guard.Caller.
+//
+// Once the sink has received a message with a resume token, the watch misses no later write.
 func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error {
 	w, d := h.open(ctx, r, sink, nil)
 	if d != nil {
@@ -97,8 +117,8 @@ func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error 
 	return w.close(err)
 }
 
-// open admits a watch, without waiting. The caller must close the watch. If the argument stream is not nil, sink.Send
-// may be nil.
+// open validates and admits a new watch, without waiting. The caller must close the watch. "stream" is nil unless the
+// watch shares a stream with others, in which case sink.Send may be nil.
 func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream *shared) (*watch, *kvpb.ErrorDetail) {
 	keys, d := guard.From(ctx).Keyspace("watch")
 	if d == nil {
@@ -161,7 +181,8 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 	return nil
 }
 
-// releaseSlot frees the watch's share of the quota on watches, and its slot in Hub.slots.
+// releaseSlot stops counting the watch towards its user's quota of watches, and towards the router's limit on
+// watches.
 func (w *watch) releaseSlot() {
 	w.releaseQuota()
 	w.hub.slots.Release(w.owner, 1)
@@ -184,7 +205,8 @@ func (w *watch) close(err error) error {
 	return err
 }
 
-// turns alternately catches up on missed changes and sends the queue, until the watch is idle.
+// The method "turns" runs the watch until it is idle. Each iteration queues some missed changes, and then sends the
+// queue to the client.
 func (w *watch) turns() error {
 	for {
 		more, d := w.catchUp(maxReplayBytes)
@@ -203,11 +225,12 @@ type delivery struct {
 	events []*event
 	token  *[]byte // the resume token in a buffer from tokenBuffers; nil if no token is due
 	ending error   // if set, the watch ends with this error after the events
-	// reachesTarget is set if this delivery completes the initial state, or brings a resumed watch up to date.
+	// reachesTarget is set if these events bring a starting watch up to date. The client then has all existing
+	// records, or all changes that it missed before resuming.
 	reachesTarget bool
 }
 
-// flush sends what is queued, and a token if one is due.
+// flush sends the queued changes, and a resume token if one is due.
 func (w *watch) flush() error {
 	now := time.Now()
 	w.mu.Lock()
@@ -216,7 +239,7 @@ func (w *watch) flush() error {
 	return w.deliver(due)
 }
 
-// take empties the queue into a delivery, and adds a token if one is due. The caller must hold mu.
+// take removes and returns the queued changes, together with a resume token if one is due. The caller must hold mu.
 func (w *watch) take(now time.Time) delivery {
 	due := delivery{at: now, ending: w.err}
 	if w.err != nil && kvpb.DetailOf(w.err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
@@ -237,8 +260,9 @@ func (w *watch) take(now time.Time) delivery {
 	return due
 }
 
-// takeSmall is like w.take, but succeeds only if the watch is up to date and sending will not have to wait for a
-// value, for memory or for a quota. Unlike w.take, it locks mu itself.
+// takeSmall takes the queued changes, but only if they are small and can be sent without waiting. It returns false if
+// the watch is still catching up, or might have to wait for a large value, for memory or for a rate quota. Unlike
+// w.take, it locks mu itself.
 func (w *watch) takeSmall(now time.Time) (due delivery, small bool) {
 	if w.caller.Metered() {
 		return due, false
@@ -268,7 +292,7 @@ func (w *watch) deliver(due delivery) error {
 	return due.ending
 }
 
-// wantsToken reports whether the next delivery should carry a token. The caller must hold mu.
+// wantsToken reports whether to send a resume token with the next message. The caller must hold mu.
 func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	if w.incomplete {
 		return !w.hasTarget
@@ -276,14 +300,15 @@ func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
 }
 
-// Watches borrow the buffers for a token and a message while they send. A change may go to thousands of watches,
-// and buffers of their own would not be in the CPU's cache.
+// These pools hold the buffers in which watches build resume tokens and messages. When one change goes to thousands
+// of watches, they reuse a few buffers, which stay in the CPU's cache. A separate buffer for each watch would not
+// stay there.
 var (
 	tokenBuffers = sync.Pool{New: func() any { return new([]byte) }}
 	messages     = sync.Pool{New: func() any { return new(kvpb.WatchResponse) }}
 )
 
-// token encodes the current positions into a buffer from tokenBuffers. The caller must hold mu.
+// token builds the watch's current resume token, in a buffer from the pool tokenBuffers. The caller must hold mu.
 func (w *watch) token() *[]byte {
 	buffer := tokenBuffers.Get().(*[]byte)
 	b := w.appendMarks(beginToken(*buffer, w.issuer.cluster, w.checksum, len(w.parts)))
@@ -292,9 +317,11 @@ func (w *watch) token() *[]byte {
 	return buffer
 }
 
-// appendMarks appends the position of each part to a token. If all parts have the positions of their cursors, it
-// reads the cursors instead. The shared cursors are in the CPU's cache, whereas the parts of thousands of watches are
-// not. The caller must hold mu.
+// appendMarks appends the watch's position in each hash range to a resume token. The caller must hold mu.
+//
+// Each shard has a cursor, which reads its changes for all watches. If the watch's positions equal those of the
+// cursors, appendMarks reads them from the cursors. That is faster, because the cursors are in the CPU's cache,
+// whereas the positions of thousands of watches are not.
 func (w *watch) appendMarks(b []byte) []byte {
 	if w.cursors == nil || w.behind > 0 || len(w.ahead) > 0 {
 		for i := range w.parts {

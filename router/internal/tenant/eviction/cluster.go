@@ -28,7 +28,7 @@ func (c cluster) shardsOf(prefix []byte) (pins []parts.Pin, err error) {
 	return pins, nil
 }
 
-// send waits for the response of the shard's leader, at most for the router's default timeout.
+// send sends an EvictRequest to a shard's leader, and waits for the response. The router's default timeout applies.
 func (c cluster) send(ctx context.Context, pin parts.Pin, request *kvpb.EvictRequest) (*kvpb.EvictResponse, error) {
 	ctx = guard.Trusted(ctx)
 	responses := make(chan *kvpb.Response, 1)

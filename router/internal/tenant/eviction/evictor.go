@@ -36,17 +36,20 @@ import (
 )
 
 const (
-	// maxRequests bounds the requests that one eviction step has in flight for a namespace.
+	// maxRequests bounds how many shards of one namespace are asked concurrently to report their size or to evict
+	// keys.
 	maxRequests = 64
-	// measureTimeout is how long eviction in a cache waits for a shard to report its size. It is well below the time
-	// for which a write waits for eviction.
+	// measureTimeout is how long the Evictor waits for a shard to report a namespace's size, if it is asking other
+	// healthy shards too. It is well below the time that a write may wait for eviction, so that one unavailable shard
+	// does not make such writes fail.
 	measureTimeout = 2 * time.Second
-	// refusedPause is the wait after an eviction step that no shard has accepted. A new access policy ends the wait
-	// early.
+	// refusedPause is how long the Evictor waits after all shards have refused its requests to evict keys. The likely
+	// cause is that the router's access policy is outdated, so a new policy ends the wait early.
 	refusedPause = 250 * time.Millisecond
 )
 
-// Evictor asks the shards of caches to evict keys, and counts what they remove. It is safe for concurrent use.
+// Evictor keeps the namespaces that act as caches within their quotas, by asking their shards to evict keys. It also
+// counts the removed keys. It is safe for concurrent use.
 type Evictor struct {
 	// shardsOf and send are the functions through which the Evictor reaches the cluster. Tests replace them.
 	shardsOf func(prefix []byte) ([]parts.Pin, error)
@@ -54,7 +57,9 @@ type Evictor struct {
 
 	guard   *guard.Guard
 	evicted *prometheus.CounterVec
-	reports singleflight.Group // lets concurrent calls of Removals share a measurement; keyed by namespace ID
+	// The field "reports" merges concurrent calls of Evictor.Removals for one namespace, so that they ask the shards
+	// only once.
+	reports singleflight.Group
 
 	mu   sync.Mutex
 	byID map[uint64]*tally
@@ -75,21 +80,24 @@ func New(runner *calls.Runner, g *guard.Guard, metrics prometheus.Registerer) *E
 type part struct {
 	pin    parts.Pin
 	target *kvpb.EvictTarget
-	// got is the shard's last response. If the field err is set, the response is from an earlier call, or nil.
+	// got is the shard's last successful response, or nil. It may be outdated if "err" is set.
 	got *kvpb.EvictResponse
 	err error
-	// refusing is true if the shard's last request to evict keys has failed.
+	// refusing is true if this shard failed the last time it was asked to evict keys.
 	refusing bool
 }
 
-// Shrink implements guard.Shrink. It measures the cache, and asks for one step of eviction if the cache is over its
-// quota. It does not wait long for an unavailable shard, so that the other shards can go on evicting.
+// Shrink implements guard.Shrink. It measures a namespace that acts as a cache. If the namespace is over its quota,
+// Shrink asks its shards once to evict keys. It does not wait long for an unavailable shard, so that the other shards
+// can go on evicting.
 func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.CacheSize, error) {
 	changed := e.guard.Changed()
-	// Take the quota from the current policy, whose revision goes into the requests. The argument record may come
-	// from an older policy.
+	// Take the quota from the current access policy, and not from "record", which may be older. The quota must match
+	// the policy revision that is sent in the requests below.
 	n, policy := guard.NamespaceOf(record), e.guard.Policy()
-	var quota *pdpb.Quota // The quota stays nil, meaning no limits, if the namespace was removed or is no longer a cache.
+	// Look up the namespace's quota. If the namespace was removed or no longer evicts keys, leave the quota nil.
+	// Nothing is evicted then.
+	var quota *pdpb.Quota
 	if current := policy.Namespace(n.Name); current.GetId() == n.ID && access.Evicts(current.GetQuota()) {
 		quota = current.GetQuota()
 	}
@@ -103,8 +111,8 @@ func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.Cac
 	evicting := setTargets(all, quota, rand.Float64())
 	e.askAll(ctx, n, request, evicting, false)
 	if len(evicting) > 0 && !slices.ContainsFunc(evicting, (*part).answered) {
-		// The stores may have refused because they know a newer policy than this router. Wait briefly for that
-		// policy; the cache's writers wait meanwhile.
+		// If all shards have refused to evict, wait briefly for a new access policy. The stores may have refused
+		// because this router's policy is outdated. Writes that need the eviction keep waiting meanwhile.
 		select {
 		case <-changed:
 		case <-time.After(refusedPause):
@@ -142,13 +150,14 @@ func (e *Evictor) measure(ctx context.Context, n guard.Namespace, request *kvpb.
 	}
 	all, asked := e.recall(n, pins)
 	othersWait := len(asked) > 1
-	// Every shard has failed before. Ask them all, because there is no healthy shard that the wait could delay.
+	// Shards that failed last time are normally skipped, so that they do not delay the healthy ones. If there is no
+	// healthy shard, ask them all.
 	if len(asked) == 0 {
 		asked = all
 	}
 	e.askAll(ctx, n, request, asked, othersWait)
 	if slices.ContainsFunc(all, func(p *part) bool { return errors.Is(p.err, errMoved) }) {
-		return e.measure(ctx, n, request) // a shard has split, and the routes have its children now
+		return e.measure(ctx, n, request) // a shard has split, so start over with the new shards
 	}
 	e.probeUnavailable(ctx, n, request, all)
 	if slices.ContainsFunc(all, (*part).answered) {
@@ -157,8 +166,11 @@ func (e *Evictor) measure(ctx context.Context, n guard.Namespace, request *kvpb.
 	return nil, asked[0].err
 }
 
-// recall returns a part for each of the given shards, with that shard's last response. The second result holds only
-// the parts whose shards answered last time. The namespace's other shards are forgotten.
+// recall looks up what the Evictor remembers about a namespace's shards, such as their last responses. The argument
+// "pins" lists the namespace's current shards. Entries for any other shard are deleted.
+//
+// The first result has all current shards. The second leaves out those that failed when they were last asked for
+// their size.
 func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []*part) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -177,8 +189,8 @@ func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []
 	return all, available
 }
 
-// askAll sends a request to the shard of each part, and stores each result in its part. If the argument hurry is
-// true, the requests time out after measureTimeout.
+// askAll sends a request to each of the given shards concurrently, and stores each result in the shard's entry. If
+// "hurry" is true, the requests time out after measureTimeout.
 func (e *Evictor) askAll(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, all []*part, hurry bool) {
 	var group errgroup.Group
 	group.SetLimit(maxRequests)
@@ -194,10 +206,11 @@ func (e *Evictor) askAll(ctx context.Context, n guard.Namespace, request *kvpb.E
 			return nil
 		})
 	}
-	_ = group.Wait() // each part has its own error
+	_ = group.Wait() // always nil, because e.ask stores each shard's error in p.err
 }
 
-// ask sends one request to the shard of p. It stores the result in p, and updates the namespace's totals.
+// ask sends one EvictRequest to the shard of p, and stores the result in p. It also updates the namespace's counts of
+// evicted and expired keys.
 func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, p *part) {
 	request = proto.CloneOf(request)
 	request.Target = p.target
@@ -206,7 +219,9 @@ func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.Evic
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	t := e.tallyOf(n)
-	// Only a measurement shows whether the shard is available. An available shard may still refuse to evict.
+	// A request without a target only asks for the shard's size. If it fails, record the shard as unavailable. A
+	// request with a target asks for eviction, which even an available shard may refuse. That failure is recorded
+	// separately below.
 	if p.target == nil && !errors.Is(err, errMoved) {
 		t.failures[p.pin.Shard] = err
 	}
@@ -223,8 +238,8 @@ func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.Evic
 	}
 }
 
-// probeUnavailable keeps one background request under way to each shard that has failed. Once the shard answers, the
-// method measure includes that shard again.
+// probeUnavailable keeps one background request under way to each shard that has failed. Once the shard answers, it
+// is included again in the measurements of the namespace's size.
 func (e *Evictor) probeUnavailable(ctx context.Context, n guard.Namespace, request *kvpb.EvictRequest, all []*part) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -244,14 +259,14 @@ func (e *Evictor) probeUnavailable(ctx context.Context, n guard.Namespace, reque
 	}
 }
 
-// Status holds what the router has learned about a namespace since the router started.
+// Status holds a namespace's counts of evicted and expired keys, as collected by this router since it started.
 type Status struct {
 	Evicted, Expired uint64
-	// Exhausted says that the last Shrink has found no key that it may evict.
+	// Exhausted says that the last attempt to shrink the namespace found no key that may be evicted.
 	Exhausted bool
 }
 
-// Status returns what the router already knows of a namespace, without asking any shard.
+// Status returns a namespace's eviction statistics from the router's memory. It asks no shard.
 func (e *Evictor) Status(id uint64) Status {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -262,8 +277,8 @@ func (e *Evictor) Status(id uint64) Status {
 	return Status{t.evicted, t.expired, t.exhausted}
 }
 
-// tallyOf returns the tally of a namespace. Whenever it has to create a tally, it drops the tallies of removed
-// namespaces. The caller must hold e.mu.
+// tallyOf returns the eviction statistics of a namespace, and creates them if needed. When it creates them, it also
+// drops the statistics of removed namespaces. The caller must hold e.mu.
 func (e *Evictor) tallyOf(n guard.Namespace) *tally {
 	if t := e.byID[n.ID]; t != nil {
 		return t

@@ -13,11 +13,12 @@ type tally struct {
 	last             map[ident.ShardID]*kvpb.EvictResponse // each shard's last response, or nil
 	evicted, expired uint64
 	exhausted        bool
-	// failures has the error of each shard whose last measurement has failed, and nil for the others.
+	// failures holds, for each shard, the error of the last request for its size, or nil if that request succeeded.
 	failures map[ident.ShardID]error
 	// refusing holds the shards whose last request to evict keys has failed.
 	refusing map[ident.ShardID]bool
-	// probing has the failed shards to which a request is under way in the background.
+	// Unavailable shards are probed in the background, to notice when they return. "probing" holds the shards with a
+	// probe in flight.
 	probing map[ident.ShardID]bool
 }
 

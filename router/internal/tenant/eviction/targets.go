@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// A cache that exceeds its quota is shrunk to the quota minus quota/slackPart, so that one log entry evicts many
-// keys.
+// slackPart makes eviction free a little more than necessary: 1/64 of the cache's quota. Keys are thus evicted in
+// batches, instead of with one Raft log entry each.
 const slackPart = 64
 
 func sizeOf(all []*part) guard.CacheSize {
@@ -22,8 +22,8 @@ func sizeOf(all []*part) guard.CacheSize {
 	return size
 }
 
-// setTargets decides how much each shard should evict, and returns the parts that need a request. The argument random
-// must be in [0, 1).
+// setTargets decides how much each shard should evict, and returns the shards that must be sent a request. The
+// argument "random" lies in [0, 1). It drives random choices, such as which shards' amounts are rounded up.
 func setTargets(all []*part, quota *pdpb.Quota, random float64) (evicting []*part) {
 	capUnavailable(all, quota)
 	size := sizeOf(all)
@@ -46,8 +46,11 @@ func setTargets(all []*part, quota *pdpb.Quota, random float64) (evicting []*par
 	return append(evicting, c.toScan...)
 }
 
-// capUnavailable caps the assumed size of each shard that has not answered at an equal share of the quota. Such a
-// shard cannot evict, so without the cap the other shards would be emptied to make up for its excess.
+// capUnavailable limits how much an unavailable shard counts towards a namespace's size. For example, with four
+// shards, it counts as at most a quarter of the quota.
+//
+// An unavailable shard cannot evict. Without the cap, the other shards might have to evict all their keys to make up
+// for it.
 func capUnavailable(all []*part, quota *pdpb.Quota) {
 	capped := func(size, limit uint64) uint64 {
 		if limit == 0 {
@@ -80,9 +83,10 @@ func target(size, share uint64) uint64 {
 	return size - min(size, share)
 }
 
-// divideBytes is like the function divide, but shares an excess of bytes among shards whose keys vary in size. Each
-// shard may overshoot its share by almost the size of a large key. So up to half of the excess is left for the next
-// eviction step, which sees how much was really freed.
+// divideBytes decides how many bytes each shard should evict. The argument "excess" is the total to be freed.
+//
+// Shards evict whole keys, so each may overshoot by one large key. To compensate, divideBytes asks for less than the
+// total, but for at least half. If the namespace is still too large, the next eviction frees the rest.
 func divideBytes(all []*part, excess, meanKey, largestKey uint64, random float64) []uint64 {
 	if len(all) > 1 && excess >= 2*largestKey {
 		excess -= min(excess/2, uint64(len(all)-1)*(largestKey-min(largestKey, meanKey)))
@@ -90,10 +94,11 @@ func divideBytes(all []*part, excess, meanKey, largestKey uint64, random float64
 	return divide(all, (*kvpb.EvictResponse).GetBytes, excess, max(meanKey, largestKey), random)
 }
 
-// divide shares an excess among parts, in proportion to their sizes.
+// divide distributes the amount to evict, "excess", among a namespace's shards in proportion to their sizes.
 //
-// A shard evicts at least one key however small its share is, which would empty a small cache that has many shards.
-// So each share is a whole number of units of about one key. The argument random decides which shares are rounded up.
+// A shard evicts a whole key even if it is asked for less. Asking many shards for a fraction of a key could thus
+// empty a small namespace. So the shares are rounded to multiples of about keySize, and some become zero. The given
+// random number decides which shares are rounded up.
 func divide(all []*part, sizeOf func(*kvpb.EvictResponse) uint64, excess, keySize uint64, random float64) []uint64 {
 	var total uint64
 	for _, p := range all {

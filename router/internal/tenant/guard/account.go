@@ -10,22 +10,24 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// clusterAccount is the key of the cluster's account. No user has this name.
+// clusterAccount is the name under which the cluster-wide quotas are tracked. It cannot clash with a user's name.
 const clusterAccount = ""
 
-// namespacePrefix begins the key of a namespace's account. No user's name has a colon.
+// namespacePrefix starts the name under which a namespace's quotas are tracked. That name cannot clash with a user's
+// name, which never has a colon.
 const namespacePrefix = "namespace:"
 
 func namespaceAccount(name string) string { return namespacePrefix + name }
 
-// account tracks the usage of a user's, a namespace's or the cluster's quotas. The field for a limit that is not set
-// is nil.
+// account tracks the usage of a user's, a namespace's or the cluster's quotas. If a limit is not set, its field is
+// nil.
 type account struct {
 	owner           string // names the user, namespace or cluster in error messages
 	requests, bytes *bucket
 	data            *dataQuota
 	watches         *watchQuota
-	// auditedAt is the Unix time of the last refusal. It limits the account to one audit line per second.
+	// auditedAt is the Unix time at which one of these quotas last refused a request. Further refusals in the same
+	// second are not written to the audit log.
 	auditedAt atomic.Int64
 }
 
@@ -89,7 +91,8 @@ func (v *view) accountNames() []string {
 	return append(names, clusterAccount)
 }
 
-// accountsFor returns the accounts that requests are charged to.
+// accountsFor looks up the accounts with the given names. An account tracks the quotas of a user, a namespace or the
+// cluster. The result omits accounts that limit neither a rate nor the stored data.
 func (s *state) accountsFor(names ...string) (found []*account) {
 	for _, name := range names {
 		if a := s.accounts[name]; a != nil && (a.requests != nil || a.bytes != nil || a.data != nil) {
@@ -99,8 +102,9 @@ func (s *state) accountsFor(names ...string) (found []*account) {
 	return found
 }
 
-// overQuota counts a refusal. It writes one audit line per second and account, so that a
-// throttled client does not crowd out failed logins.
+// overQuota records that a quota has refused a request. It writes at most one audit line per second for each quota's
+// owner. Otherwise one client over its quota could use up the audit log's rate limit for refusals, and failed logins
+// would go unrecorded.
 func (k check) overQuota(a *account, cause, target string, d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	if now := k.caller.guard.now().Unix(); a.auditedAt.Swap(now) != now {
 		return k.caller.refuse(k.view, cause, k.action, target, d)

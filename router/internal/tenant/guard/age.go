@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// ErrOutdated refuses every caller while the policy is too old to be trusted.
+// ErrOutdated is the error that all clients get while the router's copy of the users and permissions is too old to be
+// trusted.
 var ErrOutdated = errors.New("no placement driver has confirmed this router's users within --max-access-age: " +
 	"use another router, and see miructl cluster health")
 
-// LimitAge refuses all callers whenever a policy that requires authentication has not been confirmed by the placement
-// driver within the given time limit. It checks once a second until ctx ends, so that requests need not read the
-// clock.
+// LimitAge makes the router refuse all clients if no placement driver has confirmed its access policy within the
+// given time. This applies only if authentication is on. LimitAge checks once a second until ctx ends, so that
+// requests need not read the clock.
 func (g *Guard) LimitAge(ctx context.Context, limit time.Duration, log *slog.Logger) {
 	for tick := time.Tick(time.Second); ; {
 		select {
@@ -27,8 +28,9 @@ func (g *Guard) LimitAge(ctx context.Context, limit time.Duration, log *slog.Log
 		if expired {
 			g.state.Store(&state{
 				policy: current.policy, accounts: current.accounts, occupancies: current.occupancies, outdated: true, replaced: make(chan struct{}),
-				// Keep these quotas running. The next policy reuses them, and a cacheGate cannot be restarted once it
-				// has stopped.
+				// Keep measuring the usage of these quotas while clients are refused. For a namespace that evicts
+				// keys, measuring cannot be restarted once it has stopped. The next access policy reuses the same
+				// quota objects, and needs them to work.
 				counted: current.counted,
 			})
 			close(current.replaced)
@@ -40,5 +42,6 @@ func (g *Guard) LimitAge(ctx context.Context, limit time.Duration, log *slog.Log
 	}
 }
 
-// Outdated reports whether LimitAge refuses all callers.
+// Outdated reports whether the router refuses all clients, because no placement driver has confirmed its access
+// policy for too long.
 func (g *Guard) Outdated() bool { return g.state.Load().outdated }

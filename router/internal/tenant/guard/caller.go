@@ -20,35 +20,44 @@ import (
 
 // Caller is the client of a connection or call. It is safe for concurrent use.
 //
-// It keeps its credentials and checks them again under each new policy. A connection therefore survives when
-// authentication is enabled, or its password is set again. The first check under a policy may wait for a password to
-// be hashed.
+// A Caller keeps its credentials, and checks them again whenever the access policy changes. A client with valid
+// credentials thus need not log in again when authentication is turned on, or when the same password is set again.
+// The first check after a change may wait for a password to be hashed.
 //
-// Many methods take an argument action, which names the command or call in the audit log.
+// Many methods take an argument "action", which names the command or call in the audit log.
 type Caller struct {
 	guard    *Guard // nil if the caller's permissions do not depend on the policy
 	listener string
 	remote   fmt.Stringer
 	view     atomic.Pointer[view]
-	reportTo *atomic.Pointer[string] // receives the user's name if ReportUserTo was called; may be nil
-	claimed  atomic.Pointer[view]    // the view under which ClaimConnection last succeeded
+	reportTo *atomic.Pointer[string] // where to store the user's name, as set by ReportUserTo; may be nil
+	// A connection counts towards the connection limit of its caller's namespace, which can change with a login or a
+	// new policy. "claimed" is the value that the field "view" had when the connection was last counted. While the
+	// two are equal, ClaimConnection has nothing to do.
+	claimed atomic.Pointer[view]
 
 	defaultNamespace string // the namespace for a caller that has none of its own
-	standbyEpoch     uint64 // the epoch that was passed to ForStandby, or zero
+	// standbyEpoch is zero for ordinary callers. It is set for the caller that copies a primary cluster's writes into
+	// this standby cluster.
+	//
+	// A cluster numbers its changes of mode, such as to read-only or standby (see kvpb.Mode). The value is the number
+	// of the change that made it a standby. It is unrelated to a shard's epoch.
+	standbyEpoch uint64
 
 	selection *selection // the namespace and database that were passed to Select; may be nil
 
-	mu          sync.Mutex // held while the view is replaced
+	mu          sync.Mutex // held while the caller's cached permissions (view) are recomputed
 	credentials *access.Credentials
 	unchecked   bool // the credentials are from LoginLater, and have not been checked yet
 	certificate *x509.Certificate
 }
 
-// view is what a Caller may do under one policy. It is immutable.
+// view caches a caller's permissions, namespace and quotas. It is immutable, and is replaced when the cluster's
+// access policy changes.
 type view struct {
 	state    *state
-	untilMs  int64 // Unix time at which the view expires; zero means never
-	err      error // why the caller may do nothing
+	untilMs  int64 // Unix time at which these permissions expire; zero means never
+	err      error // if not nil, all the caller's requests are refused with this error
 	name     string
 	user     *access.User // if this field and err are both nil, the caller may do everything
 	accounts []*account   // the quotas that the caller's requests are charged to
@@ -68,8 +77,9 @@ func (g *Guard) NewCaller(listener string, remote fmt.Stringer) *Caller {
 	return &Caller{guard: g, listener: listener, remote: remote}
 }
 
-// Present gives the caller its TLS state and Authorization header; either may be missing. It does not block. A header
-// takes precedence over a certificate, even if the header's credentials are wrong.
+// Present records the credentials that a client has presented: its TLS certificate and its Authorization header.
+// Either may be missing. It does not block. A header takes precedence over a certificate, even if the header's
+// credentials are wrong.
 func (c *Caller) Present(connection *tls.ConnectionState, header string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,7 +87,7 @@ func (c *Caller) Present(connection *tls.ConnectionState, header string) {
 		c.certificate = connection.PeerCertificates[0]
 	}
 	if header != "" {
-		credentials, _ := access.ParseHeader(header) // empty credentials match no user
+		credentials, _ := access.ParseHeader(header) // a malformed header gives empty credentials, which match no user
 		c.credentials = &credentials
 	}
 	c.view.Store(nil)
@@ -98,7 +108,7 @@ func (c *Caller) Login(action string, credentials access.Credentials) *kvpb.Erro
 	return nil
 }
 
-// SaveLogin returns a function that gives the caller its present credentials back.
+// SaveLogin saves the client's current credentials, and returns a function that restores them.
 func (c *Caller) SaveLogin() (restore func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,8 +116,8 @@ func (c *Caller) SaveLogin() (restore func()) {
 	return func() { c.setCredentials(credentials) }
 }
 
-// LoginLater keeps credentials that arrive before the first policy. They grant nothing until a
-// policy has checked them. If they are wrong, the caller continues as after a failed Login.
+// LoginLater saves credentials that arrive before the router has received the list of users. They grant nothing until
+// they have been checked against that list. If they are wrong, the client continues as after a failed Login.
 func (c *Caller) LoginLater(credentials access.Credentials) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,7 +125,7 @@ func (c *Caller) LoginLater(credentials access.Credentials) {
 	c.view.Store(nil)
 }
 
-// Logout drops the credentials. The certificate remains.
+// Logout forgets the caller's password or token. A client certificate, if there is one, still identifies the caller.
 func (c *Caller) Logout() { c.setCredentials(nil) }
 
 func (c *Caller) setCredentials(credentials *access.Credentials) {
@@ -134,10 +144,12 @@ func (c *Caller) Authenticate(action, target string) *kvpb.ErrorDetail {
 	return nil
 }
 
-// Err returns why Authenticate would refuse, such as access.ErrNoCredentials, and records nothing.
+// Err returns why the caller has no access, such as access.ErrNoCredentials, or nil if it has access. Unlike
+// Authenticate, it writes nothing to the metrics or the audit log.
 func (c *Caller) Err() error { return c.current().err }
 
-// Name returns the name of the user that the caller's last check has found. It does not block.
+// Name returns the caller's user name, or access.DefaultUser if none is known. It uses the cached result of the last
+// authentication, and so does not block.
 func (c *Caller) Name() string {
 	if v := c.view.Load(); v != nil && v.name != "" {
 		return v.name
@@ -180,8 +192,8 @@ func (c *Caller) resolve() *view {
 				continue
 			}
 		}
-		// Start over if the policy has changed while the password was hashed, because permissions may have been
-		// revoked.
+		// Accept a successful login only if the access policy is still the same, and otherwise check again. Hashing a
+		// password is slow, and permissions may have been revoked meanwhile.
 		if v.err != nil || s == c.guard.state.Load() {
 			return v.withDefault(c.defaultNamespace)
 		}
@@ -219,7 +231,8 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 	return v
 }
 
-// refuseCaller converts v.err, the reason why the caller may do nothing, to the error for the client.
+// refuseCaller returns the error for a client that has no access at all. It derives the error from v.err, which holds
+// the reason.
 func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail {
 	switch {
 	case errors.Is(v.err, errNoPolicy), errors.Is(v.err, ErrOutdated):
@@ -281,19 +294,23 @@ func With(ctx context.Context, c *Caller) context.Context {
 // Trusted returns a context for the router's own requests, which need no rights and use no quota.
 func Trusted(ctx context.Context) context.Context { return With(ctx, fixed(nil)) }
 
-// ForStandby is like Trusted, for the writes that a standby cluster copies from its primary. The primary has already
-// checked them.
+// ForStandby returns a context for the writes that a standby cluster copies from its primary. They need no
+// permissions and use no quota, because the primary has already checked them.
 func ForStandby(ctx context.Context, epoch uint64) context.Context {
 	c := fixed(nil)
 	c.standbyEpoch = epoch
 	return With(ctx, c)
 }
 
-// StandbyEpoch returns the epoch that was given to ForStandby, or zero for any other caller.
+// StandbyEpoch returns zero for ordinary callers. The exception is the caller that copies a primary cluster's writes
+// into this standby cluster (see ForStandby).
+//
+// A cluster numbers its changes of mode, such as to read-only or standby. For that caller, the result is the number
+// of the change that made the cluster a standby. It is unrelated to a shard's epoch.
 func (c *Caller) StandbyEpoch() uint64 { return c.standbyEpoch }
 
-// From returns the Caller that a context carries. If the context has no Caller, the result is a Caller that may do
-// nothing.
+// From returns the Caller that a context carries. If the context has none, From returns a Caller whose requests are
+// all refused.
 func From(ctx context.Context) *Caller {
 	if c, ok := ctx.Value(callerKey{}).(*Caller); ok {
 		return c

@@ -6,11 +6,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// NewShares returns the connection limit of a port, which all namespaces share, including the root. The second
-// argument names the command-line flag that sets the limit.
+// NewShares returns the limiter that divides a port's connections among the namespaces, including the root namespace.
+// The second argument names the command-line flag that sets the limit.
 //
-// In a cluster with neither authentication nor namespaces, all clients are alike. In such a cluster, a connection
-// that has sent nothing is never closed to make room for another connection.
+// To make room for a new connection, the limiter may close one that has sent nothing. It never does so in a cluster
+// with neither authentication nor namespaces, because no client takes priority there.
 func (g *Guard) NewShares(connections int, flag string) *listen.Shares {
 	mayEvict := func() bool {
 		p := g.Policy()
@@ -19,15 +19,17 @@ func (g *Guard) NewShares(connections int, flag string) *listen.Shares {
 	return &listen.Shares{Max: connections, Flag: flag, MayEvict: mayEvict, OnEvict: g.evictions.Inc}
 }
 
-// ClaimConnection counts the caller's connection towards its namespace's share, or refuses it with BUSY. It does
-// nothing for a caller that has not authenticated. A repeated call costs only the comparison of a pointer.
+// ClaimConnection counts the client's connection against its namespace's share of the port's connection limit. It
+// returns BUSY if that share is used up. It does nothing for a client that has not authenticated. Repeated calls are
+// cheap, and count the connection only once.
 func (c *Caller) ClaimConnection(slot *listen.Slot) *kvpb.ErrorDetail {
 	v := c.current()
 	if v.err != nil || v == c.claimed.Load() {
 		return nil
 	}
-	// Without authentication every client is an administrator. For the connection limit, only clients in the root
-	// namespace are then treated as administrators, because that is where operators connect.
+	// Decide whether the client may use the connections that are reserved for administrators. Without authentication,
+	// every client has an administrator's rights. In that case only clients in the root namespace qualify, because
+	// real administrators connect there.
 	administers := v.allows((*access.User).Administers) && (v.user != nil || v.namespace == nil)
 	return c.claim(slot, v, administers)
 }

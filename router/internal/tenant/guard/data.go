@@ -15,27 +15,31 @@ import (
 // amount is a number of keys and a number of bytes.
 type amount struct{ keys, bytes uint64 }
 
-// dataQuota limits the keys and the bytes in some spans. The router has to count them, because stores do not know who
-// wrote a key, and expire keys by themselves. It reads the shards' counters for whole namespaces and databases, and
-// scans other spans.
+// dataQuota limits the number of keys and the stored bytes in some key ranges. The router measures this usage
+// periodically, and each measurement is called a count. The usage cannot be tracked write by write, because stores do
+// not know who wrote a key, and keys also expire. For whole namespaces and databases, a count reads totals that the
+// shards maintain. Other ranges are scanned.
 //
-// A write that can add data is refused once a count has reached the limit. But applications must still be able to
-// empty their work queues, which can add a little data. Such writes are accepted up to the ceiling, which is twice
-// the limit. A scan stops counting at the ceiling.
+// A write that can add data is refused once the measured usage has reached the limit. The exception is the small
+// writes that an application needs to empty a work queue. They are accepted up to twice the limit, which is called
+// the ceiling. A scan stops counting at the ceiling.
 type dataQuota struct {
 	limit amount // a field that is zero sets no limit
 	spans []Span
-	// counted holds the spans for which shards keep counters. The field scanned holds the other spans.
+	// counted holds the key ranges whose size the shards keep track of. "scanned" holds the other ranges, whose size
+	// only a scan can find.
 	counted countedSpans
 	scanned []Span
 
-	keys, bytes atomic.Uint64 // the usage that the last count has found
-	uncounted   uncounted     // writes that no count has included yet; used only if bytes are limited
+	keys, bytes atomic.Uint64 // the usage as last measured
+	uncounted   uncounted     // what was written since the usage was last measured; used only if bytes are limited
 	rounds      countRounds
-	cache       *cacheGate // nil unless the namespace evicts
+	// cache delays writes while eviction makes room for them. It is nil unless the quota belongs to a namespace that
+	// evicts keys.
+	cache *cacheGate
 }
 
-// newDataQuota returns a quota whose usage has not been counted yet. The argument cache is the namespace's record if
+// newDataQuota returns a quota whose usage has not been counted yet. The last argument is the namespace's record if
 // the namespace evicts keys, and otherwise nil.
 func newDataQuota(limit amount, spans []Span, cache *pdpb.Namespace) *dataQuota {
 	q := &dataQuota{
@@ -50,14 +54,16 @@ func newDataQuota(limit amount, spans []Span, cache *pdpb.Namespace) *dataQuota 
 	return q
 }
 
-// ceiling is twice the limit.
+// ceiling returns twice the quota's limit. Between the limit and this ceiling, ordinary writes are refused, but some
+// are still accepted, such as those that an application needs to empty a work queue.
 func (q *dataQuota) ceiling() amount {
 	twice := func(n uint64) uint64 { return 2 * min(n, math.MaxUint64/2) }
 	return amount{twice(q.limit.keys), twice(q.limit.bytes)}
 }
 
-// reaches reports whether the last count has reached the bound on keys, and the bound on bytes. A bound of zero
-// is never reached. Neither is any bound of a cache that can still evict.
+// reaches reports whether the last measured usage is at or above the bound, separately for keys and for bytes. A
+// bound of zero means no limit. Both results are false if the quota's namespace is a cache that can still make room
+// by evicting keys.
 func (q *dataQuota) reaches(bound amount) (keys, bytes bool) {
 	if q.cache != nil && !q.cache.exhausted.Load() {
 		return false, false
@@ -65,28 +71,34 @@ func (q *dataQuota) reaches(bound amount) (keys, bytes bool) {
 	return bound.keys > 0 && q.keys.Load() >= bound.keys, bound.bytes > 0 && q.bytes.Load() >= bound.bytes
 }
 
-// Move says whether a write only stores data that the same command removes from another key.
+// Move says whether a write adds new data, or just moves data from another key, as RENAME does. Moved data does not
+// count against quotas again.
 type Move uint8
 
 const (
-	// NoMove marks a write that does not merely move data between keys.
+	// NoMove marks an ordinary write. Unlike RENAME, it does not move data from another key, so all its data counts
+	// against quotas.
 	NoMove Move = iota
-	// MoveToNewKey marks a move that adds at most one key, and the bytes of that key's name.
+	// MoveToNewKey marks a write that moves existing data to a key that may be new. The moved data does not count
+	// against quotas again. The write adds at most one key, and the length of the key's name.
 	MoveToNewKey
-	// MoveToExistingKey marks a move that adds neither keys nor bytes.
+	// MoveToExistingKey marks a write that moves existing data to an existing key. A full quota does not refuse it.
 	MoveToExistingKey
 )
 
-// Part describes a request that belongs to a larger command or to a script. The zero value is a request by itself.
+// Part holds the options for checking the quotas of a request that is part of a larger command or script. Use the
+// zero value for a request that stands alone.
 type Part struct {
 	Move Move
-	// Margin lets the request's writes exceed a quota's limit, up to twice that limit.
+	// Margin lets this request's writes exceed the quotas of keys and storage, up to twice their limits.
 	Margin bool
-	// Wait says how the request waits if a quota's usage must be counted again. It may be nil.
+	// Wait limits how long the request may wait while the router measures a quota's usage again. If it is nil, only
+	// this package's own time limits apply.
 	Wait *Wait
 }
 
-// AuthorizeGrowth refuses an action that may add any data, if the caller is at a quota of keys or storage.
+// AuthorizeGrowth is called before an action that may add data. It returns a refusal if the caller has reached a
+// quota of keys or storage.
 func (c *Caller) AuthorizeGrowth(action string, wait *Wait) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	k.part.Wait = wait
@@ -107,7 +119,8 @@ func (c *Caller) AtQuota() bool {
 	return false
 }
 
-// accounts returns the quota accounts that applied at the caller's last check.
+// accounts returns the accounts that track the quotas of the caller's user, namespace and cluster. It uses the cached
+// result of the last permission check.
 func (c *Caller) accounts() []*account {
 	if v := c.view.Load(); v != nil {
 		return v.accounts
@@ -115,8 +128,8 @@ func (c *Caller) accounts() []*account {
 	return nil
 }
 
-// roomFor refuses a write that a quota of keys or storage has no room for (C24). It may wait for the quota's usage to
-// be counted again.
+// roomFor checks a write against the caller's quotas of keys and storage, and returns an error if one is full (C24).
+// Before refusing the write, it may wait for a new measurement of the quota's usage.
 func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 	growth := w.Growth()
 	if growth == write.AddsNothing || k.part.Move == MoveToExistingKey {
@@ -159,9 +172,11 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 	return nil
 }
 
-// needsRecount reports whether a write should wait for the quota's data to be counted again before it is refused.
-// That is the case if the last count has reached the bound, because data may have been deleted since. If counting
-// needs a scan, the wait would be too long: needsRecount then requests a count and returns false.
+// needsRecount reports whether a write should wait for a new measurement of the quota's usage. It should if the quota
+// looks full, because data may have been deleted since the last measurement.
+//
+// The exception is a quota that is measured by scanning keys, which takes too long. For such a quota, needsRecount
+// requests a measurement but returns false.
 func (q *dataQuota) needsRecount(bound amount) bool {
 	switch keys, bytes := q.reaches(bound); {
 	case !keys && !bytes:

@@ -11,42 +11,49 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Shrink returns the size of a cache. If the cache is over its quota, Shrink first runs one step of eviction. The
-// size includes every write that had ended before the call.
+// Shrink returns the size of a cache, which is a namespace that evicts keys. If the cache is over its quota, Shrink
+// first asks its shards once to evict keys. The size includes every write that had ended before the call.
 type Shrink func(ctx context.Context, cache *pdpb.Namespace) (CacheSize, error)
 
-// CacheSize is the result of Shrink.
+// CacheSize is the size of a namespace that evicts keys, as measured after an eviction.
 type CacheSize struct {
 	Keys, Bytes uint64
 	// Exhausted says that no key can be evicted.
 	Exhausted bool
 }
 
-// cacheGate makes the writers of a cache wait for its eviction (R58).
+// cacheGate delays writes to a namespace that evicts keys (a cache), so that they cannot outrun eviction (R58).
 //
-// Each count of a cache's data also evicts keys. Between two counts the gate admits a limited amount of writes, the
-// allowance. It requests the next count when half of the allowance is used. While the cache can evict, its quota
-// refuses nothing. When it cannot, the quota refuses writes like any other.
+// The router repeatedly measures the cache, and evicts any excess. Between two measurements, the gate admits a
+// limited amount of data, called the allowance. It requests the next measurement when half of the allowance is used.
+// The quota refuses writes only if no key can be evicted.
 //
-// Jobs that share a commit end together, so they must not wait for each other. Their writes therefore use up the
-// allowance only once they have ended.
+// Jobs that share a commit all end together, so one must never wait for another to end. To avoid that deadlock, a
+// job's writes count against the allowance only after the job has ended.
 type cacheGate struct {
-	record    *pdpb.Namespace
-	limit     amount
-	needed    signal // asks for a new count; the same signal as the quota's countRounds.needed
+	record *pdpb.Namespace
+	limit  amount
+	// Raising the signal "needed" wakes the goroutine that measures the namespace's size. That goroutine knows the
+	// same channel as countRounds.needed.
+	needed    signal
 	exhausted atomic.Bool
-	// turn is a token that one waiting write holds at a time. The other waiting writes queue for the token, so they
-	// stay in order, and a finished count wakes only one write.
+	// The field "turn" is a lock that makes writes queue up while they wait for eviction. Only the lock's holder
+	// waits for the next eviction to finish. The writes thus stay in order, and are woken one at a time.
 	turn signal
 
 	mu sync.Mutex
-	// size is the cache's size at the last count. The field allowance is what all routers together may add until the
-	// next count.
+	// size is the namespace's size as last measured. "allowance" is how much all routers together may add to the
+	// namespace until the next measurement.
 	size, allowance amount
-	// These sum up the writes that no count has included yet: those still in flight, and those that have ended.
+	// These fields count the keys and bytes of recent writes, which the namespace's measured size may not include
+	// yet. "inFlight" is for running writes, and "ended" is for finished writes.
 	inFlight, ended amount
-	strings         uncounted     // only the field lengths is used
-	counted         chan struct{} // closed by the next count; nil once counts have stopped
+	// strings.lengths remembers how long each string is, so that a SETBIT or SETRANGE counts only the bytes that it
+	// adds. The struct's other fields are unused here.
+	strings uncounted
+	// Writes wait on "counted" for the next measurement of the namespace's size, which closes the channel. It is nil
+	// once measuring has stopped.
+	counted chan struct{}
 }
 
 func newCacheGate(record *pdpb.Namespace, q *dataQuota) *cacheGate {
@@ -57,7 +64,7 @@ func newCacheGate(record *pdpb.Namespace, q *dataQuota) *cacheGate {
 	return g
 }
 
-// cacheRecord returns the record of a cache, and nil for any other quota.
+// cacheRecord returns the namespace that this quota limits, if that namespace evicts keys. Otherwise it returns nil.
 func (q *dataQuota) cacheRecord() *pdpb.Namespace {
 	if q.cache == nil {
 		return nil
@@ -71,15 +78,19 @@ func sameCache(a, b *pdpb.Namespace) bool {
 	return a.GetId() == b.GetId() && a.GetQuota().GetEviction() == b.GetQuota().GetEviction()
 }
 
-// cacheReservation records how much one write or job may add to a cache. The zero value is empty.
+// cacheReservation records how many keys and bytes one write or job may add to a cache (a namespace that evicts
+// keys). The zero value reserves nothing.
 type cacheReservation struct {
-	gate     *cacheGate
-	growth   amount
-	inFlight amount // the part of the field growth that was added to cacheGate.inFlight
+	gate   *cacheGate
+	growth amount
+	// inFlight is the amount that this reservation has added to the namespace's total of running writes
+	// (gate.inFlight). It is zero for a job, because a job's writes are counted only after they have ended.
+	inFlight amount
 }
 
-// reserveInCache waits until a cache has room for the given growth, and adds that growth to the reservation. If there
-// is no room in time, it ends the whole reservation with Settle, and returns the refusal.
+// reserveInCache reserves room for a write in a cache (a namespace that evicts keys). It waits for eviction if
+// necessary. If the wait fails, it returns an error and gives up the whole reservation r, including any room in other
+// quotas.
 func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool, w *Wait) *kvpb.ErrorDetail {
 	var ok bool
 	if r.cache, ok = a.data.cache.reserve(growth, uint64(r.caller.guard.routers.Load()), isJob, w); ok {
@@ -94,7 +105,8 @@ func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool, w *
 	return d
 }
 
-// reserve waits until the cache has room, and fails after maxEvictionWait at the latest.
+// reserve reserves room for a write in a namespace that evicts keys. If there is no room, it waits for eviction. It
+// returns false if there is still no room after maxEvictionWait.
 func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait) (r cacheReservation, ok bool) {
 	if isJob || len(g.turn) > 0 {
 		if r, counted := g.tryReserve(growth, routers, isJob); counted == nil {
@@ -122,8 +134,9 @@ func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait)
 	}
 }
 
-// tryReserve admits a write of any size while this router has not used up its share of g.allowance. Otherwise it
-// returns a channel that is closed when the cache has been counted again.
+// tryReserve tries to admit a write to a namespace that evicts keys, without waiting. Each router may add only a
+// limited amount between two measurements of the namespace's size. If any of that amount is left, the write is
+// admitted, however large it is. Otherwise tryReserve returns a channel that is closed after the next measurement.
 func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r cacheReservation, counted <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -145,8 +158,9 @@ func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r ca
 	return r, nil
 }
 
-// usesUp reports whether the used amount has reached g.allowance divided by the argument shares, in keys or in bytes.
-// The caller must hold the lock.
+// All routers together may write g.allowance between two measurements of the namespace's size. usesUp divides that
+// allowance into equal shares, for example one for each router. It reports whether "used" fills one share, in keys or
+// in bytes. The caller must hold the lock.
 func (g *cacheGate) usesUp(used amount, shares uint64) bool {
 	return used.keys*shares >= g.allowance.keys || used.bytes*shares >= g.allowance.bytes
 }
@@ -166,8 +180,9 @@ func (r *cacheReservation) settle(routers uint64) {
 	g.ended = g.ended.plus(r.growth)
 }
 
-// count measures the cache, and evicts keys if the cache is over its quota. Writes that ended before the call no
-// longer use up the allowance afterwards, even if the measurement fails (see countOnce).
+// count measures the namespace's size, and evicts keys if it is over its quota. It then renews the allowance, the
+// amount that may be written until the next measurement. It renews the allowance even if the measurement fails, so
+// that one unavailable shard does not stop all writes.
 func (g *cacheGate) count(ctx context.Context, q *dataQuota, shrink Shrink) error {
 	g.mu.Lock()
 	ended, before := g.ended, g.size
@@ -203,11 +218,11 @@ func (g *cacheGate) endCount(seen, size amount) {
 	g.counted = make(chan struct{})
 }
 
-// allowanceAt returns how much may be written until the next count, given the cache's new size. The caller must hold
-// the lock, and g.size must still be the previous size.
+// allowanceAt takes the newly measured size of a namespace that evicts keys. It returns how much may be written
+// before the next measurement. The caller must hold the lock, and g.size must still be the previous size.
 //
-// A cache can be far above its quota, for example after the quota was lowered. It then admits at most half of what it
-// has shrunk by since the previous count. So it keeps shrinking, but no writer has to wait for the whole eviction.
+// The namespace can be far above its quota, for example after the quota was lowered. Writes may then refill at most
+// half of what was just freed. They thus make progress, while the namespace keeps shrinking.
 func (g *cacheGate) allowanceAt(size amount) amount {
 	allowance := func(size, before, limit uint64) uint64 {
 		usual := max(1, limit/cacheAllowancePart)
@@ -222,8 +237,8 @@ func (g *cacheGate) allowanceAt(size amount) amount {
 	return amount{allowance(size.keys, g.size.keys, g.limit.keys), allowance(size.bytes, g.size.bytes, g.limit.bytes)}
 }
 
-// stop is called when counting has ended because the quota was replaced. The gate then admits the writes that
-// still wait.
+// stop lets all writes that wait for eviction proceed. It is called when a new access policy has replaced the quota,
+// because the measurement that those writes wait for will never come.
 func (g *cacheGate) stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -12,30 +12,33 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Scan calls the callback for each key of a span, until the callback returns false. If the argument sized is true,
-// the callback also gets the bytes that the key takes.
+// Scan calls the callback for each key in a range, until the callback returns false. If "sized" is true, the callback
+// also gets the key's stored size.
 type Scan func(ctx context.Context, s Span, sized bool, visit func(key []byte, bytes uint64) bool) error
 
-// Sources are the functions that measure the data under a quota. Scan is used for the spans that have no
-// counters.
+// Sources holds the functions that measure how many keys and bytes a quota's owner stores. Counters reads the totals
+// that shards maintain. Scan is for key ranges without such totals.
 type Sources struct {
 	Counters ReadCounters
 	Scan     Scan
-	// Shrink measures a cache, and evicts from it.
+	// Shrink measures a namespace that acts as a cache, and evicts keys if it is over its quota.
 	Shrink Shrink
 }
 
-// counting measures the data under a Guard's quotas of keys and storage, with a goroutine for each quota.
+// The type "counting" periodically measures how much of each key or storage quota is in use. It runs one goroutine
+// for each quota.
 type counting struct {
 	guard   *Guard
 	sources Sources
 	log     *slog.Logger
 	slots   chan struct{} // a semaphore that admits maxScans scans
-	// scanning counts the quotas that are currently pausing between two scans.
+	// "scanning" estimates how many quotas need scans to measure their usage. It counts a quota during the pause
+	// between its scans, which is most of the time. The more such quotas there are, the longer each one pauses. The
+	// total load of the scans thus stays bounded.
 	scanning atomic.Int64
 }
 
-// CountData keeps the quotas of keys and storage up to date until ctx ends.
+// CountData repeatedly measures how much of each quota of keys or storage is in use, until ctx ends.
 func (g *Guard) CountData(ctx context.Context, sources Sources, log *slog.Logger) {
 	c := &counting{guard: g, sources: sources, log: log, slots: make(chan struct{}, maxScans)}
 	var loops sync.WaitGroup
@@ -65,7 +68,7 @@ func (g *Guard) CountData(ctx context.Context, sources Sources, log *slog.Logger
 	}
 }
 
-// repeat counts the data under one account's quota again and again, until ctx ends.
+// repeat periodically measures the keys and bytes that count against one account's quota, until ctx ends.
 func (c *counting) repeat(ctx context.Context, a *account) {
 	rounds := &a.data.rounds
 	defer rounds.stop()
@@ -77,7 +80,8 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 		end := rounds.begin()
 		result := c.countOnce(ctx, a.data)
 		end(result)
-		// A starting router gets its policy before its routes, so its first counts may fail with NOT_READY.
+		// Do not log NOT_READY as a failure. A starting router learns the quotas before the routes, so this error is
+		// expected in its first measurements.
 		starting := kvpb.DetailOf(result.err).GetReason() == kvpb.Reason_REASON_NOT_READY
 		if result.err != nil && ctx.Err() == nil && !starting {
 			c.log.Warn("cannot count the data of a quota; the last count stays in force", "of", a.owner, "cause", result.err)
@@ -94,9 +98,14 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 	}
 }
 
-// pauseAfterCounters waits until the shards' counters should be read again. An idle quota waits for up to
-// idleInterval. If writes arrived before the last count, the wait is only countInterval, because that count may have
-// missed writes that were still in flight. A failed count is repeated after failedCountPause.
+// pauseAfterCounters waits until it is time to read a quota's usage from the shards' counters again. The pause
+// depends on the situation:
+//   - After a failed read, it is failedCountPause.
+//   - If there were recent writes ("written"), it is at most countInterval. The last read may have missed writes that
+//     were still in flight.
+//   - Without recent writes, it is at most idleInterval. A new write shortens it.
+//
+// If a successful read has found the quota full, the pause is longer by fullPause.
 func pauseAfterCounters(ctx context.Context, q *dataQuota, last countResult, written bool) {
 	rounds := &q.rounds
 	if last.err != nil {
@@ -111,15 +120,18 @@ func pauseAfterCounters(ctx context.Context, q *dataQuota, last countResult, wri
 	}
 	select {
 	case <-rounds.written:
-		rounds.written.raise() // put the signal back, because the next count looks at it
+		// Put back the signal that this case has consumed, so that counting.repeat also learns that a write has
+		// arrived.
+		rounds.written.raise()
 	case <-rounds.needed:
 	case <-time.After(idleInterval - countInterval):
 	case <-ctx.Done():
 	}
 }
 
-// pauseAfterScan waits between two scans of a quota's data. If writes need a new count, it waits only as long as the
-// last scan took.
+// pauseAfterScan waits between two scans that measure a quota's usage. Scans are expensive, so the pause is normally
+// a large multiple of the last scan's duration. If writes are waiting for a new measurement, the pause is only as
+// long as that scan.
 func (c *counting) pauseAfterScan(ctx context.Context, rounds *countRounds, last countResult) {
 	quotas := c.scanning.Add(1)
 	defer c.scanning.Add(-1)
@@ -153,9 +165,11 @@ func pause(ctx context.Context, d time.Duration, until signal) bool {
 	return false
 }
 
-// countOnce measures the data under a quota. Writes that ended before the call no longer use up the allowance for
-// uncounted writes, even if the count fails. Otherwise one unavailable shard would stop the writes to all other
-// shards.
+// countOnce measures a quota's usage once.
+//
+// A router may write only a limited amount between two measurements, called its allowance. countOnce renews the
+// allowance: writes that ended before the call stop counting against it. The allowance is renewed even if the
+// measurement fails, so that one unavailable shard does not stop all writes.
 func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countResult) {
 	if q.cache != nil {
 		return countResult{err: q.cache.count(ctx, q, c.sources.Shrink)}
@@ -178,8 +192,9 @@ func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countRes
 	return result
 }
 
-// scan adds the keys and bytes in the spans to *found, and stops at twice the quota's limit. The returned duration
-// excludes the wait for a scan slot.
+// scan counts the keys and bytes in the given key ranges, and adds them to *found. It stops once they reach twice the
+// quota's limit, because a higher count would make no difference. The returned duration excludes any wait for other
+// scans to finish.
 func (c *counting) scan(ctx context.Context, q *dataQuota, spans []Span, mark *countMark, found *amount) (took time.Duration, err error) {
 	select {
 	case c.slots <- struct{}{}:
@@ -202,8 +217,9 @@ func (c *counting) scan(ctx context.Context, q *dataQuota, spans []Span, mark *c
 	return c.guard.now().Sub(began), err
 }
 
-// worthScanning leaves out the spans in databases 1 to 15 of the root namespace, if those databases have no keys at
-// all. In most clusters, that saves 14 scans for each key prefix that a user is granted.
+// worthScanning drops key ranges that are known to be empty. A quota on a key prefix has one range in each of the 16
+// Redis databases, but most clusters use only database 0. So worthScanning checks with a single scan whether
+// databases 1 to 15 of the root namespace are all empty. If they are, that scan replaces 15 scans for each prefix.
 func worthScanning(ctx context.Context, scan Scan, spans []Span) ([]Span, error) {
 	databases := Span(keyspace.ReservedRanges()[0])
 	others := slices.DeleteFunc(slices.Clone(spans), func(s Span) bool { return s.coveredBy([]Span{databases}) })

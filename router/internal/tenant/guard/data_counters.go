@@ -11,22 +11,24 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// ErrNoCounters says that a shard is below the feature level level.Counters, or is still counting its older data. In
-// that case only a scan can find the size of a namespace.
+// ErrNoCounters says that a shard cannot yet report how many keys and bytes each namespace has. Shards keep such
+// counters from the feature level level.Counters on. After reaching that level, a shard must first count its existing
+// data. Until then, only a scan can find the size of a namespace.
 var ErrNoCounters = errors.New("a shard has no counters yet")
 
-// Counters is the sum of the shards' counters for one namespace. If the sum is unknown, the field Err says why.
+// Counters holds a namespace's numbers of keys and bytes, summed over all shards. If they are unknown, the field Err
+// says why.
 type Counters struct {
 	keys.Counters
 	Err error
 }
 
-// ReadCounters returns the counters of each namespace. They include every write that had ended before
-// the call. It checks no rights.
+// ReadCounters asks the shards how many keys and bytes each namespace has. The results include every write that had
+// ended before the call. It checks no permissions.
 type ReadCounters func(ctx context.Context, namespaces ...keyspace.Namespace) []Counters
 
-// countedSpans holds the spans of a quota for which shards keep counters. Each such span is a whole namespace, or a
-// whole database in a namespace.
+// countedSpans holds those key ranges of a quota that need no scan, because the shards keep track of their size. Each
+// is a whole namespace, or a whole database in a namespace.
 type countedSpans struct {
 	spans      []countedSpan
 	namespaces []keyspace.Namespace // without duplicates
@@ -40,7 +42,8 @@ type countedSpan struct {
 
 const allDatabases = -1
 
-// divideSpans separates the spans that have counters from those that need a scan.
+// divideSpans sorts a quota's key ranges into two groups. For the first group, shards keep counters of the size. The
+// second group can be measured only by a scan.
 func divideSpans(all []Span) (counted countedSpans, scanned []Span) {
 	for _, s := range all {
 		if !counted.add(s) {
@@ -50,7 +53,8 @@ func divideSpans(all []Span) (counted countedSpans, scanned []Span) {
 	return counted, scanned
 }
 
-// add adds a span if shards keep counters for it, and reports whether they do.
+// add adds a key range to c if its size can be read from the shards' counters, and reports whether it did. The range
+// must be a whole namespace, or a whole database of a namespace. Ranges in the root namespace never qualify.
 func (c *countedSpans) add(s Span) bool {
 	n, rest, _ := keyspace.NamespaceOf(s.Start)
 	if n.IsRoot() || !bytes.Equal(s.End, kvpb.PrefixEnd(s.Start)) {
@@ -70,7 +74,8 @@ func (c *countedSpans) add(s Span) bool {
 	return true
 }
 
-// read returns the keys and bytes in the spans. It also returns the spans whose shards have no counters yet.
+// read sums up the keys and bytes in c.spans, using the counters that shards keep. A shard may have no counters yet,
+// as after an upgrade. The affected key ranges are returned in "lacking", and the caller must scan them.
 func (c *countedSpans) read(ctx context.Context, read ReadCounters) (found amount, lacking []Span, err error) {
 	if len(c.spans) == 0 {
 		return found, nil, nil

@@ -11,17 +11,20 @@ import (
 // As long as a quota has any room left, it admits a request of any size. A pipeline that became one request could
 // thus exceed a small quota many times over, so a pipeline is cut into batches that fit.
 type PipelineGrowth struct {
-	total   amount
-	strings uncounted // only the field lengths is used
-	// first is the growth of the first command that adds any data. A single command cannot be split, so that command
-	// is always admitted to the batch.
+	total amount
+	// strings.lengths remembers how long each string is, so that a SETBIT or SETRANGE counts only the bytes that it
+	// adds. The struct's other fields are unused here.
+	strings uncounted
+	// first holds the keys and bytes of the batch's first command that adds any data. That command is exempt from the
+	// batch's size limit, because a single command cannot be split.
 	first amount
 }
 
-// Reset begins the next batch.
+// Reset clears the totals, to begin the next batch of pipelined commands.
 func (p *PipelineGrowth) Reset() { *p = PipelineGrowth{} }
 
-// Add adds a request of the current command.
+// Add counts the keys and bytes that a request may add. Call it for each request of a pipelined command, and then
+// call EndCommand.
 func (p *PipelineGrowth) Add(r *kvpb.Request, move Move) {
 	var g Growth
 	g.Add(r, move)
@@ -31,8 +34,9 @@ func (p *PipelineGrowth) Add(r *kvpb.Request, move Move) {
 	p.total = p.total.plus(amount{g.keys, g.bytes + p.strings.extend(g.offsets)})
 }
 
-// EndCommand reports whether the caller's quotas let the current command join the batch of earlier commands. It does
-// not wait.
+// EndCommand reports whether the latest command still fits into the current batch of pipelined commands. Pass the
+// command's requests to Add first. The caller's quotas limit how much data one batch may add. EndCommand does not
+// block.
 func (p *PipelineGrowth) EndCommand(c *Caller) (fits bool) {
 	if p.first == (amount{}) {
 		p.first = p.total
@@ -46,7 +50,8 @@ func (p *PipelineGrowth) EndCommand(c *Caller) (fits bool) {
 	return true
 }
 
-// batchLimit returns how much data the commands of a batch may add, not counting the first command.
+// batchLimit returns how much data pipelined commands may add if they are sent as one request. The first command is
+// exempt from this limit, because a single command cannot be split.
 func (q *dataQuota) batchLimit(routers uint64) amount {
 	if q.cache == nil {
 		q.uncounted.mu.Lock()

@@ -18,7 +18,7 @@ func (s signal) raise() {
 	}
 }
 
-// take lowers the signal, and reports whether it was raised.
+// take reports whether the signal was set, and clears it. It does not block.
 func (s signal) take() bool {
 	select {
 	case <-s:
@@ -28,31 +28,37 @@ func (s signal) take() bool {
 	}
 }
 
-// countRounds coordinates the writes under one quota with the goroutine that counts the quota's data.
+// countRounds lets writes request a new measurement of a quota's usage, and wait for it. A background goroutine makes
+// these measurements, which are called counts.
 type countRounds struct {
-	// needed asks the counting goroutine for a count as soon as possible. The signal written is raised when a write
-	// arrives, and the signal refused is raised when a write is refused.
+	// These signals wake the goroutine that measures the quota's usage:
+	//   - "needed" asks for a measurement as soon as possible.
+	//   - "written" says that a write has arrived.
+	//   - "refused" says that the quota has refused a write.
+	//
+	// The last two only shorten the pause before the next measurement.
 	needed, written, refused signal
 
 	mu sync.Mutex
-	// next is closed when the next count ends. A count that is already running does not close it. The channel is nil
-	// while no goroutine counts.
+	// next is closed when the next measurement of the quota's usage ends. A measurement that is already running does
+	// not close it. The channel is nil while no goroutine measures the quota.
 	next chan struct{}
-	// began is the start of the count under way, or zero.
+	// began is when the running measurement of the quota's usage started, or zero if none runs.
 	began time.Time
 	last  countResult
-	// lastBegan is the start of the last count that has ended.
+	// lastBegan is the start time of the most recently completed measurement of the quota's usage.
 	lastBegan time.Time
 }
 
-// countResult describes a count that has ended.
+// countResult describes a finished measurement of a quota's usage.
 type countResult struct {
 	took    time.Duration
-	scanned bool // some span had no counters
+	scanned bool // a scan was needed, because the shards do not track the size of some key range
 	err     error
 }
 
-// begin records the start of a count. The caller must pass the count's result to the returned function.
+// begin records that a measurement of the quota's usage starts. The caller must pass the measurement's result to the
+// returned function.
 func (r *countRounds) begin() (end func(countResult)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -70,7 +76,8 @@ func (r *countRounds) begin() (end func(countResult)) {
 	}
 }
 
-// stop is called when counting has ended for good. It wakes the writes that wait for a count.
+// stop wakes the writes that wait for the quota's usage to be measured. It is called when no further measurement will
+// run.
 func (r *countRounds) stop() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -80,18 +87,19 @@ func (r *countRounds) stop() {
 	}
 }
 
-// scans reports whether the last count needed a scan.
+// scans reports whether the last measurement of the quota's usage had to scan keys.
 func (r *countRounds) scans() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.last.scanned
 }
 
-// await waits for a new count of the quota's data, and reports whether such a count has ended. The count must have
-// begun later than the argument after, where zero means now. The argument limit is the deadline of the wait.
+// await waits for a fresh measurement of the quota's usage, and reports whether it got one. A measurement is fresh if
+// it started later than the first time argument, or later than this call if that argument is zero. The second time
+// argument is the deadline.
 //
-// await requests a count if needed. It does not wait while counts fail or take too long, so that an unavailable shard
-// does not hold up every write.
+// await requests a measurement if needed. If measurements currently fail or take too long, it returns without
+// waiting. An unavailable shard thus does not hold up every write.
 func (r *countRounds) await(w *Wait, after, limit time.Time) bool {
 	r.mu.Lock()
 	ended := r.next

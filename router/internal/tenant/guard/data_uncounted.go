@@ -12,39 +12,50 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// uncounted is an upper bound on what this router's writes have added since the data under a storage quota was last
-// counted.
+// uncounted is an upper bound on the bytes that this router has written since a storage quota's usage was last
+// measured.
 //
 // The router cannot know whether a write adds bytes or replaces existing bytes, so it assumes that all bytes are new.
-// Such an estimate cannot prove that the quota is exceeded. Instead, the router may admit a certain number of
-// uncounted bytes, the allowance. When half of the allowance is used, a new count starts. When all is used, writes
-// wait for that count, and are refused with BUSY only if the count does not end in time.
+// This overestimate is used only to decide when to measure again, and never to declare the quota full.
 //
-// A count is only sure to see the writes that ended before it began, so only those writes are subtracted afterwards.
+// The router may write a certain number of bytes between two measurements, the allowance. When half of it is used, a
+// new measurement starts. When all of it is used, writes wait for that measurement, and get BUSY if it takes too
+// long.
+//
+// After a measurement, only the writes that had ended before it began are subtracted from the bound. The measurement
+// may have missed the others.
 type uncounted struct {
-	mu      sync.Mutex
-	room    uint64 // the bytes left under the limit at the last count; zero before the first
-	bytes   uint64
-	settled uint64 // the part of u.bytes that belongs to finished writes
-	// lengths has an entry for each string that was written at an offset, under the keyHash of its key. The value is
-	// the length that is already accounted for. Without this map, each SETBIT would count as adding its whole bitmap.
+	mu    sync.Mutex
+	room  uint64 // the quota's free bytes at the latest measurement; zero until the first one
+	bytes uint64
+	// settled is the part of "bytes" that comes from finished writes. The next measurement of the quota's usage will
+	// include those writes.
+	settled uint64
+	// lengths remembers how much of a string has already been counted against the quota, for strings that SETBIT or
+	// SETRANGE has written. It is indexed by the hash of the key (keyHash). Without this map, each SETBIT would count
+	// as adding its whole bitmap.
 	lengths map[uint64]uint64
-	// lengthsAt is when a count last replaced the map in the field lengths.
+	// lengthsAt is when the cache of string lengths (the field "lengths") was last replaced. That can happen after
+	// each measurement of the quota's usage.
 	lengthsAt time.Time
-	// changed is closed when a write ends or the field room grows. It is nil until a waiting write needs the channel.
+	// changed wakes the writes that wait for quota. It is closed when another write ends, or a measurement finds more
+	// free space. It is nil until a write needs to wait.
 	changed chan struct{}
-	// stalled is set when a write has timed out waiting on u.changed. Later writes then do not wait.
+	// stalled is set when a write has timed out waiting for earlier writes to end. Later writes are then refused
+	// without that wait. The flag is cleared when a write ends or the quota has more free space.
 	stalled bool
 }
 
 // Growth sums up the keys and bytes that some writes may add. The zero value is empty.
 type Growth struct {
-	keys    uint64
-	bytes   uint64
-	offsets map[uint64]uint64 // the highest offset written in each string, by keyHash
+	keys  uint64
+	bytes uint64
+	// offsets maps the hash of a key (keyHash) to the highest offset at which SETBIT or SETRANGE writes to its
+	// string.
+	offsets map[uint64]uint64
 }
 
-// Add adds the writes of a request.
+// Add counts the keys and bytes that the writes of a request may add.
 func (g *Growth) Add(r *kvpb.Request, move Move) {
 	for w := range request.GrowingWrites(r) {
 		if w.Growth() == write.AddsKeys {
@@ -66,8 +77,8 @@ func (g *Growth) Add(r *kvpb.Request, move Move) {
 	}
 }
 
-// AddDeliveries adds the growth that only the response shows: the stream entries that a read has made pending in
-// a consumer group.
+// AddDeliveries counts the bytes that a read such as XREADGROUP has added to a consumer group's pending entries. Only
+// the response shows how many entries there are.
 func (g *Growth) AddDeliveries(r *kvpb.Request, response *kvpb.Response) {
 	g.bytes += uint64(request.AddedByDeliveries(r, response))
 }
@@ -77,8 +88,7 @@ var keySeed = maphash.MakeSeed()
 
 func keyHash(key []byte) uint64 { return maphash.Bytes(keySeed, key) }
 
-// Reservation holds the quota that is reserved for the data which writes in flight may add. A nil Reservation is
-// empty.
+// Reservation is the quota that is set aside for some writes while they are in flight. A nil Reservation is empty.
 type Reservation struct {
 	caller *Caller
 	parts  []reservedPart
@@ -90,8 +100,9 @@ type reservedPart struct {
 	bytes uint64
 }
 
-// LimitsStorage reports whether the caller had a storage quota at its last check, or was in a cache with any
-// limit on its data. It does not block.
+// LimitsStorage reports whether the caller must reserve quota before it writes. That is the case if a storage quota
+// applies to the caller, or if the caller's namespace evicts keys to stay within a limit. LimitsStorage uses the
+// cached result of the last permission check, and so does not block.
 func (c *Caller) LimitsStorage() bool {
 	return slices.ContainsFunc(c.accounts(), (*account).limitsStorage)
 }
@@ -100,8 +111,8 @@ func (a *account) limitsStorage() bool {
 	return a.data != nil && (a.data.limit.bytes > 0 || a.data.cache != nil)
 }
 
-// ReserveFor is like Reserve, but for a single request. Unlike Reserve, it may also wait for other writes in flight
-// to end.
+// ReserveFor reserves quota for the data that one request may add, or refuses the request. It may wait for other
+// writes to end. Jobs must use Reserve instead, because jobs that share a commit could deadlock in such a wait.
 func (c *Caller) ReserveFor(action string, r *kvpb.Request, w *Wait) (*Reservation, *kvpb.ErrorDetail) {
 	if !c.LimitsStorage() {
 		return nil, nil
@@ -109,7 +120,9 @@ func (c *Caller) ReserveFor(action string, r *kvpb.Request, w *Wait) (*Reservati
 	var g Growth
 	g.Add(r, NoMove)
 	reservation, waited, d := c.reserve(action, &g, true, w)
-	if d == nil && waited { // Check again after a wait, because a new count may have shown that the quota is reached.
+	// If c.reserve had to wait, the quota's usage may have been measured again in that time. The quota may now be
+	// full, so repeat the request's quota check.
+	if d == nil && waited {
 		d = c.AuthorizePart(action, r, Part{Wait: w})
 	}
 	if d != nil {
@@ -119,11 +132,11 @@ func (c *Caller) ReserveFor(action string, r *kvpb.Request, w *Wait) (*Reservati
 	return reservation, nil
 }
 
-// Reserve reserves quota for the writes that a job is about to send, or refuses them with BUSY. The caller must
-// settle the reservation when the writes have ended.
+// Reserve reserves quota for the writes that a job is about to send, or refuses them with BUSY. The caller must call
+// Settle on the result when the writes have ended.
 //
-// Reserve may wait for the quota's data to be counted. It never waits for other reservations, because they may belong
-// to jobs in the same commit, which cannot end before this job.
+// Reserve may wait for the quota's usage to be measured again. It never waits for other writes to end. Those writes
+// may belong to jobs in the same commit, so waiting for them could deadlock.
 func (c *Caller) Reserve(action string, g *Growth, w *Wait) (*Reservation, *kvpb.ErrorDetail) {
 	reservation, _, d := c.reserve(action, g, false, w)
 	return reservation, d
@@ -145,7 +158,9 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool, w *Wait) (_ *
 			case d != nil:
 				return nil, true, check{view: v, caller: c, action: action}.overQuota(a, causeUncounted, "", d)
 			}
-			// A cache's quota can refuse the write only if the cache has no key left to evict.
+			// The result "waited" tells the caller to check again whether the quota is full. A namespace that evicts
+			// keys can be full only if it has no key left to evict. So ask for the check in that case, whether or not
+			// the write has waited.
 			waited = waited || a.data.cache.exhausted.Load()
 			continue
 		}
@@ -171,8 +186,8 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool, w *Wait) (_ *
 	return r, waited, nil
 }
 
-// AddDeliveries adds the growth that only the response shows: the stream entries that a read has made pending in a
-// consumer group. It must be called before Settle.
+// AddDeliveries extends the reservation by the bytes that a read such as XREADGROUP has added to a consumer group's
+// pending entries. Only the response shows how many entries there are. Call it before Settle.
 func (r *Reservation) AddDeliveries(req *kvpb.Request, response *kvpb.Response) {
 	if r == nil {
 		return
@@ -189,7 +204,8 @@ func (r *Reservation) AddDeliveries(req *kvpb.Request, response *kvpb.Response) 
 	}
 }
 
-// Settle says that the writes have ended, with or without effect. Further calls do nothing.
+// Settle ends the reservation. Call it when its writes have ended, whether or not they took effect. The next
+// measurement of the quota's usage then replaces the reserved amount. Further calls do nothing.
 func (r *Reservation) Settle() {
 	if r == nil {
 		return
@@ -201,9 +217,12 @@ func (r *Reservation) Settle() {
 	r.cache.settle(uint64(r.caller.guard.routers.Load()))
 }
 
-// awaitAllowance retries q.reserve after each count of the quota's data, for at most maxCountWait. It refuses a job,
-// such as a script, if a count reaches the quota meanwhile. The job's writes were checked against the older count, so
-// the job must run again.
+// A router may write only a limited number of bytes between two measurements of a quota's usage: its allowance.
+// awaitAllowance is called when the allowance is used up. It waits up to maxCountWait for a new measurement, and then
+// reserves quota for the writes.
+//
+// The new measurement may show that the quota has become full. If the writes belong to a job, awaitAllowance then
+// returns false. The job must run again, because its writes were checked against the older usage.
 func (q *dataQuota) awaitAllowance(g *Growth, routers uint64, isRequest bool, w *Wait) (bytes uint64, ok bool) {
 	_, wasFull := q.reaches(q.limit)
 	limit := time.Now().Add(maxCountWait)
@@ -228,8 +247,9 @@ func (q *dataQuota) awaitAllowance(g *Growth, routers uint64, isRequest bool, w 
 	}
 }
 
-// reserve admits writes of any size while some of the allowance for uncounted bytes is left. It returns the bytes
-// that it has reserved.
+// reserve sets aside quota for some writes, and returns the reserved bytes. It fails if this router has used up its
+// allowance, the bytes that it may write between two measurements of the quota's usage. If any allowance is left, it
+// accepts writes of any size.
 func (q *dataQuota) reserve(g *Growth, routers uint64) (bytes uint64, ok bool) {
 	u := &q.uncounted
 	u.mu.Lock()
@@ -247,8 +267,8 @@ func (q *dataQuota) addUnasked(bytes, routers uint64) {
 	q.add(bytes, routers)
 }
 
-// add records bytes that no count has included yet, and asks for a count once they reach half of q.allowance. The
-// caller must hold the lock.
+// add records bytes that were written since the quota's usage was last measured. It requests a new measurement once
+// they reach half of what may be written between two measurements. The caller must hold the lock.
 func (q *dataQuota) add(bytes, routers uint64) {
 	u := &q.uncounted
 	u.bytes += bytes
@@ -257,13 +277,15 @@ func (q *dataQuota) add(bytes, routers uint64) {
 	}
 }
 
-// allowance returns the bytes that this router may admit between two counts. The caller must hold the lock.
+// allowance returns how many bytes this router may write between two measurements of the quota's usage. The caller
+// must hold the lock.
 func (q *dataQuota) allowance(routers uint64) uint64 {
 	return max(1, max(q.limit.bytes/allowancePart, min(q.uncounted.room, maxTrustedRoom))/routers)
 }
 
-// extend returns by how many bytes the given offsets exceed the known lengths of their strings. It stores those
-// offsets as the new lengths. The caller must hold the lock.
+// extend returns the number of bytes that commands such as SETRANGE may add by writing beyond the known ends of
+// strings. "offsets" maps the hash of each key to the highest offset written. extend remembers those offsets as the
+// strings' new lengths. The caller must hold the lock.
 func (u *uncounted) extend(offsets map[uint64]uint64) (bytes uint64) {
 	for hash, offset := range offsets {
 		length, known := u.lengths[hash]
@@ -286,8 +308,12 @@ func (u *uncounted) settle(bytes uint64) {
 	u.wake()
 }
 
-// progress reports whether some uncounted writes have ended, so that a count would free a part of the allowance. It
-// also returns u.changed for the caller to wait on, or nil while u.stalled is set.
+// A router may write only a limited amount between two measurements of a quota's usage. When that amount is used up,
+// progress tells the next write what to wait for:
+//   - If "settled" is true, it should wait for a new measurement. That frees the amounts of earlier writes that have
+//     ended.
+//   - Otherwise all earlier writes are still running. The channel "changed" is closed when one of them ends. It is
+//     nil if such a wait has already timed out.
 func (u *uncounted) progress() (settled bool, changed <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -300,8 +326,10 @@ func (u *uncounted) progress() (settled bool, changed <-chan struct{}) {
 	return u.settled > 0, u.changed
 }
 
-// stall records that a wait on the channel returned by u.progress has timed out. It does nothing if that channel has
-// been closed meanwhile.
+// stall records that a write has timed out while waiting for earlier writes to free some quota. Later writes are then
+// refused without that wait, until a write ends or the quota gains room.
+//
+// The argument is the channel that the write waited on. If it has been closed meanwhile, stall does nothing.
 func (u *uncounted) stall(awaited <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -310,7 +338,8 @@ func (u *uncounted) stall(awaited <-chan struct{}) {
 	}
 }
 
-// wake wakes the writes that wait on u.changed, and clears u.stalled. The caller must hold the lock.
+// wake makes the writes that wait for quota try again. It also clears u.stalled, so that later writes may wait again
+// instead of failing at once. The caller must hold the lock.
 func (u *uncounted) wake() {
 	if u.changed != nil {
 		close(u.changed)
@@ -318,11 +347,15 @@ func (u *uncounted) wake() {
 	u.changed, u.stalled = nil, false
 }
 
-// countMark collects the updates that a count applies to dataQuota.uncounted when the count ends.
+// countMark carries data from the start of a measurement (count) of a quota's usage to its end. "settled" is the
+// bytes of the writes that had ended at the start. "room" is the free space that the measurement finds. From these,
+// endCount works out how much may be written before the next measurement.
 type countMark struct {
 	room, settled uint64
 	scanned       bool
-	// lengths has the keys of uncounted.lengths, with the bytes that the count has found for them.
+	// To tell how much a SETBIT or SETRANGE adds, the router remembers the lengths of the strings that those commands
+	// write. While a scan measures the quota's usage, it collects the actual lengths here, by hash of the key. This
+	// map then replaces the remembered one, uncounted.lengths.
 	lengths map[uint64]uint64
 }
 
@@ -354,8 +387,9 @@ func (u *uncounted) endCount(m *countMark) {
 		u.wake()
 	}
 	u.room = m.room
-	// Only a scan finds the lengths of strings. After a read of counters, keep the known lengths until
-	// countInterval has passed.
+	// Replace the remembered string lengths, which tell how much a SETBIT or SETRANGE adds. A scan provides new
+	// lengths. Without a scan, the lengths are simply forgotten, and the next SETBIT counts its whole bitmap as new.
+	// So forget them at most once per countInterval.
 	if m.scanned || time.Since(u.lengthsAt) >= countInterval {
 		u.lengths, u.lengthsAt = m.lengths, time.Now()
 	}

@@ -7,22 +7,28 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Wait says how a write may wait for its quota's data to be counted, or for eviction. Each field is optional, and
-// with a nil Wait only this package's own time limits apply. If the wait is cut short, the quota refuses the write.
+// Wait limits how long a write may wait during its quota check. A write waits while the router measures the quota's
+// usage, or evicts keys to make room. If the wait is cut short, the write is refused.
+//
+// Each field is optional. With a nil Wait, only this package's own time limits apply.
 type Wait struct {
-	// Arrived is when the router received the write. Any count of the quota's data that began after that time is
-	// recent enough to justify a refusal. So one count serves all writes of a pipeline.
+	// Arrived is when the router received the write. Before the router refuses a write for lack of quota, it measures
+	// the quota's usage again. Any measurement that began after Arrived is recent enough, so one measurement serves
+	// all writes of a pipeline.
 	Arrived  time.Time
 	Context  context.Context
 	Deadline time.Time
-	// Pacer is told of each wait, so that a waiting script gives up its turn on the CPU.
+	// Pacer lets a script give up the CPU to other scripts while its write waits for quota. The quota check does all
+	// its waiting inside the function that it passes to Blocked.
 	Pacer interface{ Blocked(wait func()) }
 }
 
 var (
-	// NoWait makes a check return ErrMustWait instead of waiting.
+	// NoWait is for goroutines that must not block. With NoWait, a quota check returns ErrMustWait instead of
+	// waiting.
 	NoWait = &Wait{}
-	// ErrMustWait must not reach a client. It tells the caller to repeat the check on a goroutine that may wait.
+	// ErrMustWait means that a quota check had to wait, but was given NoWait. The caller must repeat the check on a
+	// goroutine that may block. This error must not reach a client.
 	ErrMustWait = kvpb.Detail(kvpb.Reason_REASON_BUSY, "the write must wait for a count of its quota: try again")
 )
 

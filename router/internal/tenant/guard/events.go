@@ -12,9 +12,10 @@ func (g *Guard) StoresKeyspaceEvents() bool {
 	return p != nil && p.Record().StoresKeyspaceEvents
 }
 
-// NarrowsKeyspaceEvents reports whether the caller can turn classes of keyspace events off, by setting
-// notify-keyspace-events to a subset of the enabled classes. Until a namespace has stored its own setting, the
-// enabled classes are the operator's choice, and only an administrator may turn any off.
+// NarrowsKeyspaceEvents reports whether the caller may turn off classes of events in the Redis setting
+// notify-keyspace-events. If the caller's namespace has its own value of the setting, the caller only needs
+// permission to change that value. Otherwise the value comes from the router's configuration, and the caller must be
+// an administrator.
 func (c *Caller) NarrowsKeyspaceEvents() bool {
 	v := c.current()
 	if _, stored := v.state.policy.KeyspaceEvents(v.namespace.GetName()); stored {

@@ -13,15 +13,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Guard holds a router's policy and the usage of its quotas. It is safe for concurrent use.
+// Guard holds a router's access policy and the usage of its quotas. It is safe for concurrent use.
 //
-// Every request is checked, and the policy rarely changes. So the policy and everything derived from it form one
-// state, which is replaced as a whole behind an atomic pointer. A Caller caches its permissions together with the
-// state that gave them, and compares one pointer per check.
+// Every request is checked, but the policy rarely changes. So the policy and everything derived from it form one
+// state, which is replaced atomically. A Caller caches its permissions, and recomputes them when the state changes.
 //
 //   - Until the placement driver has sent a policy, every caller is refused.
-//   - A new state is stored before the old state's channel is closed, so a goroutine that is woken sees the new
-//     state.
+//   - Goroutines can wait for a new policy on the channel state.replaced. The new state is stored before they are
+//     woken.
 //   - A quota whose limit has not changed keeps its usage: editing the policy refills no token bucket.
 type Guard struct {
 	authenticator *access.Authenticator
@@ -32,7 +31,7 @@ type Guard struct {
 	failedCounts  prometheus.Counter
 	evictions     prometheus.Counter
 
-	replacing sync.Mutex // held while the field state is replaced
+	replacing sync.Mutex // serializes updates of Guard.state
 	// draining holds the removed namespaces that may still have requests under way. The mutex above guards this
 	// field.
 	draining  []*occupancy
@@ -42,7 +41,8 @@ type Guard struct {
 	watches   openWatches
 	sharing   sharing
 
-	// blockingKey is an existing key whose prefix keeps the cluster from enabling databases and namespaces.
+	// Databases and namespaces store their keys under reserved prefixes. They cannot be enabled while an existing key
+	// has such a prefix. blockingKey is one such key, if any was found.
 	blockingKey atomic.Pointer[[]byte]
 }
 
@@ -51,13 +51,15 @@ type state struct {
 	policy *access.Policy // nil until a placement driver has sent a policy
 	// accounts has an entry for each user and namespace that has a quota, and for the cluster's quota.
 	accounts map[string]*account
-	counted  []*account // the accounts with a quota of keys or storage
-	open     *view      // the view that callers share while authentication is off
+	counted  []*account // the entries of "accounts" that limit keys or storage
+	open     *view      // the unrestricted permissions that callers share while authentication is off
 	logins   logins
-	outdated bool          // LimitAge has found the policy too old, so all callers are refused
+	// If outdated is set, all callers are refused, because no placement driver has confirmed the policy for too long.
+	outdated bool
 	replaced chan struct{} // closed when there is a newer state
 
-	occupancies map[uint64]*occupancy // the work under way in each namespace that serves clients, by ID
+	// occupancies counts the requests in flight in each namespace, by ID. It omits namespaces that are being removed.
+	occupancies map[uint64]*occupancy
 }
 
 // Causes of refusals, used as metric labels.
@@ -94,7 +96,7 @@ func New(audit *access.Audit, now func() time.Time) *Guard {
 	return g
 }
 
-// Open returns the Guard of a cluster without users.
+// Open returns a Guard with authentication turned off, as in a cluster that has no users.
 func Open() *Guard {
 	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler)) // cannot fail, because no file is opened
 	g := New(audit, time.Now)
@@ -102,7 +104,8 @@ func Open() *Guard {
 	return g
 }
 
-// Enforce replaces the policy. A nil record confirms that the current policy is still up to date.
+// Enforce installs a new access policy. A nil argument confirms that the current policy is still up to date. If the
+// router had stopped trusting that policy as outdated, it takes effect again.
 func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	g.replacing.Lock()
 	defer g.replacing.Unlock()
@@ -160,7 +163,8 @@ func (g *Guard) Age() time.Duration {
 	return -time.Second
 }
 
-// Authenticator returns the router's one authenticator, which limits how many passwords are hashed at once.
+// Authenticator returns the object that checks clients' credentials. The whole router shares it, so that it can limit
+// how many passwords are hashed at once.
 func (g *Guard) Authenticator() *access.Authenticator { return g.authenticator }
 
 // Register adds the metrics. No label contains a user's name, because anyone can read the metrics without

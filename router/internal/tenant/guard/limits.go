@@ -2,120 +2,147 @@ package guard
 
 import "time"
 
-// The cache of logins.
+// These constants limit the cache of authentication results: the number of its entries, and the length of a user
+// name.
 const (
-	maxLogins    = 4096
-	maxNameBytes = 256 // longer than any user's name
+	maxLogins = 4096
+	// A login with a user name longer than maxNameBytes is refused at once. No real user has such a long name.
+	maxNameBytes = 256
 )
 
-// busyPause is how long a Caller refuses requests after it has found the queue for password hashing full.
+// A client's password cannot be checked if too many other checks are queued. The router then answers the client's
+// requests with BUSY for the duration busyPause, before it tries the check again.
 const busyPause = 100 * time.Millisecond
 
-// connectionRetryAfter is how long a client waits before it asks for a connection again.
+// connectionRetryAfter is the retry delay suggested to a client whose connection is refused.
 const connectionRetryAfter = time.Second
 
-// Quotas on requests and bytes per second.
+// These constants apply to rate quotas, which limit the requests and bytes per second.
 const (
-	// burst is for how long a token bucket saves up its unused rate.
+	// burst is the capacity of a rate quota's token bucket, expressed as the time that an empty bucket takes to fill.
 	burst = time.Second
-	// maxDebt bounds how long an account's requests are refused after large responses have overdrawn its rate.
+	// maxDebt is the longest time for which a rate quota refuses requests. A large response can overdraw the quota,
+	// and requests are then refused until the excess is paid off.
 	maxDebt = time.Minute
 )
 
-// throttledFor is how long an account counts as throttled after a refusal.
+// When a quota refuses a request, load reports show the quota's owner as "throttled". throttledFor is how long that
+// label stays. The owner is a user, a namespace or the cluster.
 const throttledFor = 10 * time.Second
 
-// Expensive work is charged in units. Each unit counts as one further request of unitBytes, so quotas on
-// requests and on bytes both limit it. Work below one unit is covered by the request that causes it.
+// An expensive request, such as a long script, counts several times against rate quotas. Each full unitTime of
+// computation counts as one more request and unitBytes more bytes. Less than one unitTime costs nothing extra.
 const (
 	unitTime = time.Millisecond
-	// unitWork is the amount of work, in the units that stores report (C11), that takes about unitTime.
+	// A store reports the cost of each request, roughly as the number of bytes processed (C11). Each unitWork of that
+	// cost counts as one extra request against rate quotas. It takes a store about a millisecond.
 	unitWork  = 64 << 10
 	unitBytes = 1 << 10
 )
 
-// The reports by which routers share a quota.
+// Routers divide the quotas on rates and on watches among themselves, by reporting their usage to each other. These
+// constants control those reports.
 const (
-	// reportInterval is the time between two reports of a router on which a quota is in use.
+	// reportInterval is how often a router sends its quota usage to the other routers, while its clients use any
+	// quota.
 	reportInterval = 250 * time.Millisecond
-	// idleReportInterval is the time between two reports of a router on which no quota is in use.
+	// idleReportInterval is how often a router sends a usage report to the other routers while its clients use no
+	// quota.
 	idleReportInterval = time.Second
-	// silentAfter is the age at which another router's usage report is ignored.
+	// Routers tell each other how much of each quota they use. If a router sends no report for silentAfter, the
+	// others discard its last report.
 	silentAfter = 3 * time.Second
-	// usageMemory is the time constant of the moving average of a rate. It must exceed the constant burst. Otherwise
-	// a client that pauses between bursts would be granted a whole burst on every router.
+	// usageMemory is roughly the period over which a router averages its use of a rate quota. It must exceed the
+	// constant "burst", the time that a token bucket takes to refill. Otherwise a client that pauses between bursts
+	// would look idle, and every router would grant it a full bucket.
 	usageMemory = 2 * time.Second
-	// minUsage is the smallest used fraction of a rate quota that a router reports.
+	// minUsage is the fraction of a rate quota below which a router reports its usage as zero.
 	minUsage = 0.001
 )
 
-// The quota of watches.
+// These constants apply to the quotas on the number of open watches.
 const (
-	// watchRetryAfter is how long a client waits before it asks for a watch again.
+	// watchRetryAfter is the retry delay suggested to a client whose watch is refused by a quota.
 	watchRetryAfter = time.Second
-	// wantTime is how long a router keeps asking the other routers for a larger part of the quota, after refusing a
-	// watch. It is longer than the client's wait before a retry.
+	// wantTime is how long a router that has refused a watch keeps asking the other routers for a larger share of the
+	// watch quota. It lasts beyond the client's next retry.
 	wantTime = 2 * watchRetryAfter
-	// noticeTime is how long the other routers need to learn that this one wants more watches, and to answer
-	// with their counts.
+	// noticeTime is how long a router waits after asking for a larger share of the watch quota, before it uses that
+	// share. By then the other routers have heard the request, and reported their open watches.
 	noticeTime = 2 * reportInterval
 )
 
-// Counting the keys and bytes of a quota.
+// These constants control how often a router measures the stored keys and bytes that count against a quota.
 const (
-	// countInterval is the least time between two routine counts for one quota.
+	// countInterval is the shortest time between two periodic measurements of a quota's usage. Writes can trigger a
+	// measurement sooner.
 	countInterval = time.Second
-	// idleInterval is the time between two reads of the shards' counters for a quota that gets no writes through this
-	// router. The reads are still needed: other routers may fill the quota, the console shows its usage, and stores
-	// forget a cache that no router asks about.
+	// idleInterval is how often a router measures a storage quota's usage while its own clients write nothing. The
+	// router must keep measuring for three reasons:
+	//   - Other routers may fill the quota.
+	//   - The console shows the usage.
+	//   - The measurements tell the stores which namespaces are caches, whose keys may be evicted. Without them, the
+	//     stores would forget that.
 	idleInterval = 10 * time.Second
-	// fullPause is the least time between two reads of counters for a quota that refuses writes.
+	// While a storage quota is full, the router keeps asking the shards for its usage. It waits at least fullPause
+	// between two such requests.
 	fullPause = 2 * time.Millisecond
-	// maxCountWait bounds how long a write waits for its quota's data to be counted. If counting needs a scan, the
-	// write waits only if the last scan took at most maxAwaitedScan. That is shorter, because a running scan and a
-	// pause may precede the scan that the write needs.
+	// A write may have to wait until the router has measured the usage of a storage quota. maxCountWait bounds that
+	// wait.
+	//
+	// Some measurements scan the keys. In the worst case, the write then waits for two scans and the pause between
+	// them. So it does not wait at all if the last scan took longer than maxAwaitedScan.
 	maxCountWait   = 2 * time.Second
 	maxAwaitedScan = maxCountWait / 4
 
-	// pausePerScan is the ratio of the time spent pausing to the time spent in routine scans, over all quotas that
-	// need scans.
+	// pausePerScan is the ratio of pause time to scan time for the periodic scans that measure quota usage. It
+	// applies to all of a router's quotas together, and limits the load that the scans cause.
 	pausePerScan = 20
-	// pausePerScanAtLimit is the ratio of pause time to scan time for a quota that refuses writes. It is lower than
-	// pausePerScan, so that deletions are noticed sooner.
+	// pausePerScanAtLimit applies while a quota is used up. After a scan that measures the quota's usage, the router
+	// pauses for this many times the scan's duration. The factor is lower than pausePerScan, so that the router soon
+	// notices when deletions have made room.
 	pausePerScanAtLimit = 4
-	// failedCountPause is the shortest pause after a failed count. It also caps the duration of a failed scan when
-	// the following pause is computed, because a failed scan has spent most of its time waiting.
+	// After failing to measure a quota's usage, the router pauses for at least failedCountPause.
+	//
+	// To limit the load, a longer scan of the keys is followed by a longer pause. But a failed scan usually causes
+	// little load. So it counts as having taken at most failedCountPause.
 	failedCountPause = time.Second
-	// maxScans is how many scans may run at once. It is more than 1, so that a long scan does not hold up the writes
-	// that wait for a short scan.
+	// maxScans is how many scans may measure quota usage at once. Writes may wait for these scans, so a short scan
+	// should not have to queue behind a long one.
 	maxScans = 4
 )
 
-// The limits on writes between two counts of a quota's data.
+// These constants limit what may be written between two measurements of a storage quota's usage.
 const (
-	// Between two counts, all routers together admit as many bytes as the last count found free under the quota, up
-	// to maxTrustedRoom. They always admit at least 1/allowancePart of the quota, so the quota can be exceeded by
-	// that fraction.
+	// Routers measure a storage quota's usage only from time to time. Between two measurements, all routers together
+	// may write as many bytes as were free, up to maxTrustedRoom. If little was free, they may still write
+	// quota/allowancePart bytes. So the quota can be exceeded by that much.
 	allowancePart  = 8
 	maxTrustedRoom = 64 << 20
-	// countRetryAfter is how long a refused client should wait.
+	// countRetryAfter is the retry delay for a write that was refused because measuring the quota's usage, or
+	// evicting keys, took too long.
 	countRetryAfter = 50 * time.Millisecond
-	// maxLengths bounds the strings whose lengths one quota remembers.
+	// To tell how many bytes a SETBIT or SETRANGE adds, the router remembers the lengths of values. It remembers at
+	// most maxLengths lengths for each quota.
 	maxLengths = 16 << 10
 )
 
-// Namespaces that evict keys.
+// These limits apply to caches: namespaces that evict keys to stay within their quotas.
 const (
-	// Between two counts, all routers together admit 1/cacheAllowancePart of a cache's quota, provided that the
-	// last count exceeded the quota by no more than that. So the excess stays within twice that fraction.
+	// A cache is a namespace that evicts keys when it is full. Between two measurements of its size, all routers
+	// together may write quota/cacheAllowancePart. This allowance shrinks when the cache is well over its quota, so
+	// that the excess stays within 2*quota/cacheAllowancePart.
 	cacheAllowancePart = 24
-	// The last batch of pipelined writes that each router admits may overshoot the limit that cacheAllowancePart
-	// sets. Together, those batches add at most 1/cacheBatchPart of the quota, which keeps the whole excess below a
-	// tenth.
+	// cacheBatchPart limits the size of a batch of pipelined writes to a cache, a namespace that evicts keys when
+	// full. The limit is quota/cacheBatchPart, divided by the number of routers.
+	//
+	// A router admits a batch as a whole, even if only a part of it fits. Batches must therefore be small, so that a
+	// cache exceeds its quota by less than a tenth.
 	cacheBatchPart = 64
-	// maxEvictionWait bounds how long a write waits for room. It outlasts the election of a leader.
+	// maxEvictionWait bounds how long a write to a full cache waits for keys to be evicted. It is longer than a
+	// leader election.
 	maxEvictionWait = 10 * time.Second
-	// evictionPause is the wait after an eviction step that has freed nothing, as when another router's step was
-	// under way.
+	// evictionPause is how long the router waits before it repeats an eviction that has freed nothing. An eviction
+	// frees nothing if the shards are busy evicting for another router.
 	evictionPause = 2 * time.Millisecond
 )

@@ -12,12 +12,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Viewer is what a caller may see of the load that clients cause.
+// Viewer decides which parts of the traffic statistics a caller may see.
 type Viewer struct {
 	user *access.User // nil if authentication is off
 }
 
-// View returns the caller's rights at this moment, or refuses a caller that may do nothing.
+// View returns what the caller may currently see in load reports. It refuses a caller that has no access at all.
 func (c *Caller) View(action string) (Viewer, *kvpb.ErrorDetail) {
 	v := c.current()
 	if v.err != nil {
@@ -37,10 +37,12 @@ func (v Viewer) SeesUser(name string) bool {
 	return v.SeesAllUsers() || v.user.Name() == name && !v.user.ConfinedByToken()
 }
 
-// SeesRequestsOf reports whether the viewer may see a user's requests, even if the user's name must stay hidden.
+// SeesRequestsOf reports whether the viewer may see the named user's requests in a load report. Even then, the user's
+// name is hidden unless SeesUser returns true.
 func (v Viewer) SeesRequestsOf(name string) bool { return v.SeesCluster() || v.SeesUser(name) }
 
-// SeesKey reports whether the viewer may see the name of a key, or of every key with a prefix.
+// SeesKey reports whether the viewer may see a key's name in a load report. If isPrefix is true, the viewer must be
+// allowed to read all keys that begin with "key".
 func (v Viewer) SeesKey(key []byte, isPrefix bool) bool {
 	switch {
 	case v.user == nil:
@@ -51,8 +53,8 @@ func (v Viewer) SeesKey(key []byte, isPrefix bool) bool {
 	return v.user.Key(access.Read, key)
 }
 
-// User returns the user that the caller's last check has authenticated. The router's own requests have no user. The
-// method does not block.
+// User returns the name of the caller's user, as of the last permission check. The router's own requests have no
+// user. The method does not block.
 func (c *Caller) User() (name string, authenticated bool) {
 	v := c.view.Load()
 	if c.guard == nil || v == nil || v.err != nil {
@@ -69,8 +71,8 @@ func (c *Caller) Remote() string {
 	return c.remote.String()
 }
 
-// ReportUserTo makes the caller store its user's name in *name whenever it authenticates. The name is empty if
-// authentication is off. ReportUserTo must be called before the caller's first check.
+// ReportUserTo lets other goroutines see which user the client c is. Each time c authenticates, the user's name is
+// stored in *name. The name is empty if authentication is off. Call ReportUserTo before c's first permission check.
 func (c *Caller) ReportUserTo(name *atomic.Pointer[string]) { c.reportTo = name }
 
 // Credentials returns what identifies the caller to another router. That is an Authorization header if the caller has
@@ -88,13 +90,13 @@ func (c *Caller) Credentials() (header, certificateUser string) {
 	return "", ""
 }
 
-// OnBehalfOf returns the Caller for a client whose call another router has forwarded. c is the forwarding router. The
-// client gets the call's Authorization header. If certificateUser is not empty, the client counts as having that
-// user's certificate.
+// OnBehalfOf returns the Caller for a client whose call another router has forwarded. c is the Caller of the
+// forwarding router.
 //
-// Only a router with a node certificate is trusted to have verified the client's certificate. If any other router
-// names a user, the client is refused. Treating the client as anonymous instead could give it more permissions than
-// that user has.
+// The client is identified by the call's Authorization header, or by certificateUser. The forwarding router has taken
+// certificateUser from the client's TLS certificate. Only a router with a node certificate is trusted to supply this
+// name. If any other sender supplies it, the client is refused. Merely ignoring the name would make the client
+// anonymous, which could give it more permissions.
 func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	if c.guard == nil {
 		return c
@@ -113,11 +115,11 @@ func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	return client
 }
 
-// AuthorizeKill refuses a caller that may not close the connections of other clients.
+// AuthorizeKill checks that the caller may close the connections of other clients. Only administrators may.
 //
-// If authentication is off, the argument allowedIfOpen must also be true; the operator sets it with --admin-actions.
-// The reason is that every client then counts as an administrator. The operator may be relying on a firewall around
-// the placement driver to keep clients from administering the cluster.
+// If authentication is off, every client counts as an administrator. The action is then refused unless allowedIfOpen
+// is true (the flag --admin-actions). The reason is that such a cluster may rely on a firewall around the placement
+// driver to block administrative actions. This action runs on a router, so the firewall would not stop it.
 func (c *Caller) AuthorizeKill(action string, allowedIfOpen bool) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	switch {
@@ -141,7 +143,8 @@ func (c *Caller) AuditAlways(action, target string) {
 // QuotaUsage is the state of a quota at this router. A maximum of zero means no limit.
 type QuotaUsage struct {
 	MaxRequestsPerSecond, MaxBytesPerSecond, MaxKeys, MaxStorageBytes uint64
-	// Keys and StorageBytes are the results of the last count. Counting stops at twice the limits.
+	// Keys and StorageBytes are the usage as last measured. Counting stops at twice the quota, so the true usage may
+	// be higher.
 	Keys, StorageBytes uint64
 	Throttled          bool
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 )
 
-// logins caches the outcomes of authentication under one policy. It caches failures too. Otherwise one connection
-// pool with an outdated password would keep the queue for password hashing full for all users.
+// logins caches the results of authentication while the access policy stays the same. It caches failures too.
+// Otherwise a client that keeps reconnecting with an outdated password could fill the queue for password hashing,
+// which all users share.
 type logins struct {
 	mu       sync.Mutex
 	outcomes map[loginKey]func() (access.Identity, error)

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ErrNoNamespace refuses a caller whose default namespace does not exist. Such a caller must not fall back to the
-// root namespace.
+// ErrNoNamespace is the error for a caller whose default namespace does not exist. Such a caller must not fall back
+// to the root namespace.
 var ErrNoNamespace = errors.New("the namespace of this router's --redis-namespace does not exist")
 
 // Namespace describes the namespace in which a caller works. The zero value is the root namespace.
@@ -20,7 +20,8 @@ type Namespace struct {
 	keyspace.Namespace
 	// ID distinguishes the namespace from a removed one that had the same name.
 	ID uint64
-	// OrderedPipelines and RedisCluster are the namespace's options.
+	// OrderedPipelines makes pipelined Redis commands take effect in the order sent, even across shards. RedisCluster
+	// makes routers appear as a Redis Cluster to the namespace's clients.
 	OrderedPipelines, RedisCluster bool
 }
 
@@ -33,26 +34,27 @@ func NamespaceOf(record *pdpb.Namespace) Namespace {
 // must be called before the caller's first check.
 func (c *Caller) SetDefaultNamespace(name string) { c.defaultNamespace = name }
 
-// Namespace returns the caller's namespace. The second result is false while the caller may do nothing. A login or a
-// new policy can change the namespace. Like every check, the call compares one pointer, and does not allocate.
+// Namespace returns the caller's namespace, which a login or a new access policy can change. The second result is
+// false while the caller has no access at all. The result is cached, so the call is cheap and does not allocate.
 func (c *Caller) Namespace() (Namespace, bool) {
 	v := c.current()
 	return NamespaceOf(v.namespace), v.err == nil
 }
 
-// HasKeyspaces reports whether the cluster has reserved the key prefixes of databases and namespaces. Until it has,
-// keys with these prefixes are ordinary keys of the root's database 0.
+// HasKeyspaces reports whether the cluster has enabled databases and namespaces, by reserving key prefixes for them.
+// Until it has, every key belongs to database 0 of the root namespace, whatever its prefix.
 func (g *Guard) HasKeyspaces() bool {
 	p := g.Policy()
 	return p != nil && p.HasKeyspaces()
 }
 
-// SetBlockingKey records an existing key whose prefix keeps the cluster from enabling databases and namespaces,
-// or nil if there is none.
+// SetBlockingKey records why databases and namespaces cannot be enabled yet. They need reserved key prefixes, and the
+// given key already uses one of those prefixes. Pass nil if no key is in the way.
 func (g *Guard) SetBlockingKey(key []byte) { g.blockingKey.Store(&key) }
 
-// AuthorizeDatabases returns an error unless databases other than 0 are enabled. If an existing key with a reserved
-// prefix prevents that, the error names the key, provided that the caller may read it.
+// AuthorizeDatabases returns an error unless databases other than 0 are enabled. They cannot be enabled while an
+// existing key begins with a prefix that is reserved for them. The error then names that key, if the caller may read
+// it.
 func (c *Caller) AuthorizeDatabases(action string) *kvpb.ErrorDetail {
 	v := c.current()
 	switch {
@@ -75,17 +77,20 @@ func (c *Caller) AuthorizeDatabases(action string) *kvpb.ErrorDetail {
 		"rename or delete such keys; miructl namespace ls names one", name)
 }
 
-// Throttles reports whether this router has lately refused a request for a namespace's quota.
+// Throttles reports whether this router has recently refused a request because the namespace was over its quota.
 func (g *Guard) Throttles(namespace string) bool {
 	a := g.state.Load().accounts[namespaceAccount(namespace)]
 	return a != nil && g.throttles(a)
 }
 
-// openView returns the view of a caller while authentication is off. The lock c.mu must be held.
+// openView determines a client's namespace and quotas in an open cluster, which is a cluster with authentication off.
+// The lock c.mu must be held.
 //
-// Permissions are not enforced in that mode. But a user still works in its namespace, so that the keys of different
-// applications do not mix in the root namespace. For the same reason, wrong credentials are refused if the client has
-// selected a database and relies on the credentials to determine the namespace.
+// An open cluster enforces no permissions. But credentials still choose the client's namespace, so that the keys of
+// different applications do not mix. With wrong credentials, a client normally gets the root namespace.
+//
+// A client that selects a database but names no namespace relies on its credentials to choose one. Such a client is
+// refused if its credentials are wrong.
 func (c *Caller) openView(s *state) *view {
 	credentialsSelect := c.credentials != nil && c.selection != nil && c.selection.Namespace == ""
 	if len(s.policy.Record().Namespaces) == 0 && !credentialsSelect {
@@ -107,8 +112,8 @@ func (c *Caller) openView(s *state) *view {
 	return v
 }
 
-// withDefault returns a view in the named namespace if v is in the root namespace. Otherwise, or if the name is
-// empty, it returns v.
+// withDefault gives a client the named namespace, unless the client already has one. v holds the client's
+// permissions, and is never modified: any change is made in a copy. An empty name changes nothing.
 func (v *view) withDefault(name string) *view {
 	if name == "" || v.err != nil || v.namespace != nil {
 		return v

@@ -8,21 +8,22 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 )
 
-// occupancy counts the work under way in one namespace.
+// occupancy counts the running requests of one namespace, so that a removal of the namespace can wait for them.
 //
-// A request is checked once, and may then wait or be retried for a long time. If its namespace is removed meanwhile,
-// the request must end before the keys are deleted and the name is free. Otherwise the request could reach the next
-// namespace with that name. So each request takes a Hold, and the router does not confirm the removal until all Holds
-// are released (SettledRevision).
+// A request is authorized once, and may then wait or be retried for a long time. If the removal did not wait, the
+// request could reach a new namespace that has the same name. So each request takes a Hold, which increments this
+// count. The router confirms the removal to the placement driver only after all Holds are released (see
+// SettledRevision).
 type occupancy struct {
 	holds  atomic.Int64
 	closed atomic.Bool
-	// lastRevision is the revision of the last policy that contained the namespace. Guard.replacing guards it.
+	// lastRevision is the revision of the last access policy that contained the namespace. The mutex Guard.replacing
+	// protects this field.
 	lastRevision uint64
 }
 
-// Hold delays the removal of a namespace until Release is called, so that the namespace's name cannot be reused
-// meanwhile. The zero value holds nothing.
+// Hold delays the removal of a namespace until Release is called. Otherwise a running request could reach a new
+// namespace that has the same name. The zero value delays nothing.
 type Hold struct{ of *occupancy }
 
 // Hold delays the removal of the namespace with this ID until the result is released. It returns false if the
@@ -32,8 +33,8 @@ func (g *Guard) Hold(id uint64) (Hold, bool) {
 	if h.of == nil {
 		return Hold{}, false
 	}
-	// Count the hold before checking for a removal, so that either this call sees the removal or SettledRevision sees
-	// the hold.
+	// Count the new hold before checking whether the namespace was removed. This order makes a concurrent removal
+	// safe. Either this call sees the removal and fails, or the removal sees the hold and waits.
 	h.of.holds.Add(1)
 	if h.of.closed.Load() {
 		h.Release()
@@ -41,9 +42,9 @@ func (g *Guard) Hold(id uint64) (Hold, bool) {
 	return h, h.Held()
 }
 
-// HoldNamespace delays the removal of the caller's namespace until the Hold is released. It does nothing for the
-// root. It must be called before the request is authorized, because only the authorization notices a namespace that
-// is already gone.
+// HoldNamespace delays the removal of the caller's namespace until the result is released. It does nothing for the
+// root namespace, or for a namespace that is already removed. So authorize the request after this call: the
+// authorization is what detects a removed namespace.
 func (c *Caller) HoldNamespace() (h Hold) {
 	v := c.current()
 	if n := cmp.Or(v.namespace, v.selected); n != nil {
@@ -52,10 +53,12 @@ func (c *Caller) HoldNamespace() (h Hold) {
 	return h
 }
 
-// Held reports whether the hold was taken and is not released yet.
+// Held reports whether the hold has been acquired and not yet released. If the namespace is removed during that time,
+// the deletion of its keys waits for the release.
 func (h *Hold) Held() bool { return h.of != nil }
 
-// Release ends the hold. Further calls do nothing.
+// Release marks the work in the namespace as finished, so that it no longer delays the namespace's removal. Further
+// calls do nothing.
 func (h *Hold) Release() {
 	if h.of != nil {
 		h.of.holds.Add(-1)
@@ -63,8 +66,11 @@ func (h *Hold) Release() {
 	}
 }
 
-// SettledRevision returns the revision of the policy that the router may confirm to the placement driver. While a
-// Hold on a removed namespace remains, the result is a revision from before the removal.
+// SettledRevision returns the revision of the access policy that is fully in effect on this router. The router
+// reports it to the placement driver.
+//
+// Requests may still be running in a namespace that a new revision has removed. Until they end, the result is a
+// revision from before the removal. Otherwise the placement driver would delete the namespace's keys too early.
 func (g *Guard) SettledRevision() uint64 {
 	g.replacing.Lock()
 	defer g.replacing.Unlock()
@@ -80,8 +86,8 @@ func (g *Guard) SettledRevision() uint64 {
 	return revision
 }
 
-// occupanciesOf returns an occupancy, which counts the work under way, for each namespace that serves clients under a
-// policy. A namespace that is in the previous map keeps its occupancy.
+// occupanciesOf returns a counter of running requests for each namespace of a policy, except those being removed. It
+// reuses the counters in the map "previous".
 func occupanciesOf(p *access.Policy, previous map[uint64]*occupancy) map[uint64]*occupancy {
 	all := map[uint64]*occupancy{}
 	for _, n := range p.Record().Namespaces {
@@ -98,8 +104,9 @@ func occupanciesOf(p *access.Policy, previous map[uint64]*occupancy) map[uint64]
 	return all
 }
 
-// closeRemoved handles the namespaces that are in the old state and not in the next state. It refuses further holds
-// on them, and tracks their remaining holds. It must be called after the next state is stored, with g.replacing held.
+// closeRemoved handles the namespaces that a new access policy has removed. It admits no further requests to them,
+// and tracks the requests that are still running. The caller must hold g.replacing, and must already have stored
+// "next" in g.state.
 func (g *Guard) closeRemoved(old, next *state) {
 	for id, o := range old.occupancies {
 		if next.occupancies[id] == nil {

@@ -1,7 +1,7 @@
 package guard
 
-// Owner returns the name under which a budget.Shared charges the caller. That is the user found by the last check, or
-// "" if authentication is off. The method does not block.
+// Owner returns the caller's user name as of the last permission check, or "" if authentication is off. A
+// budget.Shared uses this name to track how much of a resource each user holds. Owner does not block.
 func (c *Caller) Owner() string {
 	if v := c.view.Load(); v != nil && v.user != nil {
 		return v.name

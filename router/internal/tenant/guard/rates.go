@@ -10,15 +10,15 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// bucket is a token bucket that can go into debt, because the size of a response is not known
-// in advance and a batch may exceed any burst. A nil bucket has no limit.
+// bucket is a token bucket whose balance can become negative. That is needed because a response's size is not known
+// in advance, and a batch may cost more than a full bucket holds. A nil bucket has no limit.
 type bucket struct {
 	perSecond uint64       // the allowed rate for all routers together
 	fullAt    atomic.Int64 // when the bucket will be full again, in terms of Guard.uptime
 
 	part  atomic.Uint64 // the fraction of perSecond that this router allows, as the bits of a float64
-	spent atomic.Int64  // tokens spent since the last call of the method measure
-	usage float64       // the part of perSecond that was spent lately; guarded by sharing.mu
+	spent atomic.Int64  // tokens spent since bucket.measure last ran
+	usage float64       // recent average use, as a fraction of perSecond; guarded by sharing.mu
 }
 
 // withRate returns b if b has this rate, and otherwise a new, full bucket. It returns nil for a rate of zero.
@@ -32,7 +32,8 @@ func (b *bucket) withRate(perSecond uint64) *bucket {
 	return &bucket{perSecond: perSecond}
 }
 
-// debt returns the time until the bucket admits requests again.
+// A token bucket refuses requests while it is overdrawn. debt returns how much longer that will last, or zero if the
+// bucket admits requests now.
 func (b *bucket) debt(now time.Duration) time.Duration {
 	if b == nil {
 		return 0
@@ -58,8 +59,9 @@ func (b *bucket) allowedPart() float64 { return math.Float64frombits(b.part.Load
 
 func (b *bucket) allowedPerSecond() float64 { return b.allowedPart() * float64(b.perSecond) }
 
-// measure returns the fraction of the rate that this router has used lately. A bucket in debt counts as using its
-// whole allowed fraction, even though it admits no requests meanwhile.
+// measure returns the fraction of the rate quota that this router has used recently. While the bucket is overdrawn,
+// the result is at least the router's whole share of the quota. Otherwise the router would look idle, because the
+// requests that it refuses spend no tokens.
 func (b *bucket) measure(now, elapsed time.Duration) float64 {
 	if b == nil {
 		return 0
@@ -76,8 +78,8 @@ func (b *bucket) measure(now, elapsed time.Duration) float64 {
 	return b.usage
 }
 
-// explainPart returns a remark for an error message, which says that this router allows only a fraction of the rate.
-// It is empty if the router allows the whole rate.
+// explainPart returns a suffix for the "over quota" error message. The suffix says how much of the cluster-wide rate
+// this router allows. It is empty if the router allows the whole rate.
 func (b *bucket) explainPart() string {
 	if b.allowedPart() > 1-minUsage {
 		return ""
@@ -87,15 +89,16 @@ func (b *bucket) explainPart() string {
 
 func (g *Guard) uptime() time.Duration { return g.now().Sub(g.born) }
 
-// Metered reports whether a quota applied at the caller's last check. It does not block.
+// Metered reports whether the caller's requests count against any quota. It uses the cached result of the last
+// permission check, so it does not block.
 func (c *Caller) Metered() bool {
 	v := c.view.Load()
 	return v != nil && len(v.accounts) > 0
 }
 
-// Charge admits a call as a whole and charges it to the caller's rate quotas, or refuses it with BUSY and charges
-// nothing. The callback runs only if a quota applies. A call counts as one request for each key, and at least as one
-// request.
+// Charge counts a call against the caller's rate quotas. If a quota is used up, it returns BUSY and counts nothing. A
+// call with n keys counts as max(1, n) requests. The callback returns the call's name and size, and runs only if a
+// quota applies.
 func (c *Caller) Charge(measure func() (action string, keys, bytes int)) *kvpb.ErrorDetail {
 	v := c.current()
 	if len(v.accounts) == 0 {
@@ -119,7 +122,7 @@ func (c *Caller) Charge(measure func() (action string, keys, bytes int)) *kvpb.E
 	return nil
 }
 
-// ChargeResponse charges bytes that were read for the caller. It does not block.
+// ChargeResponse counts the bytes of a response against the caller's rate quotas. It does not block.
 func (c *Caller) ChargeResponse(bytes int) { c.ChargeMore(0, bytes) }
 
 // ChargeMore charges further requests and bytes to the rate quotas, for a call that was already admitted.
@@ -133,8 +136,8 @@ func (c *Caller) ChargeMore(requests, bytes int) {
 	}
 }
 
-// Pace waits until the bytes charged so far are within the caller's rate quotas. It is for slowing down a running
-// scan, because a refusal would end the scan.
+// Pace waits until the bytes charged so far are within the caller's rate quotas. A running scan calls it, so that
+// exceeding a quota slows the scan down instead of ending it with an error.
 func (c *Caller) Pace(ctx context.Context) {
 	for _, a := range c.current().accounts {
 		if debt := a.bytes.debt(c.guard.uptime()); debt > 0 {

@@ -7,24 +7,27 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 )
 
-// The checks in this file filter what the router shows to a client on its own initiative, such as invalidations.
-// They count no refusal and write no audit line.
+// The router sends some messages without being asked, such as invalidations of a client's cache. This file checks
+// whether the client has permission to see them. A failed check appears in neither the metrics nor the audit log.
 
 // MayRead reports whether the caller may read a key.
 func (c *Caller) MayRead(key []byte) bool {
 	return c.current().allows(func(u *access.User) bool { return u.Key(access.Read, key) })
 }
 
-// Administers reports whether AuthorizeAdmin would accept the caller.
+// Administers reports whether the caller may administer the cluster. Unlike AuthorizeAdmin, it does not record a
+// denial in the metrics or the audit log.
 func (c *Caller) Administers() bool { return c.current().allows((*access.User).Administers) }
 
-// Monitors reports whether AuthorizeMonitor would accept the caller.
+// Monitors reports whether the caller may see the state of the cluster. Unlike AuthorizeMonitor, it does not record a
+// denial in the metrics or the audit log.
 func (c *Caller) Monitors() bool { return c.current().allows((*access.User).Monitors) }
 
-// Spans is a set of keys. Its spans are sorted and do not touch.
+// Spans is a set of keys, as a sorted list of key ranges. The ranges neither overlap nor adjoin.
 type Spans []Span
 
-// ReadableSpans returns the keys that the caller may read now, or why it may do nothing.
+// ReadableSpans returns the key ranges that the caller may currently read. It returns an error if the caller has no
+// access at all.
 func (c *Caller) ReadableSpans() (Spans, error) {
 	switch v := c.current(); {
 	case v.err != nil:
@@ -41,7 +44,7 @@ func (s Spans) Covers(other Spans) bool {
 	return !slices.ContainsFunc(other, func(span Span) bool { return !span.coveredBy(s) })
 }
 
-// Contains reports whether the set has a key.
+// Contains reports whether the key lies in one of the spans.
 func (s Spans) Contains(key []byte) bool {
 	return slices.ContainsFunc(s, func(span Span) bool {
 		return bytes.Compare(span.Start, key) <= 0 && (len(span.End) == 0 || bytes.Compare(key, span.End) < 0)

@@ -13,14 +13,15 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Authorize refuses a request unless the caller has the rights for all its parts, and the
-// quotas of keys and storage allow it. It charges nothing, so a request may be checked twice.
+// Authorize checks that the caller has permission for everything in a request, and that the quotas on keys and
+// storage allow it. It uses up no quota, so a request may be checked twice.
 func (c *Caller) Authorize(action string, r *kvpb.Request) *kvpb.ErrorDetail {
 	return c.AuthorizePart(action, r, Part{})
 }
 
-// AuthorizePart is like Authorize, for a request that may belong to a script, or to a command that moves data between
-// keys.
+// AuthorizePart is like Authorize, but for a request that is only one part of a script or command. The argument
+// "part" gives the quota check more context. For example, it can say that the request only moves data between keys,
+// which is allowed even if the quota is used up.
 func (c *Caller) AuthorizePart(action string, r *kvpb.Request, part Part) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	k.part = part
@@ -44,7 +45,8 @@ func (c *Caller) AuthorizeReads(action string, keys [][]byte) *kvpb.ErrorDetail 
 	return c.Authenticate(action, "")
 }
 
-// AuthorizeDeclared refuses unless the caller may read or may write each key that a script declares.
+// AuthorizeDeclared checks the keys that a script declares. For each key, the caller needs either read or write
+// permission.
 func (c *Caller) AuthorizeDeclared(action string, keys [][]byte) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	for _, key := range keys {
@@ -55,7 +57,8 @@ func (c *Caller) AuthorizeDeclared(action string, keys [][]byte) *kvpb.ErrorDeta
 	return nil
 }
 
-// AuthorizeSpan refuses unless the caller has a right on every possible key of a span.
+// AuthorizeSpan checks that the caller has the permission "need" for the whole key range s, including keys that do
+// not exist yet. Otherwise it returns a refusal.
 func (c *Caller) AuthorizeSpan(action string, need access.Right, s Span) *kvpb.ErrorDetail {
 	return c.begin(action).span(need, s)
 }
@@ -81,12 +84,14 @@ func (c *Caller) AuthorizeChannel(action string, need access.Right, name []byte,
 	return nil
 }
 
-// MayReceive reports whether the caller may see a channel and its messages. It records nothing.
+// MayReceive reports whether the caller may see a Pub/Sub channel and its messages. A denial is neither counted nor
+// logged.
 func (c *Caller) MayReceive(channel []byte) bool {
 	return c.current().allows(func(u *access.User) bool { return u.Channel(access.Read, channel) })
 }
 
-// Readable returns the spans that the caller may read, in key order. It refuses if there are none.
+// Readable returns the key ranges that the caller may read, in key order. It returns an error if the caller may not
+// read any key.
 func (c *Caller) Readable(action string) ([]Span, *kvpb.ErrorDetail) {
 	k := c.begin(action)
 	if k.allows(func(u *access.User) bool { return u.Prefix(access.Read, nil) }) {
@@ -104,7 +109,8 @@ func (v *view) allows(has func(*access.User) bool) bool {
 	return v.err == nil && (v.user == nil || has(v.user))
 }
 
-// check tests whether a caller may perform one action, under one policy.
+// A check holds the inputs of one permission check: the caller, its current permissions, and the action that it wants
+// to perform.
 type check struct {
 	*view
 	caller *Caller
@@ -149,8 +155,8 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 	request.Fetch: func(k check, r *kvpb.Request) *kvpb.ErrorDetail {
 		return k.caller.AuthorizeReads(k.action, r.GetFetch().GetKeys())
 	},
-	// A user needs no permission for the steps of a transaction. The router checks the whole transaction, and
-	// sends the steps under its own identity (X21).
+	// Only administrators may send the internal steps of a transaction directly. Ordinary users do not need to: the
+	// router checks their whole transaction, and sends its steps under its own identity (X21).
 	request.TxnPrepare: administersAllKeys,
 	request.TxnDecide:  administersAllKeys,
 	request.TxnFinish:  administersAllKeys,
@@ -216,8 +222,9 @@ func (k check) write(call write.Call) *kvpb.ErrorDetail {
 	return k.roomFor(&w)
 }
 
-// reveals reports whether the result of a write can show the stored value, as a failed condition or the result of an
-// increment does. Operations that are not listed count as revealing.
+// reveals reports whether a write's result can tell the client something about the stored value. Such a write also
+// needs read permission. For example, an increment returns the new value, and a conditional write shows whether its
+// condition held. Any kind of write that is not listed here counts as revealing.
 func reveals(w *write.Write) bool {
 	switch w.Op {
 	case command.Put, command.Delete, command.Append, command.SetRange, command.Expire:
@@ -251,11 +258,11 @@ func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
 	return k.denyShowing(need, s.String(), Span{start, end}.String())
 }
 
-// session refuses a session ID that is evidently not random. A shard returns a write's stored outcome to any request
-// with the same session, so the ID must be hard to guess.
+// This check refuses a session whose client ID is too small to be random. Another user could guess such an ID, and
+// send a write with it. The shard would mistake that write for a retry, and reveal the result of the original write.
 //
-// Mixing the user into the ID would protect the outcome too. But a policy change between two attempts could then
-// change the ID, and the write would be applied twice.
+// Mixing the user's name into the ID would not be safe either. A new access policy can change a client's user between
+// two attempts. The retry would then have another ID, and the write would be applied twice.
 func (k check) session(s *kvpb.Session) *kvpb.ErrorDetail {
 	if id := s.GetClient(); k.user == nil || id == 0 || id > math.MaxUint32 {
 		return nil
@@ -263,8 +270,8 @@ func (k check) session(s *kvpb.Session) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "other users could guess the session's client ID: draw all its 64 bits at random")
 }
 
-// denyKey returns the refusal for a key. Its message has the key as the client has sent it, and the audit log
-// has the full key.
+// denyKey returns the permission error for a key. The error shows the key as the client sent it. The audit log gets
+// the full key, including any prefix of its namespace and database.
 func (k check) denyKey(need access.Right, full []byte) *kvpb.ErrorDetail {
 	_, sent, ok := access.NamespaceOf(k.namespace).Split(full)
 	if !ok || k.caller.listener != "redis" {
@@ -289,7 +296,8 @@ func (k check) denyShowing(need access.Right, target, shown string) *kvpb.ErrorD
 	if k.err != nil {
 		return k.caller.refuseCaller(k.view, k.action, target)
 	}
-	// Only the audit log gets k.action. It often names an internal step rather than the command that the user sent.
+	// The message leaves out k.action, which often names an internal step rather than the user's command. The audit
+	// log does record it.
 	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s has no permissions for this request: it needs %v on %s", k.name, need, shown)
 	return k.caller.refuse(k.view, causeRights, k.action, target, d)
 }

@@ -9,21 +9,27 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// selection is the namespace and database that a gRPC or HTTP client has selected. The client sends keys without
-// their prefix, and the router adds it.
+// selection is the namespace and database that a gRPC or HTTP client has asked to use. Together they determine a
+// prefix, which the router adds to the client's keys.
 //
-// A selection grants no permissions: requests are checked with their full keys, as for any other caller. In this it
-// differs from SetDefaultNamespace, with which the operator moves a user's grants into a namespace.
+// Selecting a namespace grants no permissions in it. Permissions are checked on the full keys, including the prefix.
 //
-// The key prefix never changes once it is determined. A request may be translated under one policy and checked under
-// the next, and a watch outlasts many policies.
+// A running request or watch relies on the prefix. So if a new access policy would change the prefix, the client is
+// refused.
 type selection struct {
-	plainkeys.Selection       // Caller.mu guards the field Confirmed
-	invalid             error // why the client's selection could not be parsed
+	// Selection.Confirmed, the key prefix that the client expects, is updated after creation. Caller.mu guards that
+	// field.
+	plainkeys.Selection
+	// "invalid" is the error from parsing the namespace and database that the client has asked for. It is nil if they
+	// are well-formed.
+	invalid error
 }
 
-// Select sets the namespace and database that the client has chosen. It takes the same arguments as plainkeys.Parse,
-// and must be called before the caller's first request.
+// Select sets the namespace and database that the client has chosen in its gRPC metadata or URL parameters. It must
+// be called before the caller's first request.
+//
+// "confirmed" is the key prefix that the client expects its database to have, if it has sent one. The client's calls
+// are refused if the actual prefix differs.
 func (c *Caller) Select(namespace, database, confirmed []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -45,8 +51,8 @@ func (c *Caller) Keyspace(action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail
 	return v.keys, nil
 }
 
-// apply returns the view that results from applying the selection to v. The receiver may be nil. The lock Caller.mu
-// must be held.
+// apply adds the client's selected namespace and database to v, the client's permissions. It returns the result as a
+// copy. If s is nil, it returns v itself. The lock Caller.mu must be held.
 func (s *selection) apply(v *view) *view {
 	if s == nil || v.err != nil {
 		return v
@@ -56,7 +62,8 @@ func (s *selection) apply(v *view) *view {
 		return &view{state: v.state, untilMs: v.untilMs, name: v.name, err: err}
 	}
 	selected := *v
-	// Without authentication, a namespace's quota applies to every client that selects the namespace.
+	// If authentication is off, treat the client as a member of the selected namespace. The namespace's quotas then
+	// apply to the client.
 	if v.user == nil && namespace != nil {
 		selected = *v.in(namespace)
 	}
@@ -66,7 +73,8 @@ func (s *selection) apply(v *view) *view {
 	return &selected
 }
 
-// find returns the selected namespace, which is nil for the root.
+// find looks up the namespace that the client has asked for, and checks that the client can use it. For the root
+// namespace it returns nil.
 func (s *selection) find(v *view) (*pdpb.Namespace, error) {
 	policy, namespace := v.state.policy, v.namespace
 	if namespace == nil && s.Namespace != "" {
@@ -96,8 +104,9 @@ func (s *selection) keysIn(namespace *pdpb.Namespace, policy *access.Policy) *pl
 	return plainkeys.New(access.NamespaceOf(namespace).Database(s.Database), policy.HasKeyspaces())
 }
 
-// forgotSelection reports whether a user of a namespace seems to have forgotten to select it: the user has sent a key
-// of the root's database 0 over gRPC or HTTP, with no selection. The result only affects the wording of the refusal.
+// forgotSelection reports whether a gRPC or HTTP client seems to have forgotten to select its namespace. It assumes
+// so if the client's user belongs to a namespace, the client has selected none, and the key has no namespace or
+// database prefix. The result only affects the wording of the refusal.
 func (k check) forgotSelection(key []byte) bool {
 	if k.namespace == nil || k.keys != nil || keyspace.Reserved(key) {
 		return false

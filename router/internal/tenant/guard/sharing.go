@@ -10,20 +10,21 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// sharing divides the quotas of rates and watches among the routers, by demand.
+// sharing divides the rate quotas and the watch quotas among the routers, by demand.
 //
-// No request may wait for another process. So each router enforces limits of its own, tells the other routers what it
-// uses, and derives its limits from their reports:
+// A request must not wait for another process to check its quota. So each router enforces limits of its own, reports
+// its usage to the other routers, and derives its limits from their reports:
 //
-//   - A router that sends no reports may be cut off, or run a release without reports. Such a router allows an equal
-//     share of each quota, so that share is set aside for it. The other routers share the rest, which is called the
-//     pool.
-//   - For a rate, a router allows what max-min fairness would give it if its demand were unlimited. That is the whole
-//     pool while the other routers are idle, and never less than an equal share. A client that moves to another
-//     router thus gets an equal share at once, and the rest as the old router's average usage decays.
-//   - A watch occupies its quota while it is open, so routers divide the unused capacity instead (watch_quota.go).
+//   - An equal share of each quota is set aside for every router that sends no reports. Such a router may be
+//     unreachable or run an older release, and still uses its share. The reporting routers divide the rest, called
+//     the pool.
+//   - For a rate quota, a router may use whatever the others leave of the pool, but at least an equal share (max-min
+//     fairness). A client that moves to another router thus gets an equal share at once. It gets more as the old
+//     router's average usage falls.
+//   - For a watch quota, routers divide only the unused part, because they never close a watch to free its share
+//     (watch_quota.go).
 //
-// Routers that get busy at the same moment each admit a burst before they hear of each other.
+// Routers that get busy at the same moment can briefly exceed a rate, until they receive each other's reports.
 type sharing struct {
 	mu         sync.Mutex
 	reports    map[string]usageReport // by the ID of the router
@@ -31,13 +32,14 @@ type sharing struct {
 	silent     int                    // how many routers had no recent report when the quotas were last divided
 }
 
-// usageReport is the latest report of another router.
+// usageReport says how much of each quota another router uses, according to its latest report.
 type usageReport struct {
 	receivedAt time.Duration
 	accounts   map[string]*relaypb.AccountUsage
 }
 
-// ShareAmong sets the number of routers that the placement driver lists.
+// ShareAmong sets the number of routers among which the quotas are divided. The number comes from the placement
+// driver.
 func (g *Guard) ShareAmong(routers int) {
 	listed := int64(max(1, routers))
 	if g.routers.Swap(listed) != listed {
@@ -45,9 +47,9 @@ func (g *Guard) ShareAmong(routers int) {
 	}
 }
 
-// ShareQuotas reports this router's usage through the callback, and adapts this router's limits to the usage of the
-// other routers. It runs until the channel stop is closed. Without a quota of rates or watches it does nothing. The
-// callback must not block.
+// ShareQuotas periodically passes this router's quota usage to the callback, and adapts this router's limits to the
+// usage of the other routers. It runs until "stop" is closed, and is idle while there are no rate or watch quotas.
+// The callback must not block.
 func (g *Guard) ShareQuotas(stop <-chan struct{}, report func([]*relaypb.AccountUsage)) {
 	var idleUntil time.Duration
 	for {
@@ -74,7 +76,8 @@ func (g *Guard) ShareQuotas(stop <-chan struct{}, report func([]*relaypb.Account
 	}
 }
 
-// AcceptUsage takes the report of another router.
+// AcceptUsage records how much of each quota another router uses. This router's own shares are derived from such
+// reports.
 func (g *Guard) AcceptUsage(router string, usage []*relaypb.AccountUsage) {
 	report := usageReport{receivedAt: g.uptime(), accounts: make(map[string]*relaypb.AccountUsage, len(usage))}
 	for _, u := range usage {
@@ -100,7 +103,8 @@ func (s *state) hasSharedQuota() bool {
 	return false
 }
 
-// measureUsage returns this router's usage of each quota account that is in use.
+// measureUsage returns how much of the rate and watch quotas this router uses. The result has one entry for each
+// account (a user, a namespace or the cluster) whose quotas are in use.
 func (g *Guard) measureUsage(s *state) (usage []*relaypb.AccountUsage) {
 	g.sharing.mu.Lock()
 	defer g.sharing.mu.Unlock()
@@ -117,13 +121,15 @@ func (g *Guard) measureUsage(s *state) (usage []*relaypb.AccountUsage) {
 	return usage
 }
 
-// divideQuotas sets this router's share of each quota of rates or watches, from the other routers' reports.
+// Limits on request rates, byte rates and open watches apply to all routers together. divideQuotas computes this
+// router's share of each limit, from the usage that the other routers have reported.
 func (g *Guard) divideQuotas(s *state) {
 	g.sharing.mu.Lock()
 	defer g.sharing.mu.Unlock()
 	now, reports := g.uptime(), g.sharing.reports
 	maps.DeleteFunc(reports, func(_ string, r usageReport) bool { return now-r.receivedAt > silentAfter })
-	// A placement driver that has just become leader may not list all routers yet, so count the reports too.
+	// A newly elected placement driver may not know all routers yet. So assume at least as many routers as have
+	// reported their usage.
 	p := pool{reporting: 1 + len(reports), routers: max(1+len(reports), int(g.routers.Load()))}
 	g.sharing.silent = 0
 	for name, a := range s.accounts {
@@ -149,10 +155,14 @@ func (g *Guard) countSilentRouters() float64 {
 	return float64(g.sharing.silent)
 }
 
-// pool describes the routers that report their usage to each other, and so share an account's quotas by demand.
+// pool holds what is needed to divide the quotas of one user, one namespace or the cluster among the routers.
 type pool struct {
-	reporting, routers int                     // the number of reporting routers and of all routers, each including this one
-	others             []*relaypb.AccountUsage // the usage of the other routers that use the account
+	// "reporting" counts the routers that have recently reported their quota usage, and "routers" counts all routers.
+	// Both include this router.
+	reporting, routers int
+	// "others" holds the quota usage that each of the other routers has reported. A router with no usage has no
+	// element here.
+	others []*relaypb.AccountUsage
 }
 
 // divideRate sets the fraction of a rate that this router allows, by max-min fairness. Routers that use less than an

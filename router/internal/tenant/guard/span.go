@@ -37,8 +37,8 @@ func (s Span) endsBefore(other Span) bool {
 	return len(s.End) > 0 && (len(other.End) == 0 || bytes.Compare(s.End, other.End) < 0)
 }
 
-// coveredBy reports whether s lies within one of the spans. Adjacent spans must have been joined, as spansOf
-// does.
+// coveredBy reports whether s lies entirely within one of the given spans. The caller must merge adjacent spans
+// first.
 func (s Span) coveredBy(spans []Span) bool {
 	return slices.ContainsFunc(spans, func(outer Span) bool {
 		return bytes.Compare(outer.Start, s.Start) <= 0 && !outer.endsBefore(s)
@@ -61,7 +61,8 @@ func (s Span) Within(spans []Span) (parts []Span) {
 	return parts
 }
 
-// spansOf returns the keys on which a user has one right, sorted, with adjacent spans joined.
+// spansOf returns the key ranges on which a user has the given right. The ranges are sorted, and adjacent ranges are
+// merged.
 func spansOf(u *access.User, right access.Right) []Span {
 	var spans []Span
 	for db := range u.Databases() {
@@ -72,8 +73,9 @@ func spansOf(u *access.User, right access.Right) []Span {
 				spans = append(spans, Span{g.Prefix, append(bytes.Clone(g.Prefix), 0)})
 			case all.All():
 				return []Span{{}}
-			// A short prefix such as "_" must not cover the keys of other databases and namespaces, although they
-			// begin with it.
+			// Other databases and namespaces store their keys under reserved prefixes. A permission for a short
+			// prefix such as "_" must not cover those keys by accident. So keep only the part of the range that
+			// belongs to database 0 of the root namespace.
 			case u.Databases() > 1 && !keyspace.Reserved(g.Prefix):
 				spans = append(spans, all.Within(spansOfRanges(keyspace.Keyspace{}.Ranges()))...)
 			default:

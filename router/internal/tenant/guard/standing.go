@@ -11,8 +11,8 @@ import (
 type Standing struct {
 	// User is empty if authentication is off.
 	User string
-	// Identified is true if the caller has proved to be User with a password, a token or a certificate. It is
-	// false if a client without credentials would be the same user.
+	// Identified is true if the caller needed a password, a token or a certificate to become this User. It is false
+	// for the user that anonymous clients get, even if the caller has sent credentials.
 	Identified            bool
 	Monitors, Administers bool
 }
@@ -43,13 +43,13 @@ func (c *Caller) AuthorizeMonitor(action string) *kvpb.ErrorDetail {
 	return c.refuse(v, causeRights, action, "the cluster", d)
 }
 
-// AuditAction is like Audit, but records the action even if authentication is off.
+// AuditAction writes an action to the audit log. Unlike Audit, it does so even if authentication is off.
 func (c *Caller) AuditAction(action, target string, err error) {
 	c.record(c.current(), actionEvent(action, target, err))
 }
 
-// ReadGrants returns the grants that let the caller read keys of database 0. If the caller may read every key, it
-// returns nil and true. It writes no audit line.
+// ReadGrants lists the caller's read permissions in database 0. Each grant names a key or a key prefix. If the caller
+// may read every key, the results are nil and true. Nothing is written to the audit log.
 func (c *Caller) ReadGrants() (grants []*pdpb.Grant, all bool) {
 	v := c.current()
 	if v.err != nil {

@@ -11,13 +11,15 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Reading repeats the permission check for a long-running read of a span, such as a watch. It is not safe for
-// concurrent use.
+// Reading represents a long-running read of a key range, such as a watch. The client can lose its permission during
+// the read, so a Reading is used to repeat the permission check. It is not safe for concurrent use.
 type Reading struct {
-	caller  *Caller
-	action  string
-	span    Span
-	allowed *view // the view under which the read was last authorized
+	caller *Caller
+	action string
+	span   Span
+	// "allowed" holds the caller's permissions at the last successful check. No new check is needed until they
+	// change.
+	allowed *view
 }
 
 // Reading returns the permission check for a long-running read, such as a watch.
@@ -25,8 +27,8 @@ func (c *Caller) Reading(action string, s Span) Reading {
 	return Reading{caller: c, action: action, span: s}
 }
 
-// Authorize checks that the caller may still read the span. While the policy and the validity of the credentials are
-// unchanged, it only compares a pointer.
+// Authorize checks that the caller may still read the range of keys. The check is cheap unless the access policy has
+// changed or the credentials have expired.
 func (r *Reading) Authorize() *kvpb.ErrorDetail {
 	k := r.caller.begin(r.action)
 	if k.view == r.allowed {
@@ -39,9 +41,10 @@ func (r *Reading) Authorize() *kvpb.ErrorDetail {
 	return nil
 }
 
-// NamespaceMAC returns a MAC for the namespace to which the caller is limited, or nil if the caller is not limited to
-// a namespace. The MAC's key is the same on all routers, and differs from the key of any earlier namespace with the
-// same name. Authorize must have succeeded before.
+// NamespaceMAC returns the HMAC that signs the resume tokens of watches in the caller's namespace. It returns nil if
+// the caller is not confined to a namespace. Call it only after Authorize has succeeded.
+//
+// The HMAC's key is the same on all routers. It changes if the namespace is removed and created again.
 func (r *Reading) NamespaceMAC() hash.Hash {
 	v := r.allowed
 	if v.user == nil || v.namespace == nil {

@@ -8,31 +8,32 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// openWatches counts watches by account. It also counts the watches to which no quota applies, so that a new quota
-// includes the watches that are already open.
+// openWatches counts the open watches of each user, of each namespace and of the cluster. It counts them even where
+// no quota applies, so that a new quota includes the watches that are already open.
 type openWatches struct {
 	mu     sync.Mutex
 	counts map[string]uint64
 }
 
-// watchQuota is this router's part of an account's quota of watches. The lock openWatches.mu guards it. A nil
-// watchQuota has no limit.
+// watchQuota is this router's share of a limit on open watches. The lock openWatches.mu guards it. A nil watchQuota
+// has no limit.
 //
-// An open watch is never closed to meet the quota, so two routers must not hand out the same free capacity. Each
-// router may use an equal share of the capacity that is free according to the routers' reports. A router that needs
-// more announces that. It then shares the free capacity only with the other routers that have asked for more.
+// An open watch is never closed to meet the quota, so two routers must not hand out the same free capacity. The
+// routers report their open watches to each other, and each may use an equal share of what is free. A router that
+// needs more says so in its report. The free capacity is then divided only among the routers that need more.
 type watchQuota struct {
 	limit   uint64 // the watches allowed on all routers together; never changes
 	allowed uint64 // the watches allowed on this router
-	// reported is the number of open watches in this router's last report. The field known is the number in the
-	// report before that, which the other routers have received by now.
+	// reported is the number of open watches in this router's latest report to the other routers. That report may
+	// still be on its way. "known" is the number in the previous report, which has had time to arrive.
 	reported, known uint64
-	// The period during which this router asks the others for a larger part of the quota, in terms of
-	// Guard.uptime.
+	// Between these two times, this router asks the other routers for a larger share of the watch quota. Both are
+	// values of Guard.uptime.
 	wantsSince, wantsUntil time.Duration
 }
 
-// withLimit returns q if it has this limit, and otherwise a new quota. It returns nil for a limit of zero.
+// withLimit returns a quota with the given limit, reusing q if its limit is the same. It returns nil for a limit of
+// zero.
 func (q *watchQuota) withLimit(limit uint64) *watchQuota {
 	switch {
 	case limit == 0:
@@ -43,8 +44,8 @@ func (q *watchQuota) withLimit(limit uint64) *watchQuota {
 	return &watchQuota{limit: limit}
 }
 
-// OpenWatch counts a watch towards the caller's quotas until the returned function is called, or refuses the watch
-// with BUSY.
+// OpenWatch checks that the caller's quotas allow one more watch, and returns BUSY if they do not. On success, the
+// watch counts as open until the returned function is called.
 func (c *Caller) OpenWatch(action string) (release func(), d *kvpb.ErrorDetail) {
 	g := c.guard
 	if g == nil {
@@ -65,8 +66,9 @@ func (c *Caller) OpenWatch(action string) (release func(), d *kvpb.ErrorDetail) 
 	return nil, check{view: v, caller: c, action: action}.overQuota(full, causeWatches, "", d)
 }
 
-// add counts a watch for all the named accounts. If one of them is full, it counts nothing and returns that
-// account.
+// add counts a new watch against the quotas of the named accounts: the watch's user, its namespace and the cluster.
+// If one of those quotas is full, add counts nothing. It then returns the full account, and how many watches that
+// account may have on this router.
 func (o *openWatches) add(names []string, accounts map[string]*account, now time.Duration) (full *account, allowed uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -98,8 +100,8 @@ func (o *openWatches) remove(names []string) {
 	}
 }
 
-// measure returns what to report to the other routers about an account: its open watches on this router, and whether
-// this router wants a larger part of the quota.
+// measure returns what to tell the other routers about a watch quota: how many watches are open on this router, and
+// whether this router wants a larger share.
 func (o *openWatches) measure(name string, q *watchQuota, now time.Duration) (open uint64, wantsMore bool) {
 	if q == nil {
 		return 0, false
@@ -110,7 +112,7 @@ func (o *openWatches) measure(name string, q *watchQuota, now time.Duration) (op
 	return q.reported, now < q.wantsUntil
 }
 
-// divide sets how many watches this router allows.
+// divide computes this router's share of a watch quota from the other routers' reports, and stores it in q.allowed.
 func (o *openWatches) divide(q *watchQuota, p pool, now time.Duration) {
 	if q == nil {
 		return

@@ -20,39 +20,43 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Scan calls the callback for each key of a span whose hash is in the given range, until the callback returns false.
-// The records have no values. If the argument sized is true, they have their sizes.
+// Scan calls "visit" for each key that lies in the key range s and in the hash range, until "visit" returns false.
+// The records have no values. They include their sizes if "sized" is true.
 type Scan func(ctx context.Context, s guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error
 
 const (
-	// routinePause is the time between two reads of all counters, on average.
+	// routinePause is the average time between two reads of all namespaces' sizes from the shards.
 	routinePause = 10 * time.Second
-	// tick is how often the Counter looks for work.
+	// tick is how often the Counter checks whether it must read the size of any namespace.
 	tick = time.Second
 	// maxAverageTTL caps the reported average TTL, so that it fits a time.Duration.
 	maxAverageTTL = 250 * 365 * 24 * time.Hour
 )
 
-// The limits of scans, which count the keys for which shards keep no counters.
+// If the shards do not keep track of a namespace's size, the router scans the keys to count them. These constants
+// limit those scans.
 const (
 	// maxScans is how many scans may run at once. It is more than 1, so that a long scan does not hold up short
 	// scans.
 	maxScans = 4
-	// maxExactKeys is the most keys that are counted exactly, which takes a few seconds. If the root, or a namespace
-	// that is spread over shards, has more keys, its size is estimated from one shard.
+	// A scan counts up to maxExactKeys keys of a namespace one by one. Counting that many takes a few seconds. If a
+	// larger namespace spans several shards, its size is extrapolated from one shard.
 	maxExactKeys = 1 << 20
 
-	// The scans that clients ask for may take 1/pausePerAskedScan of the time, for each namespace. Up to
-	// askedBurst of idle time is saved up as credit, so that a small namespace is scanned at each call.
+	// When a client asks for a namespace's size, the router may have to scan the keys. These constants limit such
+	// scans like a token bucket. Each scan must be paid for with idle time: pausePerAskedScan times the scan's
+	// duration. A namespace can save up idle time, at most askedBurst. So a small namespace can be scanned for every
+	// request.
 	pausePerAskedScan = 20
 	askedBurst        = 5 * time.Second
 
-	// The routine scans of a namespace take 1/pausePerRoutineScan of the time, over all routers. The pause between
-	// two such scans is at least routineGap times the number of namespaces.
+	// These constants limit the periodic scans that count the keys of namespaces. All routers together spend about
+	// 1/pausePerRoutineScan of the time scanning any one namespace. In addition, one router's scans are on average at
+	// least routineGap apart, however many namespaces there are.
 	pausePerRoutineScan = 200
 	routineGap          = 100 * time.Millisecond
 
-	// maxFailedScan caps the duration of a failed scan when the following pause is computed. A failed scan has spent
-	// most of its time waiting.
+	// After scanning a namespace's keys, the router pauses for a multiple of the scan's duration, to limit the load.
+	// But a failed scan usually causes little load. So it counts as having taken at most maxFailedScan.
 	maxFailedScan = 100 * time.Millisecond
 )

@@ -14,15 +14,16 @@ import (
 type Size struct {
 	CountedAt time.Time
 	Databases [keyspace.Databases]Amount
-	// Other has the keys under the namespace's prefix that belong to no database. Only gRPC and HTTP
-	// can write them.
+	// Other counts the keys that have the namespace's prefix but are outside all of its databases. Only gRPC and HTTP
+	// clients can write such keys.
 	Other Amount
 }
 
 // Amount holds the number, size and expiry statistics of a set of keys.
 type Amount struct {
 	Keys uint64
-	// Bytes is the size of the keys, counted as a storage quota counts it. It is not counted for the root namespace.
+	// Bytes is the storage that the keys and their values use, by the rules of storage quotas. It is not measured for
+	// the root namespace.
 	Bytes uint64
 	// Expiring counts the keys with an expiry. AverageTTL is the mean time that those keys had left when they were
 	// counted.
@@ -40,8 +41,8 @@ func (s *Size) Total() Amount {
 	return total
 }
 
-// count scans a namespace to find its size. The argument large is true if the namespace had too many keys for an
-// exact count last time.
+// count scans a namespace to find its size. With too many keys for an exact count, it estimates the size from one
+// shard. If "large" is true, the namespace had too many keys last time, and count estimates right away.
 func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
 	if n.OneShard() {
 		return c.scan(n, partition.Whole, 0)
@@ -62,8 +63,8 @@ func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
 	return size, err
 }
 
-// scan counts the keys of a namespace in a range of hashes. The argument limit is the number of keys at which the
-// scan stops, or zero for no limit.
+// scan counts those keys of a namespace whose hashes are in the given range. It stops after "limit" keys. Zero means
+// no limit.
 func (c *Counter) scan(n keyspace.Namespace, hashes partition.Range, limit uint64) (size Size, err error) {
 	ranges, split := n.Ranges(), n.Split
 	if !c.config.Guard.HasKeyspaces() {

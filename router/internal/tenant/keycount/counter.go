@@ -15,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Counter holds the last size of each namespace. It is safe for concurrent use.
+// Counter measures how many keys and bytes each namespace holds, and remembers the latest results. It is safe for
+// concurrent use.
 type Counter struct {
 	config Config
 	slots  chan struct{} // a semaphore that admits maxScans scans
@@ -29,19 +30,21 @@ type Counter struct {
 	reserved ReservedKeys
 }
 
-// entry is the state of one namespace. Counter.mu guards all its fields.
+// entry holds one namespace's last measured size, and the schedule for measuring it again. Counter.mu guards all its
+// fields.
 type entry struct {
 	size Size
-	// listed is set once a routine read has included the namespace.
+	// "listed" is false for a new namespace, until the Counter first sees it in the list of namespaces. The Counter
+	// measures a new namespace at once, without waiting for the next periodic update.
 	listed bool
 	// scanning is closed when the running scan ends. It is nil if no scan runs.
 	scanning chan struct{}
-	// askedAt is the earliest start of the next scan that a client asks for. The field routineAt is the earliest
-	// start of the next routine scan.
+	// askedAt is the earliest time at which a client's request for the size may start another scan. routineAt is the
+	// earliest time for the next periodic scan.
 	askedAt, routineAt time.Time
 }
 
-// New returns a Counter without sizes.
+// New returns a Counter that does not know the size of any namespace yet.
 func New(config Config) *Counter {
 	ctx, stop := context.WithCancel(guard.Trusted(context.Background()))
 	return &Counter{config: config, slots: make(chan struct{}, maxScans), ctx: ctx, stop: stop, entries: map[uint64]*entry{}}
@@ -74,10 +77,10 @@ func (c *Counter) Run(ctx context.Context) {
 // at the same times.
 func spread(pause time.Duration) time.Duration { return pause/2 + rand.N(pause) }
 
-// Size returns the size of a namespace or of the root. If ctx ends first, it returns the previous size, so the caller
-// decides how long fresh numbers are worth waiting for. It checks no permissions.
+// Size returns the size of a namespace, which may be the root namespace. It checks no permissions.
 //
-// If the shards keep no counters for the namespace, Size starts a scan, unless recent scans took too much time.
+// Size normally reads running totals from the shards. If the namespace has no such totals, Size scans its keys. These
+// scans are rate-limited. If no scan is allowed yet, or if ctx ends first, Size returns the last known size.
 func (c *Counter) Size(ctx context.Context, n guard.Namespace) Size {
 	if !n.IsRoot() {
 		counters := c.config.Counters(ctx, n.Namespace)[0]
@@ -104,7 +107,7 @@ func (c *Counter) Last(id uint64) Size {
 	return Size{}
 }
 
-// list returns every namespace if the argument all is true, and otherwise only the new namespaces. It also forgets
+// list returns the namespaces that no earlier call has returned, or every namespace if "all" is true. It also forgets
 // the namespaces that no longer exist.
 func (c *Counter) list(policy *access.Policy, all bool) (records []*pdpb.Namespace) {
 	c.mu.Lock()
@@ -141,8 +144,8 @@ func (c *Counter) refresh(records []*pdpb.Namespace) {
 	}
 }
 
-// note stores and returns the size that the counters of a namespace give. If they could not be read, it returns
-// the previous size.
+// note converts the shards' counters for a namespace into a Size, which it caches and returns. If reading the
+// counters has failed, it returns the previously cached size.
 func (c *Counter) note(n guard.Namespace, counters *guard.Counters) Size {
 	if counters.Err != nil {
 		c.logFailure(n, counters.Err)
@@ -178,8 +181,9 @@ func (c *Counter) entryOf(id uint64) *entry {
 	return c.entries[id]
 }
 
-// scanIfDue starts a scan if its time has come. It returns a channel that is closed when the running scan ends,
-// or nil if none runs.
+// scanIfDue starts counting a namespace's keys in the background, if it is time to and no scan is running yet. dueAt
+// supplies the earliest time for the scan. The returned channel is closed when the new or running scan ends. It is
+// nil if there is no scan.
 func (c *Counter) scanIfDue(n guard.Namespace, dueAt func(*entry) time.Time) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -213,7 +217,7 @@ func (c *Counter) finish(e *entry, size Size, began time.Time, err error) {
 	defer c.mu.Unlock()
 	if err != nil {
 		took = min(took, maxFailedScan)
-	} else if !e.size.CountedAt.After(began) { // otherwise the counters have given a newer size meanwhile
+	} else if !e.size.CountedAt.After(began) { // store the result, unless a newer size arrived during the scan
 		size.CountedAt = now
 		e.size = size
 	}

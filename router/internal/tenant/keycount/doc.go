@@ -1,11 +1,12 @@
-// Package keycount knows the keys and bytes of each database of each namespace.
+// Package keycount finds out how many keys and bytes each database of each namespace has.
 //
-// A Counter reads them from the counters of the shards: regularly for the placement driver, and whenever
-// a client asks. It scans only what has no counters: the root, and the namespaces of a cluster that is below
-// their feature level or still counting. It spaces those scans so that they take a small share of the time.
+// Shards keep running totals of these sizes. A Counter reads the totals regularly for the placement driver, and
+// whenever a client asks. Totals exist only once the cluster has reached the required feature level and added up its
+// existing data. The root namespace never has totals. Where totals are missing, the Counter scans the keys, with
+// pauses that keep the load low.
 //
-// It also looks for older keys under the prefixes of databases and namespaces, before the cluster
-// reserves them (reserved.go).
+// Databases and namespaces need reserved key prefixes. Before a cluster enables them, the Counter checks that no
+// existing key has such a prefix (reserved.go).
 //
 // The package knows no listener and must not import one.
 package keycount

@@ -11,24 +11,27 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// ReservedKeys is the result of the last search for existing keys under the prefixes that databases and
-// namespaces need. It is zero unless the placement driver is waiting for that result.
+// ReservedKeys is the result of a search for keys with reserved prefixes. Databases and namespaces need those
+// prefixes, and cannot be enabled while such keys exist. The router searches only when the placement driver asks it
+// to. The zero value means that there is no result.
 type ReservedKeys struct {
 	None bool
-	// First is the first key with such a prefix, if there is one.
+	// First is the first key with a reserved prefix that the search has found, or nil. Such a key prevents enabling
+	// databases and namespaces.
 	First []byte
 }
 
-// Reserved returns the result of the last search for keys under the reserved prefixes, to be reported to the
-// placement driver.
+// Reserved returns the result of the last search for keys with reserved prefixes. The router reports it to the
+// placement driver, which enables databases and namespaces only if no such key exists.
 func (c *Counter) Reserved() ReservedKeys {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.reserved
 }
 
-// checkReserved searches for keys under the reserved prefixes, if the placement driver asks for that. It does so
-// at every call, so that databases are enabled as soon as such keys are deleted.
+// Databases and namespaces cannot be enabled while an existing key has one of their reserved prefixes. checkReserved
+// searches for such a key if the placement driver is asking for this check. Each call searches again, so the router
+// soon notices when the keys have been deleted.
 func (c *Counter) checkReserved(policy *access.Policy) {
 	var found ReservedKeys
 	if policy.Record().Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING {
@@ -40,8 +43,8 @@ func (c *Counter) checkReserved(policy *access.Policy) {
 	c.reserved = found
 }
 
-// findReserved searches for a key under the prefixes of databases and namespaces. It returns the zero value if a
-// shard is unavailable.
+// Databases and namespaces cannot be enabled while an existing key has one of their reserved prefixes. findReserved
+// searches for such a key. It returns the zero value if a shard is unavailable.
 func (c *Counter) findReserved() (found ReservedKeys) {
 	for _, r := range keyspace.ReservedRanges() {
 		err := c.config.Scan(c.ctx, guard.Span(r), partition.Whole, false, func(record *kvpb.Record) bool {

@@ -43,7 +43,8 @@ type Session interface {
 	Kill()
 }
 
-// conn is a tracked connection. It does not intercept reads and writes, because the kernel counts the bytes.
+// conn is a connection that appears in the router's list of clients. It need not wrap Read and Write to count bytes,
+// because the kernel supplies those counts.
 type conn struct {
 	*net.TCPConn
 
@@ -51,9 +52,11 @@ type conn struct {
 	protocol string
 	opened   time.Time
 	local    localAddr
-	user     atomic.Pointer[string]  // the user of the last gRPC or HTTP call
-	session  atomic.Pointer[Session] // nil for gRPC and HTTP
-	ofRouter atomic.Bool             // another router has opened the connection
+	user     atomic.Pointer[string] // the user of the last gRPC or HTTP call
+	// "session" is the connection's protocol-specific state, such as that of a Redis client. It is nil for gRPC and
+	// HTTP.
+	session  atomic.Pointer[Session]
+	ofRouter atomic.Bool // another router has opened the connection
 }
 
 // localAddr is a local address that also points to its connection, so that a call's handler finds the connection
@@ -65,8 +68,8 @@ type localAddr struct {
 	conn *conn
 }
 
-// Track returns a listener whose connections are listed until they are closed. l must come from
-// net.Listen. A nil Connections tracks nothing.
+// Track wraps l, so that each accepted connection appears in the router's list of clients until it is closed. l must
+// come from net.Listen. A nil Connections tracks nothing.
 func (all *Connections) Track(l net.Listener, protocol string) net.Listener {
 	if all == nil {
 		return l
@@ -106,7 +109,8 @@ func (c *conn) Close() error {
 	return c.TCPConn.Close()
 }
 
-// connOf returns the connection with this local address, or nil if it is not tracked.
+// connOf takes the result of a connection's LocalAddr method, and returns that connection. It returns nil unless the
+// connection's listener was wrapped by Connections.Track.
 func connOf(local any) *conn {
 	if a, ok := local.(*localAddr); ok {
 		return a.conn
@@ -122,26 +126,28 @@ func connOfCall(ctx context.Context) *conn {
 	return connOf(ctx.Value(http.LocalAddrContextKey))
 }
 
-// AttachCaller makes the connection with this local address show the user of a new Caller, once that Caller has
-// authenticated.
+// AttachCaller makes the list of clients show the caller's user for a connection, once the caller has authenticated.
+// "local" must come from the connection's LocalAddr method, whose result carries a pointer to the connection.
 func AttachCaller(local any, caller *guard.Caller) {
 	if c := connOf(local); c != nil {
 		caller.ReportUserTo(&c.user)
 	}
 }
 
-// routerName is the name of the connections that other routers have opened.
+// The list of clients shows routerName as the client's name if a connection comes from another router.
 const routerName = "miruvor-router"
 
-// MarkRouter marks the connection of a call as coming from another router, for the list of clients. The mark grants
-// no permissions.
+// MarkRouter records that the gRPC call in ctx comes from another router. The list of clients then labels the call's
+// connection as a router's. This grants no permissions.
 func MarkRouter(ctx context.Context) {
 	if c := connOfCall(ctx); c != nil {
 		c.ofRouter.Store(true)
 	}
 }
 
-// AttachSession lets a session describe and end the connection with this local address.
+// AttachSession tells a connection which Session, such as a Redis client's, is serving it. The connection is
+// identified by the value of its LocalAddr method. The Session is used to describe the connection in the list of
+// clients, and to close it on request.
 func AttachSession(local net.Addr, s Session) {
 	if c := connOf(local); c != nil {
 		c.session.Store(&s)
@@ -163,7 +169,8 @@ func (all *Connections) list() []*conn {
 	return list
 }
 
-// describe returns those fields of the connection that filters compare.
+// describe returns the connection's entry for the list of clients. It fills in the fields that a filter can match,
+// but not the traffic statistics.
 func (c *conn) describe(router string) *loadpb.Client {
 	d := &loadpb.Client{Router: router, Protocol: c.protocol, Addr: c.RemoteAddr().String(), AgeMs: time.Since(c.opened).Milliseconds()}
 	if user := c.user.Load(); user != nil {
@@ -178,7 +185,8 @@ func (c *conn) describe(router string) *loadpb.Client {
 	return d
 }
 
-// measure adds the kernel's counters. They stay zero if the connection has just been closed.
+// measure fills d with the connection's byte counts and idle time, which the kernel tracks. They stay zero if the
+// connection has just been closed.
 func (c *conn) measure(d *loadpb.Client) {
 	raw, err := c.SyscallConn()
 	if err != nil {

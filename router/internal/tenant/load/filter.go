@@ -13,8 +13,8 @@ import (
 // maxFilterBytes bounds the size of a filter on connections. It is large enough for the longest client name.
 const maxFilterBytes = 2 << 10
 
-// filter is a validated ClientFilter. It ignores the condition on the router, which is met by sending the call only
-// to that router.
+// filter is a validated ClientFilter, which selects connections. It does not check the field Router, because a call
+// that names a router is sent only to that router.
 type filter struct {
 	*loadpb.ClientFilter
 

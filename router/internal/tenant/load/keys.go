@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// maxKeys bounds the entries of a keyTable, which then takes about 300 KiB.
+	// maxKeys is how many keys a keyTable tracks in order to find the most requested ones. A full table takes about
+	// 300 KiB.
 	maxKeys = 1024
-	// maxKeyBytes is how much of a key is kept.
+	// maxKeyBytes is the length to which keys are truncated in the traffic statistics.
 	maxKeyBytes = 128
 )
 
-// keyName identifies a key in a fixed size: the key's first bytes, its length and a checksum. It is comparable.
+// keyName is a fixed-size, comparable stand-in for a key. It holds the key's first bytes, its length and a checksum.
 type keyName struct {
 	prefix   [maxKeyBytes]byte
 	length   uint32
@@ -38,8 +39,8 @@ func (n *keyName) proto() *loadpb.Key {
 	return &loadpb.Key{Prefix: bytes.Clone(n.kept()), Length: n.length, Checksum: n.checksum}
 }
 
-// keyID is a key together with a user. Each user's requests are counted separately, because a caller may be allowed
-// to see only its own.
+// keyID identifies one user's requests for one key. Each user's requests are counted separately, because some users
+// are allowed to see only their own traffic.
 type keyID struct {
 	name keyName
 	user string
@@ -53,12 +54,15 @@ type keyEntry struct {
 	hash    uint64
 }
 
-// keyTable counts the most frequent keys. When the table is full, it drops the half of the keys with the fewest
-// samples. So a key that gets a few of every 512 samples stays, however many other keys pass through.
+// keyTable finds the most requested keys. The router samples requests at random, and the table counts how often each
+// key was sampled.
+//
+// A full table drops all keys whose count is at or below the median. That frees at least 512 entries. So a busy key
+// has time to build up its count before the table is full again.
 type keyTable struct {
 	entries []keyEntry
-	// index maps the hash of a keyID to the position of its entry. A Go map with keys as large as a keyID would
-	// allocate for each key.
+	// index maps the hash of a keyID to its position in "entries". The keyID itself is not the map key, because it is
+	// so large that Go would allocate on each insertion.
 	index map[uint64]int
 	seed  maphash.Seed
 }
@@ -83,8 +87,12 @@ func (t *keyTable) add(key []byte, user string, shard ident.ShardID, c counts) {
 	e.samples++
 }
 
-// evictColderHalf drops the half of the keys that were sampled least often. It does not go by the estimated number of
-// requests: during a burst, a single sample may stand for more requests than a hot key had before the burst.
+// evictColderHalf makes room in the table of frequently requested keys. It drops each key that was sampled no more
+// often than the median.
+//
+// Ranking by the estimated number of requests would be worse. During a burst, the router samples rarely, so one
+// sample represents very many requests. A key that was sampled once by chance could then displace a steadily busy
+// key.
 func (t *keyTable) evictColderHalf() {
 	var samples [maxKeys]uint64
 	for i := range t.entries {

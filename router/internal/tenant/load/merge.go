@@ -8,12 +8,12 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 )
 
-// maxKeyUsers is how many users are named for a key.
+// For each frequently requested key, a load report names at most maxKeyUsers of the users who access it.
 const maxKeyUsers = 3
 
-// mergeLoad adds up the responses of routers, sorts each list, and truncates the lists to the given number of rows.
-// It reuses the memory of the responses. The first response must be this router's, and determines the scope of the
-// result.
+// mergeLoad adds up the load reports of several routers, sorts each list, and truncates the lists to the given number
+// of rows. It modifies the reports. The first report must be this router's. The result keeps that report's Scope,
+// which says what the caller may see.
 func mergeLoad(parts []*loadpb.GetLoadResponse, limit int) *loadpb.GetLoadResponse {
 	all := parts[0]
 	for _, p := range parts[1:] {
@@ -91,13 +91,13 @@ func addKey(to, from *loadpb.KeyLoad) {
 	to.Users = append(to.Users, from.Users...)
 }
 
-// addUsage adds the usage that one router reports to a sum. For keys and bytes it takes the maximum, because
-// each router counts all of them.
+// addUsage merges one router's usage figures into the total "to". Traffic is added up. For stored keys and bytes the
+// maximum is taken, because every router reports those for the whole cluster.
 func addUsage(to, from *loadpb.Usage) {
 	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
 	to.Keys = max(to.Keys, from.Keys)
 	to.StorageBytes = max(to.StorageBytes, from.StorageBytes)
-	// A router of an older release does not report this field.
+	// Take the maximum, because a router of an older release reports zero for this field.
 	to.QuotaStorageBytes = max(to.QuotaStorageBytes, from.QuotaStorageBytes)
 	to.Throttled = to.Throttled || from.Throttled
 }
@@ -110,7 +110,8 @@ func sumTraffic(a, b *loadpb.Traffic) *loadpb.Traffic {
 	}
 }
 
-// mergeClients merges the routers' lists of connections, as mergeLoad merges their load.
+// mergeClients combines the routers' lists of connections, and keeps the "limit" connections that have transferred
+// the most bytes. It modifies and returns parts[0].
 func mergeClients(parts []*loadpb.ListClientsResponse, limit int) *loadpb.ListClientsResponse {
 	all := parts[0]
 	for _, p := range parts[1:] {

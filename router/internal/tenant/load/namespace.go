@@ -10,10 +10,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// countWait is how long CountNamespace waits for a count.
+// countWait is how long CountNamespace waits for a namespace's current size, before it returns the last known size.
 const countWait = 3 * time.Second
 
-// CountNamespace counts the keys of a namespace that the caller may see.
+// CountNamespace returns the number of keys and bytes in a namespace. The caller must be allowed to read the whole
+// namespace, or to monitor the cluster.
 func (s *Service) CountNamespace(ctx context.Context, r *loadpb.CountNamespaceRequest) (*loadpb.CountNamespaceResponse, error) {
 	const action = "count_namespace"
 	caller := s.callerOf(ctx)
@@ -27,7 +28,8 @@ func (s *Service) CountNamespace(ctx context.Context, r *loadpb.CountNamespaceRe
 	record := s.config.Guard.Policy().Namespace(r.Name)
 	n := guard.NamespaceOf(record)
 	if record == nil || !viewer.SeesKey(n.Prefix(), true) {
-		if refusal := caller.AuthorizeMonitor(action); refusal != nil { // the refusal hides whether the namespace exists
+		// Check the permission first, so that an unauthorized caller cannot learn whether the namespace exists.
+		if refusal := caller.AuthorizeMonitor(action); refusal != nil {
 			return nil, kvpb.Error(refusal)
 		}
 	}
@@ -51,7 +53,8 @@ func (s *Service) CountNamespace(ctx context.Context, r *loadpb.CountNamespaceRe
 	return response, nil
 }
 
-// NamespaceTraffic returns this router's traffic on the keys of each namespace, by any client.
+// NamespaceTraffic returns this router's traffic for each namespace. A request counts for the namespace of its key,
+// regardless of which client has sent it.
 func (r *Recorder) NamespaceTraffic(now time.Time) map[keyspace.Namespace]*loadpb.Traffic {
 	r.mu.Lock()
 	defer r.mu.Unlock()

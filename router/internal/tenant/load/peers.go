@@ -24,29 +24,30 @@ import (
 )
 
 const (
-	// peerTimeout bounds the wait for all other routers. It leaves them time to hash the caller's password.
+	// peerTimeout bounds the wait for the other routers' responses to a forwarded call. It allows for the slow
+	// password check that each of them may have to make.
 	peerTimeout = 3 * time.Second
-	// maxCalls bounds the concurrent calls that ask other routers. Administrators share one such limit, and all other
-	// users share a second.
+	// maxCalls bounds how many client calls this router forwards to other routers at once. The calls of
+	// administrators are counted separately from those of all other users.
 	maxCalls = 4
-	// maxDials bounds the routers that one call asks at once.
+	// maxDials bounds how many other routers are contacted in parallel for one client call.
 	maxDials = 64
-	// forwardedUserKey is a gRPC metadata key that every forwarded call carries. Its value is the user of the
-	// client's certificate, if the client has no other credentials.
+	// forwardedUserKey is the gRPC metadata key that marks a call as forwarded by another router. If the client has
+	// authenticated only by a TLS certificate, the value is that certificate's user name.
 	forwardedUserKey = "miruvor-forwarded-user-bin"
-	// forwardedByKey is the gRPC metadata key for the instance ID of the calling router.
+	// A router that forwards a call puts its own ID into the gRPC metadata, under forwardedByKey. That lets a router
+	// detect a call that it has forwarded to itself.
 	forwardedByKey = "miruvor-forwarded-by"
 )
 
 const sharedAddress = "another router answers at this address: give each its own --advertise-peer-addr"
 
-// callerOf returns the caller of a call. If another router has forwarded the call, the caller is that router's
-// client.
+// callerOf returns the client that has made a call, even if another router has forwarded the call.
 //
-// A client's certificate cannot be forwarded, so the forwarding router names the certificate's user instead. Only a
-// router with a node certificate may do that, because such a certificate already has every permission at the
-// placement driver. Any other certificate of a router is ignored, so that a client never gains the permissions of a
-// user with the router's name.
+// A client's certificate cannot be forwarded, so the forwarding router sends the certificate's user name instead. The
+// name is trusted only if that router has a node certificate, which already gives it every permission at the
+// placement driver. The forwarding router's own certificate never authenticates the client, or the client would gain
+// the router's permissions.
 func (s *Service) callerOf(ctx context.Context) *guard.Caller {
 	direct := guard.From(ctx)
 	users := metadata.ValueFromIncomingContext(ctx, forwardedUserKey)
@@ -57,7 +58,8 @@ func (s *Service) callerOf(ctx context.Context) *guard.Caller {
 	return direct.OnBehalfOf(users[0], tlsconfig.PeerFrom(ctx).Node)
 }
 
-// plan says which routers a call asks.
+// Some calls, such as listing the cluster's clients, need answers from several routers. A plan lists the routers for
+// one such call, and holds what is needed to contact them.
 type plan struct {
 	cluster      ident.ClusterID
 	self         *loadpb.Responder
@@ -68,16 +70,17 @@ type plan struct {
 	release      func()
 }
 
-// plan chooses the routers that a call asks. If the argument local is true, it chooses just this router. If the
-// argument only is set, it chooses the router with that address. Otherwise it chooses all routers that the placement
-// driver last listed. The caller must release the plan.
+// plan chooses the routers that must answer a client's call. By default these are all routers that the placement
+// driver last listed. If "local" is true, it is just this router. If "only" is set, it is the router with that
+// address. The caller must call the result's release function.
 func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local bool, only string) (*plan, error) {
 	table := s.config.Routes.Table()
 	if table == nil || s.addr.Load() == nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")
 	}
-	// Refuse a call that this router has forwarded to itself through a shared address. Such a call arrives on a new
-	// connection, so KillClients would not recognize and spare the client's own connection.
+	// If two routers advertise the same address, this router may forward a call to itself. Refuse such a call. If it
+	// were a KillClients call, it could disconnect the very client that made it. KillClients spares only the
+	// connection on which the call arrives, and here that is the router's own connection.
 	if slices.Contains(metadata.ValueFromIncomingContext(ctx, forwardedByKey), s.instance) {
 		return nil, invalid(sharedAddress)
 	}
@@ -88,7 +91,8 @@ func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local
 			p.peers = append(p.peers, cmp.Or(r.PeerAddr, r.GrpcAddr))
 		}
 	}
-	// Remove only one occurrence of this router's address, so that a second router with the same address is reported.
+	// Remove this router from the list of peers. Its address appears twice if a misconfigured router advertises the
+	// same one. Leave such a duplicate in the list: the call to it fails, which shows the operator the problem.
 	if i := slices.Index(p.peers, p.self.Addr); i >= 0 {
 		p.peers = slices.Delete(p.peers, i, i+1)
 	}
@@ -117,8 +121,8 @@ func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local
 
 type response interface{ GetCoverage() *loadpb.Coverage }
 
-// askPeers returns the responses of the other routers. The second result also names each router that did not respond.
-// No connection is kept open, because these calls are rare.
+// askPeers sends a request to the other routers in p, and returns their responses. The second result lists which
+// routers have answered and which have not. The connections are closed afterwards, because these calls are rare.
 func askPeers[Req any, Resp response](ctx context.Context, p *plan,
 	method func(loadpb.LoadClient, context.Context, Req, ...grpc.CallOption) (Resp, error), request Req,
 ) ([]Resp, *loadpb.Coverage) {
@@ -154,8 +158,8 @@ func askPeers[Req any, Resp response](ctx context.Context, p *plan,
 	return usable, coverage
 }
 
-// timeForPeers returns how long to wait for other routers. That ends before the caller's deadline, so that the
-// caller learns which router is late.
+// timeForPeers returns how long to wait for other routers. The wait ends before the client's deadline, which leaves
+// time to tell the client which router has not answered.
 func timeForPeers(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return min(peerTimeout, time.Until(deadline)*3/4)
@@ -165,9 +169,9 @@ func timeForPeers(ctx context.Context) time.Duration {
 
 // connect connects to a router, and checks that it belongs to this cluster before any credentials are sent.
 //
-// A listed address may lead to the wrong process: it may be the loopback address of another machine, or may have been
-// reused while no placement driver updated the list. The check catches such accidents. Only TLS keeps out an
-// impostor.
+// The address comes from the placement driver, and may lead to the wrong process. For example, a router on another
+// machine may have advertised a loopback address, or the address may be outdated and reused. The check catches such
+// accidents. Only TLS keeps out an impostor.
 func (p *plan) connect(ctx context.Context, addr string) (*grpc.ClientConn, error) {
 	conn, err := p.dial(addr)
 	if err != nil {
@@ -178,13 +182,13 @@ func (p *plan) connect(ctx context.Context, addr string) (*grpc.ClientConn, erro
 		err = invalid("a router of another cluster answers at this address: check its --advertise-peer-addr")
 	}
 	if err != nil {
-		_ = conn.Close() // no call is open
+		_ = conn.Close() // the connection is idle, so an error does not matter
 		return nil, err
 	}
 	return conn, nil
 }
 
-// callerMetadata carries the caller's credentials.
+// callerMetadata returns the gRPC metadata that passes the client's credentials on to another router.
 func (p *plan) callerMetadata() metadata.MD {
 	header, user := p.caller.Credentials()
 	md := metadata.Pairs(forwardedUserKey, user, forwardedByKey, p.self.Instance)
@@ -194,7 +198,8 @@ func (p *plan) callerMetadata() metadata.MD {
 	return md
 }
 
-// addToCoverage records the outcome of a call, and reports whether its response counts.
+// addToCoverage lists the router at addr as having answered, or as missing with a reason. It reports whether that
+// router's response should be used.
 func addToCoverage(all *loadpb.Coverage, addr string, got *loadpb.Coverage, err error) bool {
 	answeredBefore := func(r *loadpb.Responder) bool { return r.Instance == got.Answered[0].Instance }
 	var why string

@@ -13,50 +13,60 @@ import (
 )
 
 const (
-	// samplesPerTick is how many samples the Recorder aims to take each second. A key with 1 % of the requests then
-	// gets 25 to 100 samples in a report.
+	// To estimate its traffic, a router samples some of the requested keys. A busy router takes from samplesPerTick/2
+	// to samplesPerTick samples per second. So a key that gets 1 % of the requests has 25 to 100 samples in a traffic
+	// report.
 	samplesPerTick = 512
-	// maxInterval bounds the sampling interval. It is enough for 30 million keys per second.
+	// maxInterval bounds the sampling interval: the router samples at least one in this many requested keys. The
+	// value is high enough for 30 million keys per second.
 	maxInterval = 1 << 16
-	// windowLength is the duration of one window of samples. A report covers between one and two windows.
+	// windowLength is the length of the periods, or windows, in which samples are collected. A traffic report covers
+	// the current window so far and the previous one.
 	windowLength = 10 * time.Second
 )
 
 // Recorder estimates the traffic of a router by key, shard and user. It is safe for concurrent use.
 //
-// Counting every request would put a lock and three map lookups on the path of put and get. So a
-// listener first calls Pick, which takes each key with a chance of one in the current interval, and
-// only a picked key reaches Add. It counts there as many times as that interval says, so estimates
-// stay unbiased when the interval changes.
+// Counting every request would put a lock and three map lookups on the path of put and get. So Pick samples one key
+// in N at random, where N is called the interval. Only sampled keys are passed to Add, which counts each of them N
+// times. Estimates thus stay unbiased when N changes.
 //
-// The interval keeps the cost constant. Each tick sets it from the last second's traffic, and a
-// burst doubles it after every samplesPerTick samples. A quiet router counts every request.
+// N follows the load, so that the cost stays constant. Tick sets it from the last second's traffic. In between, it
+// doubles after every samplesPerTick samples. A quiet router counts every request.
 //
-// Samples go into the current window. A report adds the previous one, and older ones are dropped.
-// So nothing is kept of a key, shard or user without recent traffic.
+// Samples are collected in time windows. A report covers the current and the previous window, and older windows are
+// dropped. So nothing is kept of a key, shard or user without recent traffic.
 type Recorder struct {
-	mask atomic.Uint32 // the sampling interval minus one; the interval is a power of two
-	// This padding keeps the writes of samples out of the cache line of the field mask, which every request reads.
+	// The Recorder samples one in N requested keys, where N is a power of two. "mask" is N-1, and is applied to a
+	// random number.
+	mask atomic.Uint32
+	// This padding prevents false sharing: every request reads r.mask, while samples write to the fields below.
 	_ [60]byte
 
 	mu                sync.Mutex
 	current, previous window
-	samples           int    // the number of samples since the last tick
-	estimate          uint64 // the number of keys that the samples since the last tick stand for
+	samples           int // the number of samples since the last tick
+	// "estimate" is roughly how many keys clients have requested since the last call of Tick. It is extrapolated from
+	// the sampled keys.
+	estimate uint64
 
 	slow slowRequests
 }
 
-// window holds the samples of one period. Its maps are bounded because the number of samples is.
+// window holds the sampled traffic of one period. Its maps cannot grow without bound, because a period has a limited
+// number of samples.
 type window struct {
 	began  time.Time
 	keys   keyTable
 	shards map[ident.ShardID]counts
 	users  map[string]counts
 
-	namespaces map[keyspace.Namespace]counts // a key's prefix determines its namespace
+	// "namespaces" holds the traffic of each namespace. A requested key is counted for the namespace whose prefix it
+	// has.
+	namespaces map[keyspace.Namespace]counts
 
-	// longestInterval is the largest sampling interval in this window: the most keys that one sample stands for.
+	// The router samples one in N requested keys, and varies N with the load. longestInterval is the highest N during
+	// this window.
 	longestInterval int
 }
 
@@ -69,7 +79,8 @@ func (c counts) plus(other counts) counts {
 
 func (c counts) requests() uint64 { return c.reads + c.writes }
 
-// NewRecorder returns an empty Recorder. Without Run or Tick it never forgets a sample.
+// NewRecorder returns an empty Recorder. The caller must call Run, or call Tick regularly, so that old samples are
+// dropped.
 func NewRecorder(now time.Time) *Recorder {
 	return &Recorder{current: newWindow(now), previous: newWindow(now)}
 }
@@ -84,8 +95,9 @@ func newWindow(now time.Time) window {
 // on.
 type Pick struct{ first, interval, keys int }
 
-// Pick decides whether a request with the given number of keys (at least 1) is sampled, and so must be passed to Add.
-// It costs an atomic load and a random number.
+// Pick decides at random whether to sample a request for the traffic statistics. If it returns true, the caller must
+// pass the request to Add. "keys" is the request's number of keys, at least 1. Pick costs an atomic load and a random
+// number.
 func (r *Recorder) Pick(keys int) (Pick, bool) {
 	mask := r.mask.Load()
 	first := int(rand.Uint32() & mask)
@@ -127,8 +139,8 @@ func (w *window) add(user string, shard ident.ShardID, key []byte, c counts) {
 	}
 }
 
-// countSample records a sample, and doubles the sampling interval after every samplesPerTick samples. The argument is
-// the number of keys that the sample stands for. The caller must hold r.mu.
+// countSample counts one sampled key, which represents "weight" requested keys. After every samplesPerTick samples it
+// halves the sampling rate, so that sampling stays cheap during a sudden burst. The caller must hold r.mu.
 func (r *Recorder) countSample(weight uint64) {
 	r.estimate += weight
 	r.samples++
@@ -137,7 +149,7 @@ func (r *Recorder) countSample(weight uint64) {
 	}
 }
 
-// Run ticks every second until ctx ends.
+// Run calls Tick every second until ctx ends, to adapt the sampling rate and drop old samples.
 func (r *Recorder) Run(ctx context.Context) {
 	for tick := time.Tick(time.Second); ; {
 		select {
@@ -149,8 +161,8 @@ func (r *Recorder) Run(ctx context.Context) {
 	}
 }
 
-// Tick adapts the sampling interval to the traffic, and starts a new window of samples when the current window is
-// complete.
+// Tick adapts the sampling rate to the traffic since the last call. Samples are collected in time windows, of which
+// two are kept. Once per windowLength, Tick starts a new window and drops the oldest.
 func (r *Recorder) Tick(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -166,7 +178,8 @@ func (r *Recorder) Tick(now time.Time) {
 	}
 }
 
-// reset empties the window. It keeps the allocated memory, so that sampling does not allocate under a steady load.
+// reset clears the traffic counts in w, to begin a new measuring period. It keeps the allocated memory, so that
+// sampling does not allocate under a steady load.
 func (w *window) reset(now time.Time) {
 	w.began, w.longestInterval = now, 0
 	w.keys.reset()
@@ -175,8 +188,8 @@ func (w *window) reset(now time.Time) {
 	clear(w.namespaces)
 }
 
-// snapshot is a copy of the Recorder's current and previous windows of samples. A key may appear twice, once for each
-// window.
+// snapshot is a copy of the Recorder's traffic counts, from which a load report is built. It covers the current and
+// the previous measuring period. A key may appear twice, once for each period.
 type snapshot struct {
 	seconds  float64
 	interval uint32
@@ -203,6 +216,5 @@ func (r *Recorder) snapshot(now time.Time) snapshot {
 	return s
 }
 
-// seconds returns the time that the current and the previous window of samples cover together. The caller must hold
-// r.mu.
+// seconds returns how many seconds of traffic the Recorder's counts cover, but at least 1. The caller must hold r.mu.
 func (r *Recorder) seconds(now time.Time) float64 { return max(1, now.Sub(r.previous.began).Seconds()) }

@@ -6,11 +6,12 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// minSamples is how many samples a key needs to be reported. It keeps out keys that were picked by chance. Under an
-// even load over many keys, each sample would otherwise look like a hot key.
+// minSamples is how many times a key must have been sampled before it is reported as hot. Without this minimum, an
+// even load over many keys would make every sampled key look hot.
 const minSamples = 3
 
-// report returns this router's load as far as a viewer may see it. Its lists are not sorted.
+// report returns the parts of this router's traffic statistics that the viewer may see. The lists in the result are
+// not sorted.
 func (s *Service) report(v guard.Viewer) *loadpb.GetLoadResponse {
 	seen, self := s.config.Recorder.snapshot(s.config.Now()), s.responder()
 	r := &loadpb.GetLoadResponse{
@@ -82,7 +83,8 @@ func (s *snapshot) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 	return loads
 }
 
-// usages lists the users with traffic or a quota.
+// usages returns one row of the load report for each user who has recent traffic or has a quota. It omits the users
+// that v may not see.
 func (s *snapshot) usages(v guard.Viewer, quotas map[string]guard.QuotaUsage) (usages []*loadpb.Usage) {
 	add := func(user string) {
 		if v.SeesUser(user) {

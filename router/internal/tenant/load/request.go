@@ -8,21 +8,23 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Request is a finished request, or a published message.
+// Request describes a finished request or a published Pub/Sub message, for the traffic statistics.
 type Request struct {
-	Request  *kvpb.Request // nil for a published message
+	// Request is what the client has sent. It is nil if this value describes a published Pub/Sub message instead.
+	Request  *kvpb.Request
 	Response *kvpb.Response
-	// Shard is zero if the request was refused before it was routed. Such a request is counted for its user but not
-	// for its key. Otherwise users could make keys on which they have no permissions appear in the reports.
+	// Shard is the shard to which the request went, or zero if the request was refused before routing. With zero, the
+	// request is counted for its user but not for its key. Otherwise a user could make any key look busy, even
+	// without permission to access it.
 	Shard ident.ShardID
 	// Routes is set if the keys lie in several shards. Each key is then counted for the shard that owns it.
 	Routes *routes.Table
-	// MessageBytes is the size of a published message.
+	// MessageBytes is the size of the message, if this is a Pub/Sub message.
 	MessageBytes int
 }
 
-// CountKeys returns the number of keys in a request as quotas count them, which is at least 1. Recorder.Pick takes
-// this number.
+// CountKeys returns the number of keys in a request, but at least 1. Quotas count keys in the same way. Pass the
+// result to Recorder.Pick, which decides whether to sample the request.
 func CountKeys(r *kvpb.Request) int {
 	_, keys := request.Parts(r)
 	return max(1, keys)
@@ -37,8 +39,8 @@ func (q Request) shardOf(key []byte) ident.ShardID {
 	return q.Routes.Find(key).Shard
 }
 
-// operation returns the request's key at index i, which is below the result of CountKeys. A page of a scan has no
-// key.
+// operation returns the i-th key of the request, and whether the request writes it. The index must be less than the
+// result of CountKeys. The key is nil for a scan.
 func (q Request) operation(i int) (key []byte, writes bool) {
 	if q.Request == nil {
 		return nil, true
@@ -52,15 +54,17 @@ func (q Request) operation(i int) (key []byte, writes bool) {
 	return request.Key(q.Request), request.Writes(q.Request)
 }
 
-// txnOperation returns the i-th key of a transaction, counting the comparisons and then the operations of the branch
-// that ran. If the other branch is longer, i may be past the last of those operations. The result is then a read
-// without a key.
+// txnOperation returns the i-th key of a transaction, and whether the transaction writes it. The keys of the
+// comparisons come first, followed by those of the branch that ran ("then" or "else"). If that branch has too few
+// keys for i, the result is nil and false.
 func txnOperation(txn *kvpb.TxnRequest, result *kvpb.TxnResponse, i int) (key []byte, writes bool) {
 	if i < len(txn.Compare) {
 		return txn.Compare[i].GetKey(), false
 	}
 	i -= len(txn.Compare)
-	ops := txn.ThenOps // assume this branch after an error, which does not say which branch ran
+	// Find the branch that ran. If the transaction has ended with an error, there is no result, so assume the "then"
+	// branch.
+	ops := txn.ThenOps
 	if result != nil {
 		ops = write.Branch(txn, result)
 	}

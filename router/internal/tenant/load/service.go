@@ -18,13 +18,14 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// The lengths of lists. The longest list of clients takes about 2 MiB.
+// By default, a load report has up to defaultRows rows, and a caller may ask for up to maxRows. defaultClients and
+// maxClients limit a list of clients in the same way. A list with maxClients rows takes about 2 MiB.
 const (
 	defaultRows    = 10
 	maxRows        = 256
 	defaultClients = 100
 	maxClients     = 5000
-	// maxNameBytes is how much of a client's name or library is listed.
+	// maxNameBytes is the length to which the list of clients truncates the names of clients and of their libraries.
 	maxNameBytes = 128
 )
 
@@ -34,24 +35,26 @@ type Config struct {
 	Connections *Connections
 	Guard       *guard.Guard
 	KeyCounts   *keycount.Counter
-	// Routes names the leaders of shards, and the other routers.
+	// Routes tells the Service which store leads each shard, and which other routers exist.
 	Routes *routes.Cache
 	// Dial returns a connection to a router, without blocking.
 	Dial func(addr string) (*grpc.ClientConn, error)
 	Now  func() time.Time
-	// OpenKill lets every client of a cluster without users close the connections of this router.
+	// OpenKill lets any client close other clients' connections to this router while authentication is off.
 	OpenKill bool
 }
 
-// Service implements loadpb.LoadServer, for gRPC and for other listeners of the router. The context
-// of each call must carry a guard.Caller. It is safe for concurrent use.
+// Service reports the routers' traffic, and lists and disconnects their clients. It implements loadpb.LoadServer, and
+// the router's other listeners call it too. The context of each call must carry a guard.Caller. It is safe for
+// concurrent use.
 type Service struct {
 	loadpb.UnimplementedLoadServer
 	config   Config
 	instance string
-	addr     atomic.Pointer[string] // nil before SetAddr
-	// These semaphores bound the calls that wait for other routers. Administrators have a separate semaphore, so that
-	// other users cannot keep them from finding and disconnecting a client.
+	// addr is the address at which other routers reach this router. It is nil until SetAddr has been called.
+	addr atomic.Pointer[string]
+	// These semaphores bound the calls that wait for other routers. Administrators have their own semaphore, so that
+	// they can find and disconnect a client even while other users fill userCalls.
 	adminCalls, userCalls chan struct{}
 }
 
@@ -60,7 +63,8 @@ func NewService(c Config) *Service {
 	return &Service{config: c, instance: rand.Text(), adminCalls: make(chan struct{}, maxCalls), userCalls: make(chan struct{}, maxCalls)}
 }
 
-// SetAddr sets the address under which the placement driver lists this router for the others.
+// SetAddr sets the address at which other routers reach this router. It must be the address that the placement driver
+// lists.
 func (s *Service) SetAddr(addr string) { s.addr.Store(&addr) }
 
 func (s *Service) responder() *loadpb.Responder {
@@ -72,8 +76,8 @@ func (s *Service) GetLoad(ctx context.Context, r *loadpb.GetLoadRequest) (*loadp
 	const action = "get_load"
 	caller := s.callerOf(ctx)
 	viewer, refusal := caller.View(action)
-	// Callers that monitor the cluster are not charged, because they must see the load even when the cluster is over
-	// its quota.
+	// This call counts against rate quotas, unless the caller has permission to monitor the cluster. Monitoring must
+	// work even when the cluster is over its quota.
 	if refusal == nil && !viewer.SeesCluster() {
 		refusal = caller.Charge(func() (string, int, int) { return action, 1, 0 })
 	}
@@ -118,7 +122,8 @@ func (s *Service) ListClients(ctx context.Context, r *loadpb.ListClientsRequest)
 	own := &loadpb.ListClientsResponse{}
 	s.eachClient(ctx, plan, f, func(c *conn, d *loadpb.Client) {
 		c.measure(d)
-		d.Name = d.Name[:min(len(d.Name), maxNameBytes)] // names and libraries are ASCII, so any cut is valid
+		// Truncate both names. They are ASCII, so this cannot split a character.
+		d.Name = d.Name[:min(len(d.Name), maxNameBytes)]
 		d.Library = d.Library[:min(len(d.Library), maxNameBytes)]
 		own.Clients = append(own.Clients, d)
 		own.Total++

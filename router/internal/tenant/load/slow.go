@@ -21,7 +21,9 @@ type slowRequests struct {
 // slowRequest is one recorded slow request. It stores the key, the user and the client's address separately, because
 // not every caller may see them.
 type slowRequest struct {
-	public       *loadpb.SlowRequest // nil in an unused slot
+	// "public" holds the details of the request that are not sensitive: all but the key, the user and the client's
+	// address. It is nil in an unused slot.
+	public       *loadpb.SlowRequest
 	key          keyName
 	user, remote string
 }
@@ -37,7 +39,8 @@ func (r *Recorder) AddSlow(caller *guard.Caller, key []byte, s *loadpb.SlowReque
 	r.slow.next = (r.slow.next + 1) % maxSlowRequests
 }
 
-// list returns what a viewer may see, newest first.
+// list returns the slow requests that a viewer may see, newest first. It omits the keys and user names that the
+// viewer may not see.
 func (l *slowRequests) list(v guard.Viewer, router string) (list []*loadpb.SlowRequest) {
 	l.mu.Lock()
 	ring, next := l.ring, l.next

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Traffic returns this router's request rate for each shard. The placement driver uses the rates to move leaders
-// toward the routers that use them.
+// Traffic returns this router's request rate for each shard. The placement driver uses the rates to move each shard's
+// leader close to the routers that send it requests.
 func (r *Recorder) Traffic(now time.Time) *pdpb.RouterTraffic {
 	r.mu.Lock()
 	defer r.mu.Unlock()

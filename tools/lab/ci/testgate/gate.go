@@ -15,8 +15,8 @@ import (
 // exitFinal is the exit code that prevents a rerun, because gotestsum reruns tests only after exit code 1.
 const exitFinal = 3
 
-// run runs the tests and returns the exit code of go test. It returns an error if a test has failed and must not be
-// run again.
+// run executes go test and returns its exit code. CI may rerun certain tests that failed only because their processes
+// were slow or did not start. For any other failure, run also returns an error, which prevents the rerun.
 func run(report string, args []string, out io.Writer) (int, error) {
 	args, rerun := forRerun(args)
 	var events bytes.Buffer
@@ -40,8 +40,9 @@ func run(report string, args []string, out io.Writer) (int, error) {
 	return 0, errors.Join(err, f.Close())
 }
 
-// forRerun recognizes the arguments of a rerun. It returns the arguments without the first run's packages, and the
-// name of the test to repeat. In the first run the name is empty.
+// forRerun checks whether gotestsum is rerunning a failed test, in which case the arguments end with "-test.run=TEST
+// PACKAGE". If so, it removes all other packages from the arguments, and returns the test's name too. Otherwise it
+// returns the arguments unchanged, and an empty name.
 func forRerun(args []string) (_ []string, name string) {
 	n := len(args) - 2
 	if n < 0 || !strings.HasPrefix(args[n], "-test.run=") {

@@ -1,10 +1,10 @@
-// Command testgate runs `go test -json` for gotestsum and decides whether its
-// failures may be run again. See scripts/retest.
+// Command testgate runs `go test -json` for gotestsum, and decides whether failed tests may be run again. See
+// scripts/retest.
 //
 //	testgate REPORT [flags of go test] PACKAGE... [-test.run=TEST PACKAGE]
 //
-// gotestsum appends the last two arguments for a rerun. A test that passes then
-// is appended to the file REPORT.
+// gotestsum appends the last two arguments when it reruns a test. If the rerun passes, testgate appends the test's
+// name to the file REPORT.
 package main
 
 import (

@@ -12,19 +12,22 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/rerun"
 )
 
-// message matches the first line of what t.Log, t.Error and t.Fatal print, and of a panic.
+// "message" recognizes the start of a message in a test's output. That is either a panic, or a prefix such as
+// "x_test.go:12: " from t.Log, t.Error or t.Fatal.
 var message = regexp.MustCompile(`^\s*\S+\.go:\d+: |^panic: |^fatal error: `)
 
-// result is what one run of go test says about a test or subtest. If the field test is empty, the result is that of a
-// whole package.
+// result is the result of one test or subtest in a run of `go test`. If the field "test" is empty, it is the result
+// of a whole package.
 type result struct {
 	pkg, test string
 	// outcome is "pass", "fail" or "skip". It is empty if the test binary ended during the test.
 	outcome string
-	// requestedRerun is set by rerun.Fatalf.
+	// requestedRerun is true if the test has asked to be run again, by calling rerun.Fatalf.
 	requestedRerun bool
-	// hasMessage is set if the test printed a message, which may be an error. Messages before rerun.Fatalf do not
-	// count, because rerun.Fatalf prints a further message if the test had already failed.
+	// hasMessage is set if the test has printed a message that could be an error. This prevents a rerun.
+	//
+	// For a test that calls rerun.Fatalf, only messages after its request for a rerun count. Earlier errors are still
+	// noticed, because rerun.Fatalf follows the request with the message "the test had failed before".
 	hasMessage bool
 }
 
@@ -36,7 +39,7 @@ func parseResults(events []byte) (all results) {
 	for line := range bytes.Lines(events) {
 		var e struct{ Action, Package, Test, Output, Key string }
 		if json.Unmarshal(line, &e) != nil || e.Package == "" {
-			continue // gotestsum reports such lines itself
+			continue // Skip a line that is not a test event. gotestsum, which also reads this output, reports it.
 		}
 		name := [2]string{e.Package, e.Test}
 		r := byName[name]
@@ -58,7 +61,8 @@ func parseResults(events []byte) (all results) {
 	return all
 }
 
-// finalFailures returns an error for each failure that a second run cannot excuse.
+// finalFailures returns an error that lists the failed tests that do not qualify for a rerun. It returns nil if there
+// are none.
 func (all results) finalFailures(listed map[string][]string) error {
 	var final []error
 	for _, r := range all {
@@ -69,8 +73,8 @@ func (all results) finalFailures(listed map[string][]string) error {
 	return errors.Join(final...)
 }
 
-// whyFinal returns the reason why a failed test may not run again. It returns "" if r has not failed, or may run
-// again.
+// whyFinal explains why a failed test does not qualify for a rerun. It returns "" if r does qualify, or has not
+// failed.
 func (all results) whyFinal(r *result, listed []string) string {
 	root, _, _ := strings.Cut(r.test, "/")
 	switch {
@@ -88,7 +92,8 @@ func (all results) whyFinal(r *result, listed []string) string {
 	return ""
 }
 
-// failedThrough reports whether its argument is a failed test of the package r, or a failed subtest of the test r.
+// failedThrough reports whether the failure of "part" explains the failure of r. That is so if "part" is a failed
+// subtest of the test r, or a failed test in the package r.
 func (r *result) failedThrough(part *result) bool {
 	if part == r || part.pkg != r.pkg || part.outcome != "fail" {
 		return false

@@ -15,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/pairs"
 )
 
-// importTakes is the duration of an import. It makes a snapshot or a split last long enough for a fault to hit it.
+// importTakes is how long the simulated engine takes to load the data of a snapshot or a split. The delay gives a
+// test time to inject a fault meanwhile.
 const importTakes = 2 * time.Second
 
 // database simulates the files of RocksDB in one directory.
@@ -23,7 +24,7 @@ type database struct {
 	mu       sync.Mutex
 	engine   *mem.Engine
 	unusable bool
-	// badKeys maps a space to its one key that lies in a damaged block.
+	// badKeys simulates corrupt disk blocks. For each affected replica, it holds the one key that is unreadable.
 	badKeys map[engine.Space]string
 }
 
@@ -49,7 +50,7 @@ func (d *database) open(life context.Context, m *machine) (engine.Engine, error)
 	}
 	d.engine = d.engine.ProcessCrash()
 	e.Engine = d.engine
-	return e, d.engine.Sync() // RocksDB flushes what it recovers
+	return e, d.engine.Sync() // Sync now, because a real RocksDB flushes its recovered writes when it opens.
 }
 
 func (d *database) losePower() error {
@@ -66,7 +67,8 @@ func (d *database) makeUnusable() error {
 	return nil
 }
 
-// damageSpaces marks the lowest user key of each space as lying in a damaged block. That is the workload's oldest key.
+// damageSpaces simulates a corrupt disk block in the oldest data of each replica. It marks the replica's lowest user
+// key as unreadable. The test writes keys in ascending order, so the lowest key is the oldest.
 func (d *database) damageSpaces() error {
 	return d.eachRecord(func(s engine.Space, key, _ []byte) {
 		if d.badKeys[s] == "" {
@@ -107,7 +109,8 @@ func (d *database) eachRecord(visit func(s engine.Space, key, value []byte)) err
 	return nil
 }
 
-// openDatabase is the engine as one process sees it. Its writes suffer the faults that are injected into the machine.
+// openDatabase is a simulated store's handle on its database. Its writes block or fail while a disk fault is injected
+// into the simulated machine.
 type openDatabase struct {
 	*mem.Engine
 	database *database
@@ -163,8 +166,8 @@ func (e *openDatabase) Import() (engine.Importer, error) {
 	return &slowImporter{Importer: importer, engine: e}, err
 }
 
-// Close does nothing, so that Site.Search can still read the engine. The end of this process is simulated only when
-// the database is opened again.
+// Close does nothing, so that Site.Search can still read the data of a stopped store. The effect of the store's exit
+// on the data is simulated later, when the database is opened again.
 func (e *openDatabase) Close() error { return nil }
 
 type slowImporter struct {

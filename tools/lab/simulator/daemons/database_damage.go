@@ -6,9 +6,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// errBadBlock is the error for a damaged block. Only iterators and checks of files return it. Point reads need not
-// fail, because only old keys are damaged, and the workload never reads an old key with a get.
-
+// errBadBlock is the error for a simulated corrupt disk block. Only iterators and the verification of files return
+// it. Gets need not simulate it, because only old keys are corrupted, and the workload never reads those with a get.
 var errBadBlock = fmt.Errorf("%w: a simulated bad block", engine.ErrDamaged)
 
 func (e *openDatabase) View(s engine.Space) (engine.View, error) {
@@ -27,7 +26,7 @@ func (e *openDatabase) Snapshot(s engine.Space) (engine.Snapshot, error) {
 	return snapshot{fixed, blocks{e.database, s}}, nil
 }
 
-// blocks simulates the file blocks of one space, of which one may be damaged.
+// blocks simulates the disk blocks that hold one replica's data. One of the blocks may be corrupt.
 type blocks struct {
 	database *database
 	space    engine.Space
@@ -67,7 +66,7 @@ func (s snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	return s.wrap(s.Snapshot.Iterate(lower, upper))
 }
 
-// iterator fails when it reaches the key that lies in a damaged block.
+// iterator simulates a corrupt disk block: it fails when it reaches badKey.
 type iterator struct {
 	engine.Iterator
 	badKey string

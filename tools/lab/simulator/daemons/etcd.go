@@ -12,10 +12,12 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// etcd holds the records of one placement driver, with the part of etcd's semantics that pd/meta
-// uses. Every write is durable at once.
+// etcd is an in-memory fake of one placement driver's etcd. It implements only what pd/meta uses. Every write counts
+// as durable at once.
 type etcd struct {
-	addr string // addr is the address of the last placement driver that used this etcd. The trial's goroutine owns it.
+	// addr is the address of the last placement driver that used this fake etcd. Only the test's main goroutine uses
+	// it.
+	addr string
 
 	mu sync.Mutex
 	// revisions holds the records of revision r at index r-1. Its maps are immutable.
@@ -114,8 +116,8 @@ func (r records) contradicts(c *pb.Compare) bool {
 	panic("the simulated etcd lacks the comparison " + c.String())
 }
 
-// get serves a range request. It ignores the request's sort order and limit, which matter only in an election with
-// several candidates.
+// get serves an etcd range request, but ignores its sort order and limit. These matter only when several placement
+// drivers compete for leadership, and a simulated cluster has only one.
 func (r records) get(req *pb.RangeRequest) *pb.RangeResponse {
 	all := r.within(req.Key, req.RangeEnd)
 	return &pb.RangeResponse{Count: int64(len(all)), Kvs: slices.DeleteFunc(all, func(kv *mvccpb.KeyValue) bool {

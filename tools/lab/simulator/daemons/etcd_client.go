@@ -15,7 +15,8 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// etcdClient serves one process. The embedded interfaces are nil, so a call that is not simulated panics.
+// etcdClient connects one simulated process to the fake etcd. The embedded interfaces are nil, so calling a method
+// that the fake lacks panics.
 type etcdClient struct {
 	pb.KVClient
 	clientv3.Lease
@@ -25,7 +26,8 @@ type etcdClient struct {
 	life context.Context
 }
 
-// connect returns the client of a new process, and expires the leases of earlier processes.
+// connect returns an etcd client for a simulated placement driver that has just started. It expires the etcd leases
+// from the driver's earlier runs.
 func (e *etcd) connect(life context.Context) *clientv3.Client {
 	e.endLeases()
 	c := &etcdClient{etcd: e, life: life}
@@ -34,8 +36,8 @@ func (e *etcd) connect(life context.Context) *clientv3.Client {
 	return client
 }
 
-// startAt records a change of the placement driver's address, as a real driver does when its embedded etcd starts at
-// a new address (R69).
+// startAt is called when a simulated placement driver starts. If the driver's address has changed, it records the
+// change in the fake etcd, as a real driver with an embedded etcd would (R69).
 func (e *etcd) startAt(life context.Context, addr string) error {
 	former := e.addr
 	e.addr = addr
@@ -86,7 +88,8 @@ func (c *etcdClient) KeepAlive(ctx context.Context, _ clientv3.LeaseID) (<-chan 
 	return ended, nil
 }
 
-// Revoke ends all leases. That is correct because the only driver has one lease at a time.
+// Revoke ignores the lease ID, and ends all etcd leases. That is correct because a simulated cluster has only one
+// placement driver, which holds one lease at a time.
 func (c *etcdClient) Revoke(context.Context, clientv3.LeaseID) (*clientv3.LeaseRevokeResponse, error) {
 	if err := c.life.Err(); err != nil {
 		return nil, err
@@ -95,7 +98,8 @@ func (c *etcdClient) Revoke(context.Context, clientv3.LeaseID) (*clientv3.LeaseR
 	return &clientv3.LeaseRevokeResponse{}, nil
 }
 
-// Watch signals the first change, without its events.
+// Watch is a simplified etcd watch. When the watched keys first change, it sends one empty response and closes the
+// channel.
 func (c *etcdClient) Watch(ctx context.Context, key string, options ...clientv3.OpOption) clientv3.WatchChan {
 	op, changed := clientv3.OpGet(key, options...), make(chan clientv3.WatchResponse, 1)
 	go func() {

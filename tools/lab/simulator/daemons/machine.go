@@ -26,12 +26,13 @@ const (
 	troubleInterval = 200 * time.Millisecond
 )
 
-// machine implements pairs.Machine and pairs.Simulated.
+// machine is a simulated machine that runs one store or placement driver. It implements pairs.Machine and
+// pairs.Simulated.
 type machine struct {
 	site       *Site
 	host       string
 	dir        string
-	driverAddr string // "" on a placement driver
+	driverAddr string // the placement driver's address, or "" if this machine runs the driver itself
 	log        *slog.Logger
 
 	boots           int
@@ -47,9 +48,9 @@ func (m *machine) Addr() string { return m.host + ":1" }
 
 func (m *machine) Running() bool { return m.running.Load() }
 
-// Start runs the daemon under a context that stands for the life of its process. Goroutines cannot be killed, so a
-// "killed" daemon shuts down normally. But its connections, engine and etcd client fail once the context ends, so the
-// shutdown can neither send nor store anything through them.
+// Start runs the simulated machine's store or placement driver in goroutines. Goroutines cannot be killed, so a kill
+// is simulated by cancelling the daemon's context, "life". The daemon then shuts down normally. But its connections,
+// engine and etcd client fail from that moment on, so it can no longer send or store anything through them.
 func (m *machine) Start(discardLog bool) error {
 	life, kill := context.WithCancel(context.Background())
 	ctx, terminate := context.WithCancel(life)
@@ -86,7 +87,9 @@ func (m *machine) newDaemon(life context.Context, discardLog bool) (daemon, erro
 	config := kvnode.Config{
 		DataDir: m.dir, RaftLogDir: m.logDir(), Addr: m.Addr(), MetricsAddr: m.host + ":2", PDs: []string{m.driverAddr}, Log: m.log,
 		RetainBytes: kvnode.WorkerLogBytes, RecencyBytes: 1 << 10, Workers: 1, Readers: 2, NoReadBoost: true,
-		StopTimeout: 400 * time.Millisecond, // a killed store takes half of this timeout to end
+		// Keep StopTimeout short, because the simulator kills a store by shutting it down. The store spends half of
+		// this timeout on trying to transfer its leaderships.
+		StopTimeout: 400 * time.Millisecond,
 		Listen:      network.listen, Dial: network.dial, Now: m.now, OSBoot: fmt.Sprint(m.host, "-", m.boots),
 		OpenEngine: func(dir string, _ prometheus.Registerer) (engine.Engine, error) {
 			d, err := m.site.databases.open(dir)

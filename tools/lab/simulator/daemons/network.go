@@ -22,7 +22,7 @@ type network struct {
 	listeners map[string]*listener
 }
 
-// endpoint is the network as one process sees it.
+// endpoint is one simulated process's access to the simulated network.
 type endpoint struct {
 	network *network
 	life    context.Context
@@ -100,7 +100,8 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// conn is one end of a connection. Writes never block: the senders' own windows bound the buffer.
+// conn is one end of a simulated TCP connection. Writes never block. The receive buffer needs no limit, because the
+// protocols on top have their own flow control.
 type conn struct {
 	owner *endpoint
 	peer  *conn

@@ -9,20 +9,22 @@ import (
 	"sync"
 )
 
-// shelf ties simulated state in memory to real directories. A marker file in each directory holds the index of that
-// directory's state. If the product moves or deletes a directory, the simulated state thus moves or vanishes too.
+// shelf makes in-memory fakes of RocksDB or etcd behave as if they were stored in real directories. Each directory
+// has a marker file that says which fake belongs to it. If the code under test moves or deletes a directory, the
+// fake's data thus moves or vanishes too.
 type shelf[T interface{ Clone() T }] struct {
 	marker string
 	create func() T
 
 	mu    sync.Mutex
 	items []T
-	// frozen marks the items that belong to snapshots of volumes. Each directory that is restored from a snapshot
-	// gets its own clone of the item.
+	// frozen[i] is true if the fake database items[i] belongs to a snapshot of a volume, and so must not change. Each
+	// directory that is restored from that snapshot gets its own clone of the database.
 	frozen []bool
 }
 
-// open returns the simulated state of a directory. It creates the state if the directory has none.
+// open returns the in-memory fake of RocksDB or etcd that belongs to a directory. It creates one if the directory has
+// none.
 func (s *shelf[T]) open(dir string) (T, error) {
 	item, frozen, err := s.read(dir)
 	switch {
@@ -58,7 +60,8 @@ func (s *shelf[T]) put(dir string, item T, frozen bool) error {
 	return errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(filepath.Join(dir, s.marker), []byte(number), 0o600))
 }
 
-// walk visits the states below a directory, which need not exist.
+// walk calls "visit" for each fake RocksDB or etcd whose directory is at or below root. It is not an error if root
+// does not exist.
 func (s *shelf[T]) walk(root string, visit func(dir string, item T) error) error {
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -75,8 +78,9 @@ func (s *shelf[T]) walk(root string, visit func(dir string, item T) error) error
 	})
 }
 
-// freeze clones the simulated states below a directory that has just been copied. Later changes to the original
-// directory then do not affect the copy.
+// freeze completes a snapshot of a volume, after its files have been copied to "root". The volume's fake databases
+// live in memory, so they were not copied with the files. freeze clones them, so that later changes do not affect the
+// snapshot.
 func (s *shelf[T]) freeze(root string) error {
 	return s.walk(root, func(dir string, item T) error { return s.put(dir, item.Clone(), true) })
 }

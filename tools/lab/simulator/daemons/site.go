@@ -1,12 +1,12 @@
-// Package daemons runs whole stores, a placement driver and miructl in the virtual time of
-// testing/synctest, as the site for pairs of faults (tools/internal/pairs).
+// Package daemons runs whole stores, a placement driver and miructl in the virtual time of testing/synctest. It
+// provides the simulated machines for tools/internal/pairs, which tests two faults at a time.
 //
-// Package sim steps the core of a store, and so is deterministic. This package also runs what lies
-// around the core: registration, witnesses, the replacement of a store (R48), the schedulers and
-// health. Go schedules its goroutines, so a seed does not fix a run.
+// Package sim runs only the core of a store, and is deterministic. This package also runs the code around the core:
+// registration, the detection of outdated data directories, the replacement of a store (R48), the schedulers and
+// health reports. It uses ordinary goroutines, so two runs with the same seed can differ.
 //
-// The network (network.go), etcd (etcd.go) and the engine (database.go) are simulated. All other
-// files are real. The trial's goroutine owns the machines.
+// The network (network.go), etcd (etcd.go) and the engine (database.go) are simulated. Everything else that a daemon
+// stores goes to real files. The test's main goroutine owns the machines.
 package daemons
 
 import (
@@ -21,7 +21,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/cli"
 )
 
-// Site implements pairs.Site. Make and use it within one bubble of synctest.
+// Site provides simulated machines for tests that inject pairs of faults, and implements pairs.Site. It must be
+// created and used within one call of synctest.Test.
 type Site struct {
 	log       *slog.Logger
 	network   *network
@@ -31,7 +32,7 @@ type Site struct {
 	machines  int
 }
 
-// NewSite returns a site whose daemons share a log.
+// NewSite returns an environment for simulated machines. All their daemons write log messages to the given writer.
 func NewSite(log io.Writer) *Site {
 	s := &Site{log: slog.New(slog.NewTextHandler(log, nil)), network: &network{listeners: map[string]*listener{}}}
 	s.clients = s.network.attach(context.Background(), nil)
@@ -40,22 +41,22 @@ func NewSite(log io.Writer) *Site {
 	return s
 }
 
-// NewDriver implements pairs.Site.
+// NewDriver returns a simulated machine for a placement driver. The driver is not started.
 func (s *Site) NewDriver(name, dataDir string) (pairs.Machine, error) {
 	return s.NewStore(name, dataDir, "")
 }
 
-// NewStore implements pairs.Site.
+// NewStore returns a simulated machine for a store, with an address of its own. The store is not started.
 func (s *Site) NewStore(name, dataDir, driverAddr string) (pairs.Machine, error) {
 	m := &machine{site: s, host: fmt.Sprint("127.0.1.", s.machines), dir: dataDir, driverAddr: driverAddr, log: s.log.With("on", name)}
 	s.machines++
 	return m, nil
 }
 
-// Dial implements pairs.Site.
+// Dial returns the function with which clients connect over the simulated network.
 func (s *Site) Dial() dial.Func { return s.clients.dial }
 
-// Miructl implements pairs.Site.
+// Miructl runs a miructl command over the simulated network, and fails unless its exit code is 0.
 func (s *Site) Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	if code := cli.RunOver(ctx, s.Dial(), args, in, out, out); code != 0 {
 		return fmt.Errorf("exit code %d", code)
@@ -63,12 +64,12 @@ func (s *Site) Miructl(ctx context.Context, args []string, in io.Reader, out io.
 	return nil
 }
 
-// Search implements pairs.Site.
+// Search finds the simulated databases under a directory, and calls "visit" with the data in each of them.
 func (s *Site) Search(dir string, visit func([]byte)) error {
 	synctest.Wait()
 	return s.databases.walk(dir, func(_ string, d *database) error { return d.search(visit) })
 }
 
-// BallastBytes implements pairs.Site. No extra data is needed, because a simulated import takes importTakes at any
-// size.
+// BallastBytes returns how much filler data a test must write to make snapshots slow. The simulator needs none,
+// because its engine always takes a fixed time to load a snapshot (importTakes).
 func (s *Site) BallastBytes() int { return 0 }

@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// runChaos runs a real cluster with the patched daemons and expects miruchaos to report a
-// violation.
+// runChaos checks that the fault injector miruchaos finds a deliberately planted bug. It builds the daemons with the
+// bug, and runs miruchaos on a real cluster of them. It returns an error unless miruchaos reports a violation.
 func (m *mutant) runChaos(overlay string, files []string) error {
 	began := time.Now()
 	bin := filepath.Join(m.dir, "bin")
@@ -23,7 +23,8 @@ func (m *mutant) runChaos(overlay string, files []string) error {
 		return err
 	}
 	flags := strings.Fields(cmp.Or(m.chaosFlags, "--faults=last-word,amnesia,kill,router,alone"))
-	// Sync at intervals. A sync before every response would hide the bugs in what is synced, and when.
+	// Make the stores sync only at intervals. Some deliberately planted bugs omit or delay a sync, and syncing before
+	// every response would hide them.
 	flags = append(flags, "--wal-sync=interval", "--bin", bin, "--rounds", fmt.Sprint(m.rounds))
 	out, err := exec.Command(filepath.Join(bin, "miruchaos"), flags...).CombinedOutput()
 	var exit *exec.ExitError
@@ -43,8 +44,9 @@ const codeFound = 6
 
 var violation = regexp.MustCompile(`miruchaos: round (\d+), (.*)`)
 
-// inRealCluster marks a patch that needs a real cluster, because the simulator has no router
-// and no RocksDB. Flags for miruchaos may follow.
+// Each patch file plants one bug, which the tests must find. Some bugs need the real router or RocksDB, so the
+// simulator cannot find them. inRealCluster matches the line that marks such a patch. The line may also give flags
+// for miruchaos, which injects faults into a real cluster.
 var inRealCluster = regexp.MustCompile(`(?m)^Found by miruchaos( --.*)?\.$`)
 
 // binaries fills the directory bin with the binaries of a cluster. It rebuilds the patched daemons, and links to the
@@ -96,7 +98,8 @@ func patchedMain(name string, files []string) string {
 	return ""
 }
 
-// compile checks that a mutant for miruchaos still builds.
+// compile checks that the daemons still build with the planted bug, but does not run them. It is used for bugs that
+// show only in a real cluster. `make chaos-mutants` tests those bugs separately.
 func (m *mutant) compile(overlay string, files []string) error {
 	for name := range daemons {
 		if main := patchedMain(name, files); main != "" {

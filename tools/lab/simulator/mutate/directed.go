@@ -8,13 +8,14 @@ import (
 	"time"
 )
 
-// directed names a test that must catch a planted bug. Such a test suits bugs in startup or in a single type, which a
-// test reaches more easily than the simulator does.
+// A directed test is an ordinary Go test that must catch one deliberately planted bug. Such tests cover code that the
+// simulator does not easily reach, such as startup code or the details of one type.
 type directed struct{ pkg, name string }
 
 var directedLine = regexp.MustCompile(`(?m)^Found by (Test\w+) in (\S+)\.$`)
 
-// directedBy returns the test named in a patch's description, or nil.
+// Each patch file plants one bug, and its description may name a Go test that must catch it. directedBy returns that
+// test, or nil if none is named.
 func directedBy(patch []byte) *directed {
 	match := directedLine.FindSubmatch(patch)
 	if match == nil {
@@ -23,7 +24,8 @@ func directedBy(patch []byte) *directed {
 	return &directed{name: string(match[1]), pkg: string(match[2])}
 }
 
-// runTest expects the test to pass without the patch, and to build and fail with it.
+// runTest checks that the Go test m.test catches the planted bug. The test must pass without the bug. With the bug,
+// it must still build, and then fail.
 func (m *mutant) runTest(overlay string) error {
 	began := time.Now()
 	args := []string{"test", withoutInlining, "-vet=off", "-count=1", "-timeout=2m", "-run", "^" + m.test.name + "$"}
@@ -41,12 +43,12 @@ func (m *mutant) runTest(overlay string) error {
 	return nil
 }
 
-// byRouterSeeds matches the line in a patch which says that the router's seeded tests must find the bug too, in
-// addition to the test that the patch names.
+// Each patch file plants one bug, and may name a Go test that must catch it. If the patch also has a line matching
+// byRouterSeeds, the randomized tests in router/simtest must catch the bug too.
 var byRouterSeeds = regexp.MustCompile(`(?m)^Found by the router's seeds too\.$`)
 
-// runRouterSeeds expects the router's seeded tests to find the bug. It runs more seeds than the tests' default, and
-// stops at the first violation.
+// runRouterSeeds checks that the randomized tests in router/simtest find the planted bug. It runs more seeds than
+// their default, and stops at the first violation.
 func (m *mutant) runRouterSeeds(overlay string) error {
 	out, _ := exec.Command("go", "test", withoutInlining, "-vet=off", "-count=1", "-overlay", overlay, "./router/simtest", "-seeds=140").CombinedOutput()
 	if !bytes.Contains(out, []byte("safety violation")) {

@@ -1,11 +1,16 @@
-// Command mutate checks that the simulator catches planted bugs. It builds the simulator with
-// each patch of a directory, using an overlay, and expects a failure within -seeds. If the
-// description of a patch says "Found by TestName in ./package.", that test must fail instead.
-// "Found by the seeds with splits." runs the simulator with -splits, and
-// "Found by the seeds with transactions." with -transactions.
-// A patch marked "Found by miruchaos." runs in a real cluster with -chaos, and is only built
-// otherwise. The run fails if a patch does not apply, does not build or is not caught.
-// Arguments after the flags select patches by their exact names, without ".patch".
+// Command mutate checks that the simulator catches deliberately planted bugs. Each bug is a patch file. For each
+// patch in a directory, mutate builds the patched simulator with go build -overlay. The simulator must then fail
+// within the number of seeds that -seeds gives.
+//
+// A line in the patch's description can choose another check:
+//
+//   - "Found by TestName in ./package.": that Go test must fail instead.
+//   - "Found by the seeds with splits.": the simulator runs with -splits. The same works for transactions and
+//     collections.
+//   - "Found by miruchaos.": the bug must show in a real cluster. Without the flag -chaos, the patch is only built.
+//
+// mutate fails if a patch does not apply, does not build or is not caught. Arguments after the flags select patches
+// by their exact names, without ".patch".
 package main
 
 import (

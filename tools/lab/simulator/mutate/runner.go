@@ -16,14 +16,17 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// runner runs all patches, from the root of the module.
+// runner plants the bug from each selected patch file, and checks that it is caught. The working directory must be
+// the module's root.
 type runner struct {
 	out           io.Writer
 	patches, only string
 	seeds         uint64
-	// names, if not empty, selects patches by their exact names. The prefixes in r.only are then ignored.
+	// If "names" is not empty, exactly the patch files with these names are tested. The prefix filter in the field
+	// "only" is then ignored.
 	names []string
-	// chaos is the directory of built binaries. If set, miruchaos must find the bugs.
+	// Normally the simulator must find the deliberately planted bugs. If "chaos" is set, the fault injector miruchaos
+	// must find them in a real cluster instead. The value is the directory with Miruvor's binaries.
 	chaos  string
 	rounds int
 }
@@ -69,23 +72,24 @@ type mutant struct {
 	seeds  uint64
 	chaos  string
 	rounds int
-	// test, if set, must find the bug instead of the simulator.
+	// test, if set, is the Go test that must find the planted bug. The simulator is then not run.
 	test *directed
-	// routerSeeds is set if router/simtest must find the bug too.
+	// routerSeeds is set if the randomized tests in router/simtest must also find the planted bug.
 	routerSeeds bool
-	// seedFlag, if set, limits the simulator to one kind of seeds.
+	// seedFlag is an optional flag, such as -splits, that limits the simulator to one kind of scenario.
 	seedFlag string
 	// real is set if only a cluster of real processes shows the bug.
-	real       bool
-	chaosFlags string // the flags with which miruchaos finds the bug
+	real bool
+	// chaosFlags holds the command-line flags that the fault injector miruchaos needs to find this planted bug.
+	chaosFlags string
 	dir        string // a temporary directory for the patched files
 	out        io.Writer
 }
 
 func (m *mutant) name() string { return strings.TrimSuffix(filepath.Base(m.patch), ".patch") }
 
-// check plants the bug, and expects the simulator to find it. If the patch names a test, that test must find the bug
-// instead.
+// check applies the patch that plants a bug, and verifies that the simulator finds the bug. The patch's description
+// may name a Go test that must find it instead.
 func (m *mutant) check() error {
 	dir, err := os.MkdirTemp("", "miruvor-mutant-")
 	if err != nil {
@@ -119,10 +123,12 @@ func (m *mutant) check() error {
 
 var patched = regexp.MustCompile(`(?m)^\+\+\+ b/(\S+)`)
 
-// bySomeSeeds marks a patch that only one kind of seeds can find.
+// Each patch file plants one bug, which the simulator must find. Some bugs show only in one kind of run, such as runs
+// with splits. bySomeSeeds matches the line in the patch that names this kind.
 var bySomeSeeds = regexp.MustCompile(`(?m)^Found by the seeds with (splits|transactions|collections)\.$`)
 
-// apply patches copies of the files and returns their names.
+// apply copies the source files that the patch changes into m.dir, and applies the patch to the copies. It returns
+// the files' names.
 func (m *mutant) apply() ([]string, error) {
 	patch, err := os.ReadFile(m.patch)
 	if err != nil {
@@ -186,16 +192,18 @@ func (m *mutant) overlay(files []string) (string, error) {
 	return path, os.WriteFile(path, overlay, 0o600)
 }
 
-// Building with a planted bug takes longer than catching the bug. These flags therefore make the build faster, at the
-// cost of slower code.
+// These flags make a build faster, at the cost of slower code. That pays off because each planted bug needs its own
+// build, which takes longer than the test that catches the bug.
 const (
-	// withoutSymbols shortens each link. A panic still names its functions and lines.
+	// withoutSymbols makes linking faster by omitting debug symbols. A panic still prints function names and line
+	// numbers.
 	withoutSymbols = "-ldflags=-s -w"
-	// withoutInlining compiles kvnode/store in a little over half the time.
+	// withoutInlining speeds up compilation by turning off inlining and debug information. For example, the large
+	// package kvnode/store compiles almost twice as fast.
 	withoutInlining = "-gcflags=github.com/miruvor/miruvor/...=-l -dwarf=false"
 )
 
-// build builds a main package over the patched files.
+// build builds a main package, with the patched source files in place of the originals.
 func (m *mutant) build(overlay, binary, pkg string) error {
 	build := exec.Command("go", "build", withoutSymbols, withoutInlining, "-overlay", overlay, "-o", binary, pkg)
 	if out, err := build.CombinedOutput(); err != nil {
@@ -208,7 +216,8 @@ func (m *mutant) binary() string { return filepath.Join(m.dir, "simulator") }
 
 var found = regexp.MustCompile(`seed (\d+) \(([^)]+)\) fails: (.*)`)
 
-// runSimulator runs the patched simulator and expects a seed to fail.
+// runSimulator runs the simulator that was built with the planted bug. It returns an error if no seed exposes the
+// bug.
 func (m *mutant) runSimulator() error {
 	began := time.Now()
 	args := append(strings.Fields(m.seedFlag), "-seeds", fmt.Sprint(m.seeds))

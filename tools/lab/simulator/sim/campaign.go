@@ -13,30 +13,35 @@ import (
 type Campaign struct {
 	From, Seeds    uint64
 	Verbose, Trace bool
-	// Splits runs only seeds with splits. It adds the constant SplitSeeds to the field From.
+	// Splits limits the simulator to runs that split shards. Such runs have their own range of seeds, which begins at
+	// SplitSeeds. Campaign.From is then an offset into that range.
 	Splits bool
-	// Transactions runs only seeds with transactions over shards. It adds the constant TransactionSeeds to the field
-	// From.
+	// Transactions limits the simulator to runs with transactions over several shards. Such runs have their own range
+	// of seeds, which begins at TransactionSeeds. Campaign.From is then an offset into that range.
 	Transactions bool
-	// Collections runs only seeds with collections. It adds the constant CollectionSeeds to the field From.
+	// Collections limits the simulator to runs that test collections. Such runs have their own range of seeds, which
+	// begins at CollectionSeeds. Campaign.From is then an offset into that range.
 	Collections bool
 	Dir         string
 	Out         io.Writer
 }
 
-// Bounds of a campaign's extra work.
+// The simulator does one run for each seed that the user asks for, plus some extra runs and checks. These constants
+// limit the extra work.
 const (
 	// One in repeatEvery seeds runs twice, to check determinism.
 	repeatEvery = 25
-	// One in extraEvery seeds is followed by a run with splits, and by a run with transactions over shards.
+	// One in extraEvery seeds gets two additional runs: one with shard splits, and one with transactions over several
+	// shards.
 	extraEvery = 4
-	// One in collectionsEvery seeds is followed by a run with collections.
+	// One in collectionsEvery seeds gets an additional run that tests collections.
 	collectionsEvery = 8
-	// Porcupine's time limit per key.
+	// porcupineBudget is how long the linearizability checker Porcupine may spend on one key.
 	porcupineBudget = 20 * time.Millisecond
 )
 
-// Run returns the first failure, with the command that replays it.
+// Run simulates one seed after another, and stops at the first failure. The error includes the command that replays
+// that seed.
 func (c *Campaign) Run() error {
 	dir, err := os.MkdirTemp(c.Dir, "miruvor-simulator-")
 	if err != nil {

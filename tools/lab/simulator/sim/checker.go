@@ -19,33 +19,41 @@ import (
 //
 // With the order of writes known, a complete linearizability check is cheap. Every response must show a state that is
 // already in the history. That state must be no older than any state observed before the operation began. Every
-// acknowledged write must appear once. Linearizability is local, so keys are checked separately.
+// acknowledged write must appear exactly once. Each key is checked separately, because a history is linearizable if
+// it is so for each key.
 type Checker struct {
-	world      *World
-	histories  map[ident.ShardID][]*history // generation g is at index g-1
-	operations []*operation                 // operation number n is at index n-1
-	// versionBases holds, for each shard, every base of key versions that any of its replicas has used.
+	world *World
+	// histories has one history of writes for each generation of a shard. Generation g is at index g-1.
+	histories  map[ident.ShardID][]*history
+	operations []*operation // operation number n is at index n-1
+	// A write's version is its sequence number in the shard plus an offset, fsm.State.VersionBase. versionBases holds
+	// all offsets that each shard's replicas have used.
 	versionBases map[ident.ShardID]map[uint64]bool
-	// transfers is set if the clients also send transactions.
+	// transfers is set if the simulated clients also send transactions, which transfer amounts between accounts.
 	transfers    bool
 	splitLineage splitLineage
 }
 
-// history is a shard's history in one generation, including the writes inherited from earlier generations.
+// history records a simulated shard's writes and Raft events in one generation. It includes the writes inherited from
+// earlier generations.
 type history struct {
-	effects []effect          // sequence s is at index s-1
-	marks   map[uint64]mark   // the state at each log index at which a replica ended a batch
+	effects []effect // the applied writes, in order; the write with sequence number s is at index s-1
+	// Replicas with the same applied index must have the same state. To check that, "marks" holds a summary of the
+	// state by applied index. A summary is taken whenever a replica has applied a batch of log entries.
+	marks   map[uint64]mark
 	entries map[entryID]entry // every log entry that was sent
 	leaders map[uint64]ident.PeerID
-	rounds  map[string]uint64 // the term of each read round's context
-	// proposals holds the proposal IDs of all sent entries.
+	// "rounds" maps the ID of each read round to its Raft term, to check that no ID is reused in another term.
+	rounds map[string]uint64
+	// proposals holds the proposal IDs in all log entries that leaders have sent, to check that no ID is used twice.
 	proposals map[proposalID]bool
 	keys      map[string]*keyHistory
-	// versionBase is the base of key versions in this generation. It is nil until a replica has begun the generation.
+	// In this generation, a write's version is versionBase plus the write's sequence number. The field is nil until a
+	// replica has begun the generation.
 	versionBase *uint64
 }
 
-// mark is the state at an applied index.
+// mark summarizes a replica's state at one applied index. All replicas must have the same mark at that index.
 type mark struct {
 	term, sequence, time uint64
 	level                level.Level
@@ -64,11 +72,14 @@ type (
 // keyHistory lists the sequence numbers of the writes that changed a key.
 type keyHistory struct {
 	changes []uint64
-	// shown is the sequence number of the newest write that any finished operation has observed.
+	// "shown" is the sequence number of the newest write to this key that a client has seen in a response. Operations
+	// that begin later must not see an older state.
 	shown uint64
-	// expired is the sequence number of the newest record that any finished operation has observed as expired.
+	// Once a client has seen that a value has expired, no later read may return that value. "expired" is the sequence
+	// number of the write that stored the newest such value.
 	expired uint64
-	// removes counts deletes not yet matched to an operation.
+	// Every deletion that is not due to expiry must come from a client's request. "removes" counts this key's
+	// deletions that have not been matched with a request yet.
 	removes int
 }
 
@@ -95,7 +106,8 @@ func (x *Checker) history(id ident.ShardID) *history {
 	return all[len(all)-1]
 }
 
-// historyIn returns the history of a generation, which must exist.
+// historyIn returns the checker's record of a shard's writes in the given generation. It fails the run if the shard
+// never had that generation.
 func (x *Checker) historyIn(id ident.ShardID, generation uint32) *history {
 	newest := x.history(id)
 	if all := x.histories[id]; generation > 0 && int(generation) <= len(all) {
@@ -138,7 +150,10 @@ func (h *history) at(sequence uint64) *effect {
 	return &h.effects[sequence-1]
 }
 
-// checkMessage checks election safety, log matching and the uniqueness of read contexts.
+// checkMessage checks a sent Raft message against three rules:
+//   - A term has at most one leader.
+//   - Entries with the same index and term are equal.
+//   - The ID of a read round, in Message.Context, is never used in two terms.
 func (x *Checker) checkMessage(e *transport.Envelope) {
 	m := &e.Message
 	if m.Type != raftpb.MsgApp && m.Type != raftpb.MsgHeartbeat {
@@ -191,10 +206,11 @@ func (x *Checker) checkProposalIDs(h *history, sent *raftpb.Entry) {
 	}
 }
 
-// committed checks the effects of a batch on one space.
+// The method "committed" is called when a simulated store has committed a batch to its engine. The argument t holds
+// what the batch has changed in one replica. Those changes must match what the shard's other replicas have applied.
 func (x *Checker) committed(n *node, t *touched) {
 	if x.world.shape.splits && n.spaces[uint32(t.space)] == nil && n.startsWithCopy(t.space) {
-		return // checkInstalled checks the result
+		return // Skip a key space into which a split is still copying data. checkInstalled checks the finished copy.
 	}
 	state, conf, err := n.load(t.space)
 	if err != nil {
@@ -251,8 +267,8 @@ func (x *Checker) checkState(n *node, id ident.ShardID, s fsm.State) {
 	h.marks[s.Applied.Index] = is
 }
 
-// checkEffect compares a write that a replica has applied with the shard's history. If no replica has applied the
-// write before, checkEffect appends it to the history.
+// checkEffect checks that all replicas of a shard apply the same write at the same sequence number. When the first
+// replica applies a write, checkEffect records it. When the others do, it compares their writes with that record.
 func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 	h := x.historyIn(p.shard, at.Generation)
 	if !e.deleted {
@@ -277,7 +293,9 @@ func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 	switch {
 	case isCollectionKey(e.key):
 		x.world.collections.replay(h.newest(e.key), e)
-	case !isBankKey(e.key): // the bank workload checks its own keys at the end
+	// Skip the keys of the "bank" workload, which runs transactions over several shards. They are checked at the end
+	// of the run.
+	case !isBankKey(e.key):
 		x.attribute(h, p, e, at.Time)
 	}
 	h.effects = append(h.effects, *e)
@@ -310,8 +328,8 @@ func (x *Checker) attribute(h *history, p *progress, e *effect, time uint64) {
 	case o.shard != p.shard || o.key != e.key:
 		x.world.fail("shard %v, sequence %d: %v took effect on key %q", p.shard, p.sequence, o, e.key)
 	case h != x.history(p.shard):
-		// The generation has ended. Clients never see this write, and its retry may be applied in the newest
-		// generation.
+		// This replica is still in an old generation, which a recovery has replaced. Its write is not part of the
+		// current data. So do not mark the operation as applied: a retry may rightly apply it in the new generation.
 		return
 	case o.effect != 0:
 		x.world.fail("%v took effect twice, at sequences %d and %d", o, o.effect, p.sequence)

@@ -8,28 +8,32 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// client sends one operation at a time to the presumed leader. It retries an operation that was refused, or that has
-// a session.
+// client is a simulated client. It sends one operation at a time to the store that it believes is the leader. It
+// retries after a refusal. After an unknown outcome it retries only if the operation has a session, which prevents
+// duplicates.
 type client struct {
 	world   *World
 	number  int
 	session clientSession
 	leaders map[ident.ShardID]ident.StoreID
-	// successors lists, for each shard, the shards that the client believes have replaced it.
+	// "successors" is what the client has learned about splits. It maps a shard that has split to the shards that
+	// replaced it.
 	successors map[ident.ShardID][]*kvpb.Successor
 	known      map[string]observation // the newest record of each key that the client has seen
 	stopped    bool
 	idle       bool // the client was stopped, and has no operation scheduled
 	// pinnedStore, if set, receives all requests regardless of leader hints.
 	pinnedStore ident.StoreID
-	// hotKey makes the client use a single key of targetShard at a high rate.
+	// hotKey makes the client send all its operations to a single key of shard 1, at a high rate.
 	hotKey bool
 }
 
 const (
 	attemptTimeout = 400 * millisecond // the time limit for one response
 	deadline       = 600 * millisecond // the time limit for all attempts at an operation
-	keyCount       = 3                 // the number of keys in each shard, in addition to a counter
+	// keyCount is the number of ordinary keys that the simulated clients use in each shard. It does not include the
+	// separate key to which they send increments.
+	keyCount = 3
 )
 
 func newClient(w *World, number int) *client {
@@ -109,7 +113,8 @@ func (c *client) draw() *operation {
 	return o
 }
 
-// condition makes an operation conditional on the state in which the client last saw the key.
+// The method "condition" turns an operation into a compare-and-swap. The operation will succeed only if the key still
+// matches s, the client's last observation of it.
 func (c *client) condition(o *operation, s observation) {
 	switch {
 	case s.absent:
@@ -135,10 +140,10 @@ type attempt struct {
 	client    *client
 	operation *operation
 	then      func(*operation)
-	tries     int // numbers the current try; responses to earlier tries are ignored
+	tries     int // the number of the current try; responses to earlier tries are ignored
 	at        *node
 	to        ident.ShardID // the shard to which the latest try was sent
-	open      bool          // an earlier try may have had its effect
+	open      bool          // set if an earlier try may have taken effect
 }
 
 func (a *attempt) send() {
@@ -152,7 +157,8 @@ func (a *attempt) send() {
 	w.after(attemptTimeout, func() { a.timeOut(try) })
 }
 
-// target returns the store that the client believes leads the shard, or occasionally another store.
+// The method "target" chooses the store for a request. Usually that is the shard's last known leader. Sometimes it is
+// a random member, so that followers and former leaders get requests too.
 func (c *client) target(id ident.ShardID) *node {
 	w := c.world
 	if c.pinnedStore != 0 {
@@ -190,7 +196,8 @@ func (a *attempt) arrive(try int, n *node, target *kvpb.Target) {
 	n.kick()
 }
 
-// checkResponse checks a response at the moment the store sends it.
+// checkResponse checks a response at the moment when the simulated store sends it, before the network can delay or
+// lose it.
 func (a *attempt) checkResponse(n *node, from ident.ShardID, r *kvpb.Response) {
 	if c := a.operation.call; c != nil {
 		if r.GetError() == nil {
@@ -231,7 +238,8 @@ func (a *attempt) receive(try int, r *kvpb.Response) {
 	}
 }
 
-// retry resends an operation that had no effect or has a session.
+// retry sends an operation again. That must be safe: either the last try had no effect, or the operation has a
+// session, which prevents duplicates.
 func (a *attempt) retry(d *kvpb.ErrorDetail) {
 	c, o, w := a.client, a.operation, a.client.world
 	if o.effect != 0 && !a.open {
@@ -278,7 +286,9 @@ func (a *attempt) timeOut(try int) {
 
 func (a *attempt) end(f outcome) {
 	c, o, w := a.client, a.operation, a.client.world
-	a.tries++ // ignore late responses
+	// A response is accepted only if it belongs to the current try. Advance the count, so that late responses are
+	// ignored.
+	a.tries++
 	o.ended, o.outcome = w.now, f
 	w.mark('O', uint64(o.number), uint64(f), o.effect)
 	w.tracef("client %d: %v ends as %v", c.number, o, f)

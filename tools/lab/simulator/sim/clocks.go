@@ -4,14 +4,15 @@ import (
 	"strings"
 )
 
-// Expiry depends on the shard's time, which clients cannot see. Two rules can still be
-// checked: a record observed as expired never reappears, and no record is returned after the
-// slowest clock has passed its expiry.
+// A shard's time, which decides when records expire, comes from its leaders' clocks. Clients cannot see that time, so
+// the checker cannot know exactly when a record should expire. It checks two weaker rules:
+//   - Once a client has seen that a record has expired, the record never reappears.
+//   - No record is returned once the clocks of all simulated stores have passed its expiry.
 
-// clock is the store's wall clock, including its skew.
+// clock returns the simulated store's wall clock in ms, including its skew.
 func (n *node) clock() uint64 { return uint64(int64(n.world.clock()) + n.skew) }
 
-// elapsed is the store's monotonic clock.
+// elapsed returns the simulated store's monotonic clock in ms.
 func (n *node) elapsed() uint64 { return uint64(n.world.now / millisecond) }
 
 // setClock sets the skew of the wall clock, in ms.
@@ -25,11 +26,12 @@ func (w *World) fastestClock() uint64 { return uint64(int64(w.clock()) + w.mostS
 
 func clockAt(t Time) uint64 { return 1_700_000_000_000 + uint64(t/millisecond) }
 
-// slowestAt returns a lower bound on all wall clocks at time t. The bound also allows for skews that were set after
-// t, because a clock may be set while a write is in flight.
+// slowestAt returns the lowest time that any simulated store's clock can have shown since the true time t. A clock
+// may have been set back after t. So slowestAt uses the lowest skew of the whole run so far.
 func (w *World) slowestAt(t Time) uint64 { return uint64(int64(clockAt(t)) + w.leastSkew) }
 
-// useExpiringKey makes an operation use the one key of its shard that is written with TTLs.
+// useExpiringKey turns o into a random get, put or delete of a special key. Each simulated shard has one such key,
+// which clients write with TTLs.
 func (c *client) useExpiringKey(o *operation) {
 	w := c.world
 	o.key = expiringKey(o.shard)
@@ -44,12 +46,14 @@ func (c *client) useExpiringKey(o *operation) {
 
 func isExpiringKey(key string) bool { return strings.HasSuffix(key, "/t}") }
 
-// mayHaveExpired reports whether the record can have expired by now.
+// mayHaveExpired reports whether a written value has expired according to the fastest clock among the simulated
+// stores.
 func (x *Checker) mayHaveExpired(e *effect) bool {
 	return e != nil && e.expiry != 0 && e.expiry <= x.world.fastestClock()
 }
 
-// checkNotExpired checks that a returned record has not expired.
+// checkNotExpired fails the run if a client's operation returned a value that had expired before the operation began.
+// A value counts as expired if even the slowest clock says so, or if a client has already seen it expire.
 func (x *Checker) checkNotExpired(o *operation, e *effect, at, expired uint64) {
 	slowest := x.world.slowestAt(o.began)
 	switch {
@@ -61,8 +65,8 @@ func (x *Checker) checkNotExpired(o *operation, e *effect, at, expired uint64) {
 	}
 }
 
-// mayReap reports whether the key's record has expired at the given shard time. An expired record may disappear
-// without a client's delete.
+// mayReap reports whether the key's record has expired at the given time on the shard's clock. If so, the shard may
+// delete the record without a request from a client.
 func (h *history) mayReap(k *keyHistory, time uint64) bool {
 	if len(k.changes) == 0 {
 		return false
@@ -71,15 +75,16 @@ func (h *history) mayReap(k *keyHistory, time uint64) bool {
 	return e.expiry != 0 && e.expiry <= time
 }
 
-// unevenClocks sets the clocks apart before the first election.
+// unevenClocks gives each simulated store's clock a random skew. It runs before the first election.
 func unevenClocks(w *World) {
 	for _, n := range w.nodes {
 		n.setClock(pick[int64](w, -200, -100, 100, 200))
 	}
 }
 
-// slowClock moves leadership between stores with different, changing clocks. Each leader writes a record, and later
-// reports that the record has expired. A client then asks the next leader for that record, with no write in between.
+// slowClock is a scenario that checks that an expired record does not reappear under a leader with a slower clock. A
+// client writes a record with a TTL, and reads it after it has expired. The leader is then cut off, and the client
+// reads the record from the new leader, with no write in between.
 func slowClock(w *World) {
 	for range 4 {
 		w.advance(w.between(20*millisecond, 100*millisecond))
@@ -110,7 +115,8 @@ func slowClock(w *World) {
 	w.resumeClients()
 }
 
-// doOnExpiringKey runs an operation on the expiring key at a store and waits for it.
+// doOnExpiringKey sends an operation to the given simulated store, and waits for it to end. The operation goes to the
+// one key of targetShard that clients write with TTLs.
 func (w *World) doOnExpiringKey(n *node, o *operation) {
 	c := newClient(w, 1000)
 	c.pinnedStore = n.id

@@ -9,22 +9,25 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// CollectionSeeds is the first seed of the runs with collections. The runs with transactions over shards have a range
-// of seeds, and the runs with collections take the upper half of that range. Both use the same simulated routers.
+// CollectionSeeds is the first seed of the simulator runs that are dedicated to collections. A seed's range
+// determines the kind of run. These runs need the same simulated routers as cross-shard transactions, so their range
+// lies within the one that starts at TransactionSeeds.
 const CollectionSeeds = TransactionSeeds + TransactionSeeds/2
 
-// collections is the workload on lists, sorted sets, hashes, sets and streams.
+// collections is the simulated workload on lists, sorted sets, hashes, sets and streams.
 //
-// It has two kinds of keys. Queues are only pushed to and popped from, and jobs move elements between them. Bags are
-// also trimmed, expire as a whole or by field, and are deleted or overwritten by strings. The calls
-// (collection_calls.go) come from the clients of the bank workload, or from the clients of an ordinary run. In an
-// ordinary run, all collections share a hash tag.
+// It has two kinds of keys. A "queue" only has elements pushed, popped, or moved to another queue. A "bag" is also
+// trimmed, expires as a whole or by field, and is deleted or overwritten by a string.
 //
-// Three checks cover the calls:
+// The calls are in collection_calls.go. In some runs the clients of the transaction workload (type bank) make them.
+// In other runs the plain key-value clients do, and all collections share a hash tag.
 //
-//	collection_history.go   each write is run again on a copy in memory, and must give the same head
-//	collection_checker.go   each reply fits that copy, and the calls have a serial order
-//	collection_replicas.go  each replica has exactly the nodes of the copy, and no garbage in the end
+// Each write is run again on a reference copy of the collection in memory. Three checks use that copy:
+//
+//   - collection_history.go: the write must leave the same record under the collection's key.
+//   - collection_checker.go: each reply must fit the copy, and the calls must have a serial order.
+//   - collection_replicas.go: each replica must store the same tree nodes as the copy. No unused node may remain when
+//     the run ends.
 //
 // The copy uses package collection too, so these checks do not test what an op means. They test that replication,
 // batches, rollbacks, snapshots and splits do not change an op's result.
@@ -33,13 +36,14 @@ type collections struct {
 	queues, bags []collectionKey
 	calls        []*bankCall
 
-	// mixed is set while the clients of an ordinary run also make calls on collections.
+	// mixed is set while the simulated key-value clients mix calls on collections into their gets and puts.
 	mixed bool
-	// mix has the weights of the kinds of calls.
+	// mix says how often each kind of call is chosen.
 	mix collectionMix
-	// expiries maps each expiry time to the call that has set it. No two calls may use the same time.
+	// expiries maps each expiry time to the client's call that has set it. No two calls use the same time. So when a
+	// replica applies a new expiry, the checker can tell which call caused it.
 	expiries map[uint64]*bankCall
-	// fieldsExpire is set if the collection bags[0] is a hash whose fields get TTLs.
+	// fieldsExpire is set if this run tests TTLs on hash fields. The hash that gets them is bags[0].
 	fieldsExpire bool
 
 	counts CollectionCounts
@@ -52,11 +56,12 @@ type collectionKey struct {
 
 // CollectionCounts show how much a run has done with collections.
 type CollectionCounts struct {
-	Ops       int // ops that changed a collection
-	DeepTrees int // ops that left a tree of three levels or more
+	Ops int // ops that changed a collection
+	// DeepTrees counts the ops that left a collection so large that its storage tree had at least three levels.
+	DeepTrees int
 	Popped    int // elements that were popped from queues
-	Overtaken int // reads during which the applier has committed
-	Woken     int // Waits that a write has ended
+	Overtaken int // reads during which the simulated store applied further entries
+	Woken     int // requests that waited for a key to change, and were woken by a write
 	Reaps     int // removals of expired hash fields
 }
 
@@ -78,16 +83,21 @@ const (
 func isQueue(key string) bool         { return strings.Contains(key, queuePrefix) }
 func isCollectionKey(key string) bool { return isQueue(key) || strings.Contains(key, bagPrefix) }
 
-// Hash fields expire in two of every fieldsEvery runs. The number is prime, so that the choice is independent of
-// the others that derive from the seed.
+// fieldsEvery selects the simulator runs in which hash fields get TTLs: those whose seed modulo fieldsEvery is 0 or
+// 1. It is prime, so that this choice is independent of other choices that use a remainder of the seed.
 const fieldsEvery = 7
 
-// placement returns the full key of a collection in the nth group of collections. All of collections.bags form one
-// group, so that a range deletion can remove them by their common prefix.
+// placement turns a collection's name into a key, and thus chooses the collection's namespace and shard. The argument
+// "nth" is a group number. The collections of one group get the same key prefix, so one range deletion can remove
+// them all.
 type placement func(nth int, name string) string
 
-// overShards spreads the collections over the shards by adding a salt to their names. The seed decides which
-// groups lie outside any namespace, in a namespace of one shard, or in a spread namespace.
+// overShards returns a function that builds keys for collections, spread over the shards. The salt becomes part of
+// each key, so a different salt gives different hashes. The seed and the collection's group number, "nth", put a key
+// in one of three places:
+//   - outside any namespace,
+//   - in a namespace that is confined to one shard, or
+//   - in a namespace that is spread over all shards.
 func overShards(seed uint64, salt int) placement {
 	return func(nth int, name string) string {
 		switch name = fmt.Sprint(name, "-", salt); (nth + int(seed/3%4)) % 4 {
@@ -100,8 +110,9 @@ func overShards(seed uint64, salt int) placement {
 	}
 }
 
-// underOneTag gives all collections the same hash tag, that of a one-shard namespace. Some groups of collections have
-// that tag but lie outside the namespace.
+// underOneTag returns a function that builds keys for collections, all with the same hash. It covers keys both with
+// and without a namespace. The former are in the namespace "c", whose keys all have the hash tag {__ns:c__}. The
+// latter get that tag as a suffix.
 func underOneTag(seed uint64) placement {
 	return func(nth int, name string) string {
 		if (nth+int(seed%2))%2 == 0 {
@@ -123,11 +134,13 @@ func newCollections(w *World, place placement) *collections {
 		}
 		x.bags = append(x.bags, collectionKey{place(2, fmt.Sprint(bagPrefix, i, "-", t)), t})
 	}
-	if w.odds(0.5) { // only a shard without expiries applies a put without reading the key
+	// In half of the runs, set no TTLs on collections. This tests the fast path of a put, which skips reading the old
+	// record if none of the shard's keys has a TTL.
+	if w.odds(0.5) {
 		x.mix.expire = 0
 	}
-	// Collections have many records. With the small steps of the other runs, a snapshot or a split would not finish
-	// in time.
+	// Make snapshots and splits copy data in larger chunks than in other simulator runs. Collections have so many
+	// records that the copying would otherwise not finish in time.
 	w.shape.chunkBytes, w.shape.copyStepBytes = max(w.shape.chunkBytes, 16<<10), max(w.shape.copyStepBytes, 8<<10)
 	return x
 }
@@ -154,12 +167,12 @@ func (x *collections) historyOf(key string) *history {
 	return x.checker.history(x.checker.home(targetShard, key))
 }
 
-// One in mixEvery ordinary runs also uses collections. The number is prime, so that the choice is independent of
-// the others that derive from the seed.
+// mixEvery says how often the simulator mixes collections into its plain key-value workload: for one in every
+// mixEvery seeds. It is prime, so that this choice is independent of other choices that use a remainder of the seed.
 const mixEvery = 11
 
-// mixCollections makes the clients of some ordinary runs use collections too, from the time when the random faults
-// begin. It must be called before the stores start.
+// mixCollections adds operations on collections to the plain key-value workload, for some seeds. The operations begin
+// at the same time as the random faults. Call mixCollections before the simulated stores start.
 func (w *World) mixCollections(p scenario) scenario {
 	if w.shape.bank || !p.chaos || w.seed%mixEvery != 2 || directedSplitOf(w.seed) != nil {
 		return p
@@ -176,8 +189,9 @@ func (w *World) mixCollections(p scenario) scenario {
 	return p
 }
 
-// useCollections may turn a client's operation into a call on collections. It makes a few such calls even before the
-// feature level allows collections, and the stores must refuse those.
+// useCollections randomly replaces a simulated client's next operation with a call on collections, and reports
+// whether it did. It makes a few such calls even before the feature level allows collections, to check that the
+// stores refuse them.
 func (c *client) useCollections(o *operation) bool {
 	w := c.world
 	if w.collections == nil || !w.collections.mixed || !w.odds(0.4) || w.releases.level < level.Collections && w.odds(0.9) {
@@ -191,8 +205,11 @@ func (c *client) useCollections(o *operation) bool {
 	return true
 }
 
-// collectionScenarios returns the scenarios for the seeds from CollectionSeeds on. The number of scenarios is odd, so
-// that a campaign that takes every eighth seed runs them all.
+// collectionScenarios returns the simulator's scenarios for collections. A run uses the scenario at index seed %
+// length.
+//
+// Keep the length odd. By default the seeds of these runs are eight apart. With an even length they would reach only
+// some indexes; with a length of 8, always the same one.
 func collectionScenarios() []bankScenario {
 	queuesOnly := func(act func(*bank)) func(*bank) {
 		return func(b *bank) {
@@ -213,15 +230,16 @@ func collectionScenarios() []bankScenario {
 	}
 }
 
-// slowAppliers delays the appliers, so that committed writes are often applied in the middle of a read.
+// slowAppliers makes the simulated stores slow at applying committed writes, so that a write is often applied in the
+// middle of a read.
 func slowAppliers(_ *World, s *shape) {
 	s.speedUp()
 	s.applierDelay, s.readerDelay, s.quorumLoss = millisecond, 2*millisecond, false
 	s.faultDuration /= 2
 }
 
-// deleteUnderReaders fills, changes and deletes one collection while most calls read it. At times the collection has
-// more nodes than one Reclaim deletes.
+// deleteUnderReaders is a scenario that fills, changes and deletes one collection while most calls read it. At times
+// the collection is so large that freeing its storage takes several log commands (command.Reclaim).
 func deleteUnderReaders(b *bank) {
 	x := b.collections
 	x.mix, x.bags = readerCalls, x.bags[:1]
@@ -230,8 +248,9 @@ func deleteUnderReaders(b *bank) {
 	b.advance(b.shape.faultDuration)
 }
 
-// consumersThatDisconnect loses responses and kills routers, while the stores have no faults. Every
-// Wait must then end soon after its key has changed.
+// consumersThatDisconnect is a scenario in which clients block on queues, while responses get lost and simulated
+// routers are killed. It checks that a waiting request returns soon after its key changes. The simulated stores
+// suffer no faults here, so any long delay is a bug.
 func consumersThatDisconnect(b *bank) {
 	b.openWithManyFaults()
 	for _, k := range b.collections.queues {

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// collectionMix has the weight of each kind of call.
+// collectionMix says how often clients make each kind of call on collections. Each field is a relative weight.
 type collectionMix struct {
 	queue, move, readQueue                                 int
 	bag, fill, readBag, fetch, remove, expire, wipe, multi int
@@ -24,12 +24,14 @@ var (
 )
 
 const (
-	// maxOperations bounds the operations of one call.
+	// maxOperations is the largest number of operations in one call.
 	maxOperations = 16
-	// longQueue is the length from which a queue is mostly popped.
+	// longQueue is the length at which useQueue stops pushing to a queue, and only pops from it.
 	longQueue = 40
-	// fillElements is the number of elements with which a collection is filled. A single Reclaim cannot delete that
-	// many elements, and a reply with all of them is too large to store for a retry (C12).
+	// fillElements is how many elements one call adds to make a collection large. The number is high enough to test
+	// two cases (C12):
+	//   - When the collection is deleted, the shard needs several log entries to free all its elements.
+	//   - A shard saves replies in case the client retries. A reply with all these elements is too large for that.
 	fillElements = 280
 )
 
@@ -38,7 +40,9 @@ func (x *collections) drawCall() *bankCall {
 	c := &bankCall{number: len(x.calls) + 1, kind: plainCall, began: x.now, txn: &kvpb.TxnRequest{NonAtomic: true}, collections: true}
 	x.calls = append(x.calls, c)
 	m, queue, bag := x.mix, pick(x.World, x.queues...), pick(x.World, x.bags...)
-	if x.bank == nil { // without the bank workload, clients have no router
+	// Range deletions need a router, and only the bank workload simulates routers. In other runs, set their weight
+	// (m.wipe) to zero.
+	if x.bank == nil {
 		m.wipe = 0
 	}
 	left := x.rng.IntN(m.queue + m.move + m.readQueue + m.bag + m.fill + m.readBag + m.fetch + m.remove + m.expire + m.wipe + m.multi)
@@ -80,7 +84,8 @@ func (x *collections) drawCall() *bankCall {
 // nextID returns the ID of the call's next operation. The ID is unique across all calls.
 func (c *bankCall) nextID() uint64 { return uint64(c.number*maxOperations + len(c.txn.ThenOps)) }
 
-// operationOf is the inverse of nextID.
+// operationOf decodes an ID from nextID. It returns the call that contains the operation, and the operation's
+// position in that call.
 func (x *collections) operationOf(id uint64) (c *bankCall, index int) {
 	number := int(id / maxOperations)
 	if number < 1 || number > len(x.calls) {
@@ -90,8 +95,8 @@ func (x *collections) operationOf(id uint64) (c *bankCall, index int) {
 	return x.calls[number-1], int(id % maxOperations)
 }
 
-// addOp appends an op to a call, and stores the op's ID in Op.Seed. It sometimes sets Op.Time as a router with a slow
-// clock would.
+// addOp appends an op to a call. It stores the op's ID in Op.Seed, so that the checker can trace a write back to its
+// call. It sometimes sets Op.Time to a past time, as a router with a slow clock would.
 func (x *collections) addOp(c *bankCall, key string, op collection.Op) {
 	op.Seed = c.nextID()
 	if op.Time == 0 && x.odds(0.5) {
@@ -125,9 +130,9 @@ func (x *collections) length(k collectionKey) int {
 	return int(n)
 }
 
-// move fills the call c with a transaction that moves one element from the given queue to the other queue. The
-// request looks like the commit of a router's optimistic transaction: it compares the queue's version, and carries
-// the checksum of the pop's reply (C15).
+// move fills the call c with a transaction that moves one element between the workload's two queues. It first
+// computes the reply of the pop locally, as a router's job would (C15). The transaction applies only if the source
+// queue's version is unchanged, and the real reply has the same checksum as the computed one.
 func (x *collections) move(c *bankCall, from collectionKey) {
 	head, pop := x.newest(from.name), popping(from.typ, 1)
 	seen, err := collection.Run(&pop, head.stored(0))
@@ -148,8 +153,8 @@ func (x *collections) move(c *bankCall, from collectionKey) {
 	x.addOp(c, to.name, push)
 }
 
-// useBag adds an op that writes the collection k to the call. If the key holds a string, useBag often adds a deletion
-// instead.
+// A bag is a test collection that is not used as a queue. useBag chooses an op that changes the bag k, and adds that
+// op to the call. If the key currently holds a string, useBag often adds a deletion of the key instead.
 func (x *collections) useBag(c *bankCall, k collectionKey) {
 	if s := x.newest(k.name).stored(0); s.Exists && s.Type == collection.String && len(c.txn.ThenOps) == 0 && x.odds(0.7) {
 		c.txn.ThenOps = append(c.txn.ThenOps, blindDelete(k.name))
@@ -166,8 +171,8 @@ func (x *collections) useBag(c *bankCall, k collectionKey) {
 	x.addOp(c, k.name, x.adding(c, k.typ, pick(x.World, 1, 4, 20), 0))
 }
 
-// remove adds an operation that deletes a collection, or that overwrites the collection with a string without reading
-// the key (C9).
+// remove adds an operation to the call c that removes a collection without reading it (C9). The operation either
+// deletes the key or overwrites it with a string.
 func (x *collections) remove(c *bankCall, k collectionKey) {
 	op := blindDelete(k.name)
 	if x.odds(0.4) {
@@ -181,8 +186,9 @@ func blindDelete(key string) *kvpb.TxnOp {
 	return write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Delete{Delete: &kvpb.DeleteRequest{Key: []byte(key)}}})
 }
 
-// expire appends an operation that gives the key a unique time of expiry. No further operation may be added to the
-// call.
+// expire adds an Expire operation on the key k to the call c. Every call gets a different expiry time, so the checker
+// can tell from the time which call has set it. Add no further operation to c, because the checker assumes that the
+// Expire comes last.
 func (x *collections) expire(c *bankCall, k collectionKey) {
 	at := x.clock() + uint64(x.rng.IntN(100))
 	for x.expiries[at] != nil {
@@ -193,7 +199,8 @@ func (x *collections) expire(c *bankCall, k collectionKey) {
 	c.txn.ThenOps = append(c.txn.ThenOps, write.ToTxn(&kvpb.Request{Call: &kvpb.Request_Expire{Expire: request}}))
 }
 
-// readKeys makes the call read either one of the keys, perhaps at a follower, or all the keys in one transaction.
+// readKeys fills the call c with reads. The call either reads all given keys in one transaction, or reads one random
+// key. A read of one key may be a stale read.
 func (x *collections) readKeys(c *bankCall, all []collectionKey) {
 	switch n := x.rng.IntN(10); {
 	case n < 3:
@@ -237,8 +244,9 @@ func (x *collections) multi(c *bankCall) {
 	}
 }
 
-// element returns a unique element. Its ID comes after the padding, so the members of a sorted set share a long
-// prefix. The separator keys in the tree are then long, and a few members suffice for a deep tree.
+// element returns a unique element for a collection: the padding, followed by an ID. The members of a sorted set thus
+// share a long prefix. That makes the separator keys in the set's B+tree long, so a few members suffice for a deep
+// tree.
 func element(c *bankCall, i, padding int) []byte {
 	return fmt.Appendf(nil, "%s#%d.%d", strings.Repeat("x", padding), c.nextID(), i)
 }
@@ -250,7 +258,8 @@ func elementID(element []byte) string { return string(element[bytes.IndexByte(el
 func (x *collections) adding(c *bankCall, t collection.Type, count, padding int) collection.Op {
 	c.adds[len(c.txn.ThenOps)] = true
 	if padding == 0 {
-		padding = pick(x.World, 10, 200, 200, 300) // with 300 bytes, each value needs a node of its own
+		// A value of 300 bytes is large enough to get a node of its own in the collection's B+tree.
+		padding = pick(x.World, 10, 200, 200, 300)
 	}
 	op := collection.Op{Code: [...]collection.Code{
 		collection.Hash: collection.HSet, collection.Set: collection.SAdd, collection.SortedSet: collection.ZAdd,
@@ -261,7 +270,8 @@ func (x *collections) adding(c *bankCall, t collection.Type, count, padding int)
 	}
 	for i := range count {
 		switch t {
-		case collection.Hash, collection.Stream: // some fields of a hash are overwritten
+		// Draw field names from a limited set, so that some writes overwrite an existing field of a hash.
+		case collection.Hash, collection.Stream:
 			op.Args = append(op.Args, fmt.Append(nil, "field", x.rng.IntN(max(60, 20*count))))
 		case collection.SortedSet:
 			op.Ints = append(op.Ints, collection.FromFloat(float64(x.rng.IntN(2))))
@@ -280,7 +290,7 @@ func popping(t collection.Type, count int) collection.Op {
 	return op
 }
 
-// removing returns an op that removes elements from a collection: a few, whole subtrees, or all.
+// removing returns an op that removes a few, many or all elements of a collection.
 func (x *collections) removing(k collectionKey, length int) collection.Op {
 	some := int64(pick(x.World, 1, 3, 1+x.rng.IntN(length), length))
 	switch k.typ {
@@ -326,7 +336,8 @@ func (x *collections) readAll(t collection.Type) collection.Op {
 	}
 }
 
-// readSome returns an op with a short reply.
+// readSome returns an op that reads a few elements of a collection, or the length of a stream. Its reply is therefore
+// short.
 func (x *collections) readSome(t collection.Type) collection.Op {
 	switch t {
 	case collection.Hash:

@@ -11,24 +11,28 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// callCheck checks the calls on collections against the final histories.
+// callCheck checks the clients' calls on collections at the end of a run. It compares them with the shards'
+// histories, which list all applied writes.
 //
-// Each write in a history names its call and operation, so a write that is lost, doubled or half applied shows at
-// once. Each reply must equal the op's reply on the checker's copy of the same state.
+// Each write names the call and the operation that made it. That reveals a write that is lost, duplicated or half
+// applied. Each reply must equal the reply that the same op gives on the checker's copy of the collection.
 //
-// To check that the calls have a serial order, each call becomes a step (txn_order.go). There, all writes of a call
-// to one key count as one state of the key, which is named after the call.
+// The calls must also be serializable (txn_order.go). For that check, all writes of one call to one key count as a
+// single write.
 type callCheck struct {
 	*collections
 	own    map[operationID]*effect
 	before map[*effect]*effect // for each write, the previous write to the same key; nil for none
-	// states lists the states of each key. A state is represented by the last write that led to it. The field names
-	// maps such a write to the name of its state.
+	// "states" lists each key's successive states. All writes of one call to a key count as one state.
+	// The serializability check identifies a state by a unique name, such as "the state of call 7". The map "names"
+	// gives that name for the last write of each state.
 	states    map[string][]*effect
 	names     map[*effect]string
 	writes    map[*bankCall][]keyWrite
 	byVersion map[keyVersion]*effect
-	reaps     []*step // reaps has a step for each removal of expired hash fields, which is a write of its own (C29).
+	// reaps lists the removals of expired hash fields. The serializability check treats each as a separate write
+	// (C29).
+	reaps []*step
 }
 
 type operationID struct {
@@ -60,9 +64,10 @@ func (x *collections) checkCalls() {
 	x.checkEachElementOnce()
 }
 
-// index adds the writes and states of one key to the maps of k.
+// index goes through the history of one key, and fills callCheck's lookup maps with the key's writes and states. It
+// fails the run if an operation took effect twice.
 func (k *callCheck) index(key string) {
-	var previous, first *effect // the variable first holds the current call's first write
+	var previous, first *effect // "first" is the current call's first write to the key
 	changes := k.changes(key)
 	for i, e := range changes {
 		c := e.contents.call
@@ -100,7 +105,7 @@ func (k *callCheck) index(key string) {
 	}
 }
 
-// readOf describes a read that found the key as the effect e left it. A nil effect means that the key was absent.
+// readOf describes a read that saw the key's state after the write e. If e is nil, the read found the key absent.
 func (k *callCheck) readOf(key string, e *effect) keyRead {
 	if e == nil {
 		return keyRead{key: key}
@@ -148,7 +153,8 @@ func (k *callCheck) stepsOf(c *bankCall) []*step {
 	return []*step{s}
 }
 
-// checkRollback checks that a transaction which was rolled back has an operation that fails.
+// checkRollback checks that a transaction was rolled back for a valid reason. The answer names the operation that
+// failed, and that operation must be one that can fail.
 func (k *callCheck) checkRollback(c *bankCall) {
 	if c.outcome == refused || !c.answer.Succeeded || int(c.answer.FailedOp) >= len(c.answer.Answers) {
 		return
@@ -162,8 +168,9 @@ func (k *callCheck) checkRollback(c *bankCall) {
 	}
 }
 
-// follow adds what one operation of an applied call has read to the call's step. It also checks the operation's
-// answer, if there is one.
+// follow checks one operation of a call that took effect. It works out which state of the key the operation has read,
+// and adds that read to s.reads. The serializability check uses those reads later. If the client got an answer,
+// follow checks the answer too.
 func (k *callCheck) follow(s *step, index int, hasAnswer bool, found map[string]*effect) {
 	c := s.call
 	op, e := c.txn.ThenOps[index], k.own[operationID{c, index}]
@@ -190,7 +197,9 @@ func (k *callCheck) follow(s *step, index int, hasAnswer bool, found map[string]
 		k.fail("%v has applied, and its operation %d is missing", c, index)
 	case !hasAnswer:
 	case w.Op == command.Expire:
-		if len(c.txn.ThenOps) == 1 { // the Expire has found no key, or has deleted the key
+		// This Expire has set no expiry: it has either found no key, or deleted the key. Either way, the key is
+		// absent afterwards. If the call has no other operation, record it as a read that found the key absent.
+		if len(c.txn.ThenOps) == 1 {
 			s.reads = append(s.reads, k.readOf(key, nil))
 		}
 	default:
@@ -198,12 +207,14 @@ func (k *callCheck) follow(s *step, index int, hasAnswer bool, found map[string]
 	}
 }
 
-// checkEffectAnswer checks the answer to an operation that has written.
+// checkEffectAnswer checks that the answer to an operation matches e, the write that the operation has made.
 func (k *callCheck) checkEffectAnswer(c *bankCall, index int, e *effect) {
 	result := write.ResultOf(c.answer.Answers[index].GetWrite())
 	versioned := e.deleted || result.Version == e.version || result.Version == 0 && c.kind == transaction
 	reply := string(e.contents.reply)
-	if c.txn.ThenOps[index].GetWrite().GetGeneric().GetNumber() != 0 { // the op carries the checksum of its expected reply
+	// Expect an empty reply if the request's Number field is set. That field holds the checksum of the reply that the
+	// client expects, so the store does not send the reply itself.
+	if c.txn.ThenOps[index].GetWrite().GetGeneric().GetNumber() != 0 {
 		reply = ""
 	}
 	if !result.Applied || !versioned || result.Text != reply {
@@ -212,7 +223,8 @@ func (k *callCheck) checkEffectAnswer(c *bankCall, index int, e *effect) {
 	}
 }
 
-// checkRead checks the answer to an op that has changed nothing, or to a fetch of nodes.
+// checkRead checks the answer to an op that has changed nothing, or to a request for the B+tree nodes of a
+// collection.
 func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 	c := s.call
 	op, answer := c.txn.ThenOps[index], c.answer.Answers[index]
@@ -224,7 +236,8 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 	state, touched := found[key]
 	switch {
 	case touched:
-	// A write outside the transaction's deciding shard may report no version.
+	// In a cross-shard transaction, the answer to a write may lack the key's version. Skip the check in that case,
+	// because only the version tells which state the op has seen.
 	case exists && version == 0 && c.kind == transaction:
 		return
 	case exists && k.byVersion[keyVersion{key, version}] == nil:
@@ -242,7 +255,8 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 		k.checkFetched(c, state)
 		return
 	}
-	parsed, _ := collection.ParseOp(encoded) // collection.Run refuses a malformed op
+	// The error can be ignored, because collection.Run below refuses a malformed op too.
+	parsed, _ := collection.ParseOp(encoded)
 	want, err := collection.Run(&parsed, state.stored(0))
 	reply, refusal := write.ReplyOf(write.FromTxn(answer))
 	switch {
@@ -255,8 +269,9 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 	}
 }
 
-// checkNoExpiredField fails the run if a call has found a hash field that expired before the call began. Stale reads
-// are exempt. So are fetches of nodes, because the job that sends a fetch has read the collection's head earlier.
+// checkNoExpiredField fails the run if a call has found a hash field that expired before the call began. Two kinds of
+// call are exempt: a stale read, and a nodeFetch. A nodeFetch only gets more B+tree nodes for a read that began
+// earlier.
 func (k *callCheck) checkNoExpiredField(s *step, found *effect) {
 	first := found.firstFieldExpiry()
 	if first != 0 && first <= k.slowestAt(s.began) && s.call.kind != nodeFetch && s.call.kind != staleRead {
@@ -264,7 +279,8 @@ func (k *callCheck) checkNoExpiredField(s *step, found *effect) {
 	}
 }
 
-// checkFetched checks that the head and the nodes of a fetch belong to one state (C14).
+// checkFetched checks the answer to a request for a collection's B+tree nodes. The nodes and the key's own record,
+// which holds the root, must belong to the same version of the collection (C14).
 func (k *callCheck) checkFetched(c *bankCall, state *effect) {
 	if state == nil {
 		return
@@ -275,7 +291,8 @@ func (k *callCheck) checkFetched(c *bankCall, state *effect) {
 	}
 }
 
-// mayDelete reports whether any call can explain a deletion that was not made by an op on a collection.
+// mayDelete reports whether some client call could have caused the deletion e, through a delete, an Expire or a range
+// deletion.
 func (x *collections) mayDelete(e *effect) bool {
 	deletes := func(op *kvpb.TxnOp) bool {
 		kind := write.Of(op.GetWrite()).Op
@@ -287,8 +304,11 @@ func (x *collections) mayDelete(e *effect) bool {
 	})
 }
 
-// checkEachElementOnce checks that each queue element was popped as often as it was pushed, or once less if it is
-// still in a queue. Unlike the other checks, it does not trust package collection.
+// checkEachElementOnce checks that the queues have neither lost nor duplicated an element. Each element must have
+// been popped as often as it was pushed, or once less if it is still in a queue.
+//
+// The other checks compute their expected results with package collection, so they would miss a bug in that package.
+// This count can find such a bug.
 func (x *collections) checkEachElementOnce() {
 	balance := map[string]int{}
 	for _, queue := range x.queues {

@@ -15,10 +15,12 @@ import (
 
 // contents is what a collection's key holds after a write, and which call made that write.
 type contents struct {
-	nodes nodeMap // the collection's nodes, including those that have become garbage
+	nodes nodeMap // nodes holds the nodes of the collection's B+tree, including those that the tree no longer refers to.
 
-	// call is the client call that made the write, and the field index is the operation's position in that call. The
-	// call is nil for a deletion that no op has made, and for the removal of expired fields.
+	// These fields say which client call made the write, and which of its operations did. The call is nil in two
+	// cases:
+	//   - The write removed expired hash fields.
+	//   - The key was deleted by something other than a collection op, for example by a plain Delete.
 	call  *bankCall
 	index int
 	// If an op has made the write, these fields hold the op, its reply, and whether the key existed.
@@ -29,7 +31,8 @@ type contents struct {
 
 type nodeMap map[uint64][]byte
 
-// Node implements collection.Nodes.
+// Node returns the B+tree node with the given number from the checker's copy of a collection. It implements
+// collection.Nodes.
 func (m nodeMap) Node(number uint64) ([]byte, error) {
 	data, ok := m[number]
 	if !ok {
@@ -38,7 +41,8 @@ func (m nodeMap) Node(number uint64) ([]byte, error) {
 	return data, nil
 }
 
-// stored returns the key's state after this effect, as the input for an op. A nil effect is an absent key.
+// stored returns the key's state after the write e, in the form that an op takes as input. If e is nil, the key is
+// absent.
 func (e *effect) stored(nowMs uint64) collection.Stored {
 	if e == nil || e.deleted {
 		return collection.Stored{Now: nowMs}
@@ -46,7 +50,8 @@ func (e *effect) stored(nowMs uint64) collection.Stored {
 	return collection.Stored{Exists: true, Type: e.typ, Body: []byte(e.value), Nodes: e.contents.nodes, Now: nowMs}
 }
 
-// firstFieldExpiry is zero unless the effect leaves a hash with a field that expires.
+// firstFieldExpiry returns the earliest expiry time among the fields of the hash after this write. It returns 0 if
+// the key holds no hash, or if no field has an expiry.
 func (e *effect) firstFieldExpiry() uint64 {
 	if e == nil || e.deleted || e.typ != collection.Hash {
 		return 0
@@ -68,8 +73,9 @@ type observedView struct {
 	node *node
 }
 
-// View returns a view through which the checker sees the writes of state machines. The view may also apply writes in
-// the middle of a read.
+// View returns a view of a space. Reads through the view fail if they hit simulated bad disk blocks. In runs with
+// collections, the view also reports the state machine's writes to the checker. In those runs it sometimes lets the
+// simulated store apply log entries in the middle of a read.
 func (t tap) View(s engine.Space) (engine.View, error) {
 	view, err := t.Engine.View(s)
 	if err != nil {
@@ -90,7 +96,8 @@ type writeID struct {
 
 var _ fsm.Observer = observedView{}
 
-// Observe implements fsm.Observer.
+// Observe implements fsm.Observer. It remembers each write to a collection's key, so that the checker can see the
+// write when its batch commits.
 func (v observedView) Observe(sequence, version uint64, c fsmeffect.Change) {
 	id := writeID{v.Space(), sequence}
 	delete(v.node.observed, id)
@@ -108,15 +115,16 @@ func (v observedView) Observe(sequence, version uint64, c fsmeffect.Change) {
 	v.node.observed[id] = e
 }
 
-// opSource holds the encoded op that made a write, and the shard's time at which the op ran. The field op is empty if
+// opSource holds the encoded op that made a write, and the shard's time at which the op ran. opSource.op is empty if
 // no op made the write.
 type opSource struct {
 	op    []byte
 	nowMs uint64
 }
 
-// GetMany sometimes runs the appliers just before a reader gets a tree node. That simulates applier goroutines which
-// commit in the middle of a read (C7).
+// GetMany reads the given keys. If a read request asks for a node of a collection's B+tree, GetMany sometimes lets
+// the simulated store apply log entries first. That simulates another goroutine committing writes in the middle of
+// the read (C7).
 func (v observedView) GetMany(all [][]byte, found func(i int, value []byte, ok bool)) error {
 	if n := v.node; n.reading && len(all) == 1 && keys.Prefix(all[0][0]) == keys.Nodes && n.world.odds(0.5) {
 		n.overtakeReader()
@@ -134,16 +142,16 @@ func (n *node) overtakeReader() {
 	n.reading = true
 }
 
-// read steps the reader.
+// read runs one iteration of the simulated store's loop that serves reads.
 func (n *node) read() bool {
 	n.reading = true
 	defer func() { n.reading = false }()
 	return n.stepper.Read()
 }
 
-// addObserved merges the observed writes on collections into the writes of a batch, in the order of their sequence
-// numbers. Writes on collections cannot be read from the batch itself, which has only the last head of each key, and
-// no op.
+// The checker needs to see every write to a collection, but an engine batch holds only each key's final record. So
+// the simulator collects those writes separately, in n.observed. addObserved merges them into the batch's other
+// writes (t.effects), in the order of their sequence numbers.
 func (n *node) addObserved(t *touched, from, to uint64) {
 	others := t.effects
 	t.effects = nil
@@ -221,7 +229,8 @@ func (x *collections) replayOp(before, e *effect) {
 	}
 }
 
-// isDeep reports whether the first child of the root is an inner node.
+// isDeep reports whether a collection's B+tree has at least three levels, that is, whether the root's first child is
+// an inner node.
 func (c *contents) isDeep(body []byte) bool {
 	children, err := collection.Children(body)
 	if err != nil || len(children) == 0 || tree.IsValue(children[0]) {

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// checkNodes checks that each node of a space belongs to exactly one head or garbage record, and that
-// the collections are those of the history.
+// checkNodes checks the B+tree nodes of the collections in a space. Each node must have exactly one owner: a
+// collection, or a record that marks the node for deletion. The collections must also match the checker's history.
 func (x *collections) checkNodes(n *node, id ident.ShardID, view engine.View, effects []effect) {
 	if err := fsmtest.CheckCollections(view); err != nil {
 		x.fail("store %v, shard %v: %v", n.id, id, err)
@@ -33,7 +33,8 @@ func (x *collections) checkNodes(n *node, id ident.ShardID, view engine.View, ef
 	}
 }
 
-// compareNodes compares the stored nodes of a collection with the nodes of the checker's copy in memory.
+// compareNodes compares the B+tree nodes that the engine stores for a collection with the checker's own copy of those
+// nodes.
 func compareNodes(view engine.View, e *effect) (differs error) {
 	value, _, err := view.Get(keys.AppendData(nil, []byte(e.key)))
 	if err != nil {
@@ -54,7 +55,8 @@ func compareNodes(view engine.View, e *effect) (differs error) {
 	return cmp.Or(err, differs)
 }
 
-// settle waits until all garbage is reclaimed, and then checks the replicas and the calls.
+// settle waits until the shards have freed the storage of all deleted collection elements. It then checks the
+// replicas' data and the clients' calls.
 func (x *collections) settle() {
 	if !x.poll(settleTimeout, func() bool { return x.unsettled() == "" }) {
 		x.fail("%s, %v after the last fault", x.unsettled(), settleTimeout)

@@ -8,11 +8,15 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// wakeLimit is how long a Wait may outlast a write of its key, if the stores have no faults.
+// wakeLimit is how long a simulated store may take to answer a Wait request after the awaited key has changed. The
+// limit applies only while the stores have no faults.
 const wakeLimit = 100 * millisecond
 
-// keepWaiting keeps a Wait for a key open at its leader until the workload ends, as a router does for blocked
-// consumers (C19). A write may land before, during or after the Wait's registration. Some Waits are cancelled.
+// keepWaiting tests Wait, the request that returns when a key changes. Routers use Wait for blocking commands such as
+// BLPOP (C19).
+//
+// It sends one Wait after another until the workload ends, and cancels some of them. Each is delayed at random, so
+// the key may change before, while or after the leader registers the request.
 func (x *collections) keepWaiting(key string) {
 	if x.bank.closed {
 		return
@@ -21,7 +25,8 @@ func (x *collections) keepWaiting(key string) {
 	x.after(x.between(millisecond, x.bank.pause), func() { x.wait(key, seen) })
 }
 
-// wait sends a Wait request for the next change of a key after the given write.
+// wait sends a Wait request, which should return once the key has a version newer than seen.version. It fails the run
+// if the store answers too late.
 func (x *collections) wait(key string, seen *effect) {
 	ask := &kvpb.WaitRequest{Key: []byte(key), Version: seen.version, WaitMs: 30_000, Id: x.rng.Uint64()}
 	ended, since := false, x.now

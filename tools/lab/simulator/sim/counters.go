@@ -12,21 +12,24 @@ import (
 	"github.com/miruvor/miruvor/shard/fsmtest"
 )
 
-// Each workload has a part of its keys in namespaces. The counters of a replica must equal a scan of its
-// space when it is installed from a snapshot or a split, and at the end of the run (R54, R55, R56).
+// Each workload puts some of its keys in namespaces, and each replica counts the keys and bytes of every namespace.
+// These counters must match a scan of the replica's data. The simulator checks that when a replica gets its data from
+// a snapshot or a split, and at the end of the run (R54, R55, R56).
 
-// inSpreadNamespace returns a key in the given database of a spread namespace. The name becomes the key's hash tag.
+// inSpreadNamespace returns a key in the given Redis database of a namespace whose keys are spread over all shards.
+// The given name becomes the key's hash tag.
 func inSpreadNamespace(database int, name string) string {
 	return fmt.Sprintf("__ns:spread__:%d:{%s}", database, name)
 }
 
-// inOneShardNamespace returns a key whose hash is that of its namespace.
+// inOneShardNamespace returns a key in a namespace that keeps all its keys in one shard. The namespace is the key's
+// hash tag.
 func inOneShardNamespace(namespace string, database int, name string) string {
 	return fmt.Sprintf("{__ns:%s__}%d:%s", namespace, database, name)
 }
 
-// plainKey returns one of the keys that clients put and delete. Key 0 lies outside any namespace, where a put
-// need not read the key first.
+// plainKey returns one of the keys that clients put and delete. In a namespace, a put must read the old value to
+// update the namespace's counters. Key 0 is in no namespace, so that puts without that read are tested too.
 func plainKey(shard ident.ShardID, number int) string {
 	name := fmt.Sprintf("%d/%d", shard, number)
 	if number == 0 {
@@ -37,8 +40,9 @@ func plainKey(shard ident.ShardID, number int) string {
 
 func expiringKey(shard ident.ShardID) string { return inSpreadNamespace(1, fmt.Sprintf("%d/t", shard)) }
 
-// countStepBytes returns a small budget for each Count command. Counting the existing data after the feature level is
-// raised therefore takes many steps.
+// When an upgrade introduces the namespaces' usage counters, each shard must count its existing keys. countStepBytes
+// returns how many bytes a shard scans in one step of that count. The value is small compared with the run's data, so
+// that the count takes many steps.
 func countStepBytes(w *World) int {
 	if w.collections != nil {
 		return 64 << 10
@@ -46,8 +50,9 @@ func countStepBytes(w *World) int {
 	return 1
 }
 
-// checkCounters checks that the namespace counters of each replica match its data. If the feature level has counters,
-// it first waits until all replicas have counted their data.
+// checkCounters checks that each replica's counts of keys and bytes per namespace match its data. If the cluster's
+// feature level supports these counters, it first waits until all replicas have finished counting their existing
+// keys.
 func checkCounters(w *World) {
 	incomplete := func(view engine.View) error {
 		counters, err := fsm.ReadCounters(view, &kvpb.CountersRequest{})
@@ -62,7 +67,7 @@ func checkCounters(w *World) {
 	}
 }
 
-// eachReplica returns the first error that a check finds in the space of a member.
+// eachReplica runs a check on the data of every replica of every shard, and returns the first error.
 func eachReplica(w *World, check func(engine.View) error) error {
 	for _, id := range w.shardIDs() {
 		for _, m := range w.shape.members[id-1] {

@@ -10,12 +10,14 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// badBlocks is the damage of one space (R45). It lasts until the space is dropped.
+// badBlocks simulates corrupt disk blocks that make the reads of one space fail (R45). They disappear when the space
+// is dropped.
 type badBlocks struct {
-	// odds is the chance that a read fails. A snapshot always fails, because it reads everything.
+	// odds is the chance that a read fails. Sending a snapshot of the space always fails, because that reads every
+	// block.
 	odds float64
-	// state says that the record of the applied state is damaged too, so that a starting store cannot read that
-	// record.
+	// state is set if the bad blocks also cover the replica's state record, which holds its applied index. The store
+	// then cannot read that record when it starts.
 	state bool
 }
 
@@ -34,20 +36,25 @@ func (n *node) damageCopy(id ident.ShardID, b badBlocks) {
 	n.badBlocks[engine.Space(row.Space)] = b
 }
 
-// damageSomeCopy damages a random replica, in a third of the seeds. Repeated calls may damage all replicas of a
-// shard, so the damage is removed when the other faults end.
+// damageSomeCopy sometimes gives a random replica unreadable disk blocks. Only a third of the runs have this fault.
+// Repeated calls may leave a shard without an intact replica. To let such a shard recover, the blocks become readable
+// again when the other faults end.
 func (p *injector) damageSomeCopy() {
 	w := p.world
 	if w.seed%3 == 1 && w.pd.formed && w.odds(0.2) {
 		n := p.someLeader()
-		// A replica whose data is dropped to make room must rejoin with a new ID.
+		// Sometimes also make the disk too small for a second copy of the shard. The store must then discard its
+		// replica before it can receive a snapshot. That can cost the shard its majority, so do it only if the run
+		// allows a loss of quorum.
 		n.smallDisk.on = w.shape.quorumLoss && w.seed%2 == 0
 		n.damageCopy(pick(w, w.shardIDs()...), badBlocks{odds: pick(w, 0.02, 0.2, 1)})
 	}
 }
 
-// endDamage makes all blocks readable again. If shards have only one replica, it also crashes a damaged store,
-// because a shard's only replica stays suspended until a restart.
+// endDamage makes the store's simulated bad disk blocks readable again.
+//
+// If a shard's only replica has hit a bad block, it stays suspended until its store restarts. So in a run with one
+// replica per shard, endDamage also crashes a store that had bad blocks.
 func (n *node) endDamage() {
 	if len(n.badBlocks) > 0 && n.world.shape.replicas == 1 {
 		n.crash()
@@ -75,7 +82,7 @@ func (w *World) suspendedReplica() string {
 	return ""
 }
 
-// damageableView fails the reads that meet the bad blocks of its space.
+// damageableView is an engine view whose reads fail when they hit simulated bad disk blocks.
 type damageableView struct {
 	engine.View
 	node *node

@@ -8,7 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// driver is one term of a placement driver. Another driver may take over without this driver noticing.
+// driver simulates a placement driver for one term of its leadership. Another driver may take over without this
+// driver noticing.
 type driver struct {
 	pd     *pd
 	number uint64
@@ -16,10 +17,12 @@ type driver struct {
 	known  []shardRecord // the records as last read or written; shard i+1 is at index i
 	dead   bool
 	rounds int
-	// An unreachable driver gets no reports. An idle driver plans no moves. It therefore attempts no write whose
-	// failure would reveal that another driver has taken over.
+	// An unreachable driver gets no reports from the stores.
+	// An idle driver moves no replicas. If another driver takes over, an idle driver does not notice. It would find
+	// out only by trying to record a move in etcd.
 	unreachable, idle bool
-	// A frozen driver instructs the stores, but neither reads nor writes etcd.
+	// frozen stops the simulated driver from reading or writing etcd. The driver still sends instructions to the
+	// stores.
 	frozen bool
 
 	verifier *cluster.Verifier
@@ -28,9 +31,9 @@ type driver struct {
 	moves map[ident.ShardID]*move
 }
 
-// readEvery is the number of rounds after which the leading driver reloads its records from etcd. The real driver
-// never reloads, because a deposed driver cannot write. In the simulator a deposed driver can write, which is safe as
-// long as each write compares revisions.
+// The leading simulated driver reloads its records from etcd once in readEvery iterations of its loop. It must do so
+// because the simulator lets deposed drivers write to etcd too, by compare-and-swap. A real driver never reloads,
+// because only the leader can write.
 const readEvery = 20
 
 // read loads all records from etcd.
@@ -46,7 +49,7 @@ func (d *driver) read() {
 	}
 }
 
-// remember adds a record to the driver's view.
+// remember stores a shard's record in the driver's in-memory state of the cluster.
 func (d *driver) remember(s shardRecord) {
 	i := int(s.Id) - 1
 	d.known = append(d.known[:i], append([]shardRecord{s}, d.known[min(i+1, len(d.known)):]...)...)
@@ -55,7 +58,8 @@ func (d *driver) remember(s shardRecord) {
 
 func (d *driver) leads() bool { return d == d.pd.newest() && !d.dead }
 
-// round acts on the stores' reports and schedules the next round.
+// round runs one iteration of the simulated driver's loop. It acts on the stores' reports, and schedules the next
+// iteration.
 func (d *driver) round() {
 	if d.dead || d.frozen {
 		return
@@ -76,7 +80,7 @@ func (d *driver) round() {
 	d.pd.world.after(reportEvery, d.round)
 }
 
-// decide writes to etcd the shard records that the driver's cluster.View wants to change.
+// decide writes to etcd the changes to shard records that are due, such as the start of a new generation.
 func (d *driver) decide() {
 	for _, next := range d.due() {
 		if !d.write(next) {
@@ -104,26 +108,30 @@ func (d *driver) due() []*metapb.Shard {
 		}
 	case !d.pd.moving:
 	case !w.quorumLoss():
-		return due // moves must finish without a recovery
+		// Return early, so that the driver neither starts nor advances a recovery. This run never loses a quorum, so
+		// its replica moves must finish without one.
+		return due
 	case !d.pd.settling && w.odds(0.005):
 		due = append(due, d.sealAtRandom(w.rng.IntN(w.shape.shards))...)
 	}
 	return append(due, d.view.Resolutions(d.pd.world.wallTime())...)
 }
 
-// sealAtRandom seals a generation for no reason. The timing of a seal affects only
-// availability (R18).
+// sealAtRandom returns a shard record that starts sealing the current generation, although the shard may be healthy.
+// That tests the rule that a seal is safe at any time, and costs only availability (R18).
 func (d *driver) sealAtRandom(i int) []*metapb.Shard {
 	if d.known[i].Generation == 0 || d.known[i].sealing() || !d.known[i].Serves() {
 		return nil
 	}
 	next := d.view.Recovered(ident.ShardID(i+1), nil, d.pd.world.wallTime())
-	next.Seal.Recovery = nil // no write may be lost
+	// View.Recovered has marked the recovery as forced by an administrator, which would allow data loss. Remove that
+	// mark, to get an ordinary recovery.
+	next.Seal.Recovery = nil
 	return []*metapb.Shard{next}
 }
 
-// write replaces a record by compare-and-swap. The driver may crash before or after the write,
-// or miss the response. It reports whether the write is known to have succeeded.
+// write replaces a shard's record in etcd by compare-and-swap, and reports whether that is known to have succeeded.
+// The simulated driver may crash before or after the write, or miss the response.
 func (d *driver) write(next *metapb.Shard, children ...*metapb.Shard) bool {
 	w, was := d.pd.world, d.known[next.Id-1]
 	if w.quorumLoss() && w.odds(0.03) {

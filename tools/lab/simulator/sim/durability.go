@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// drawDurability draws the log and sync settings. With logs on disk, any number of machines
-// may lose power at once.
+// drawDurability chooses at random where the run's stores keep their Raft logs, and when they sync. If the logs are
+// on disk, the run may cut the power of any number of machines at once.
 func (s *shape) drawDurability(w *World) {
 	s.disk = w.odds(0.35)
 	s.largeValues = s.largeValues || s.disk && w.odds(0.2)
@@ -42,7 +42,9 @@ func (w *World) powerCut(nodes ...*node) {
 	}
 }
 
-// maxSyncLag is short enough that leaders refuse writes when the sync loops of their followers stall (R52).
+// maxSyncLag limits how long an acknowledged write may stay unsynced. If a majority has not synced the write by then,
+// the leader refuses new writes (R52). The limit is short, so that a simulated stall of the followers' syncs can
+// exceed it.
 const maxSyncLag = 400 * millisecond
 
 // stopTimeout is how long a stopping store may take to transfer its leaderships.
@@ -69,7 +71,8 @@ func (n *node) stop(reboot bool, then func()) {
 	w.after(5*millisecond, poll)
 }
 
-// stopNow closes the store without waiting for leader transfers.
+// stopNow stops the simulated store cleanly, but without waiting for leader transfers. It optionally reboots the
+// store's machine.
 func (n *node) stopNow(reboot bool) {
 	w := n.world
 	is := n.raftState()
@@ -77,11 +80,13 @@ func (n *node) stopNow(reboot bool) {
 	err := n.store.Close()
 	switch {
 	case err == nil:
-		n.stoppedAt = is // a failed stop counts as a crash
+		n.stoppedAt = is // Only a clean stop must preserve this Raft state. A failed stop counts as a crash.
 	case !errors.Is(err, errInjected):
 		w.fail("store %v does not stop: %v", n.id, err)
 	}
-	reboot = reboot && err == nil // after a failed stop, a reboot would lose the logs
+	// Do not reboot if the stop has failed. The store may not have saved its Raft logs to disk, so a reboot could
+	// lose them.
+	reboot = reboot && err == nil
 	n.crash()
 	w.tracef("store %v has stopped; its machine reboots: %v", n.id, reboot)
 	if !reboot {
@@ -97,8 +102,9 @@ func (n *node) stopNow(reboot bool) {
 	}
 }
 
-// raftState is the Raft state that a clean stop must preserve. A removed replica may drop the
-// entries after its removal (R23).
+// raftState records a replica's Raft state at a clean stop, so that the simulator can check it after the restart. The
+// field "left" says that the replica was removed from its shard. Its commit index is then not checked, because it may
+// drop the entries after its removal (R23).
 type raftState struct {
 	term, commit uint64
 	left         bool
@@ -121,8 +127,10 @@ func (n *node) raftState() map[ident.PeerID]raftState {
 	return all
 }
 
-// checkRestart checks that no replica has lost Raft state over a clean stop. It also records which replicas have kept
-// their IDs. A removed replica that lost its log never acts again, and is exempt.
+// checkRestart runs when the simulated store has started. It does two things:
+//   - After a clean stop, it checks that no replica has lost Raft state. It skips a removed replica whose log is
+//     lost, because that replica never acts again.
+//   - It records in n.resumed which replicas have kept their IDs.
 func (n *node) checkRestart() {
 	n.ticks = 0
 	is := n.raftState()
@@ -131,9 +139,11 @@ func (n *node) checkRestart() {
 		if !ok || now.left && n.lost {
 			continue
 		}
-		// The commit index may go back, because a change of the commit index alone is not persisted (R29). The index
-		// must still cover the entries that were applied during the stop, unless the replica was removed or its data
-		// is damaged.
+		// Check that the restart has set back neither the term nor the commit index. There are two exceptions for the
+		// commit index:
+		//   - It may fall back to was.applicable, the last entry that the replica could apply before it stopped. The
+		//     reason is that a change of the commit index alone is not persisted (R29).
+		//   - It is not checked for a removed or damaged replica.
 		mayForgetCommit := now.left || was.suspended || len(n.badBlocks) > 0
 		if now.term < was.term || now.commit < min(was.commit, was.applicable) && !mayForgetCommit {
 			n.world.fail("store %v stopped with %v at %+v and starts at %+v", n.id, peer, was, now)
@@ -147,8 +157,8 @@ func (n *node) checkRestart() {
 	}
 }
 
-// checkVote checks that a restarted replica grants no vote for an election timeout. A leader may still hold a lease
-// that the replica confirmed before the restart (P-13).
+// checkVote checks that a replica grants no vote during the first election timeout after its restart. Such a vote
+// could elect a new leader while the old one still holds a lease that the replica has confirmed (P-13).
 func (n *node) checkVote(e *transport.Envelope) {
 	m := &e.Message
 	if (m.Type == raftpb.MsgVoteResp || m.Type == raftpb.MsgPreVoteResp) && !m.Reject && n.resumed[e.From] && n.ticks <= electionTicks {
@@ -159,7 +169,7 @@ func (n *node) checkVote(e *transport.Envelope) {
 // electionTicks is the stores' election timeout.
 const electionTicks = 10
 
-// Sync records which state is durable.
+// Sync syncs the engine. On success it records for the checker that all committed writes are durable.
 func (t tap) Sync() error {
 	err := t.Engine.Sync()
 	if err == nil {
@@ -168,7 +178,7 @@ func (t tap) Sync() error {
 	return err
 }
 
-// synced marks all committed batches as durable.
+// synced records that everything which the simulated store has committed to its engine is now durable.
 func (n *node) synced() {
 	for _, p := range n.spaces {
 		p.durable, p.durableConf = p.sequence, p.conf
@@ -187,8 +197,9 @@ func (x *Checker) checkDurable(n *node, o *operation) {
 
 var _ engine.Engine = tap{}
 
-// plannedReboot reboots a follower that has acknowledged entries without knowing that they are
-// committed, and crashes the leader. The other follower lacks those entries.
+// plannedReboot tests that committed entries survive a clean reboot. Only the leader and one follower have the
+// entries, and that follower may not know that they are committed. The scenario reboots that follower and crashes the
+// leader.
 func plannedReboot(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()
@@ -210,8 +221,8 @@ func plannedReboot(w *World) {
 	w.spreadClients()
 }
 
-// logLossAfterStop restarts a follower cleanly. The follower then acknowledges entries without
-// applying them and loses its log.
+// logLossAfterStop tests the loss of a Raft log soon after a clean restart. A follower stops cleanly and restarts. It
+// then acknowledges entries, and loses its log before it has applied them.
 func logLossAfterStop(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()

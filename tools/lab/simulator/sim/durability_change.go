@@ -9,18 +9,19 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// durabilityChanges holds the plan for changing the durability settings, as etcd would. The real cluster.Durability
-// advances the plan (R53).
+// A change of the durability settings takes several steps, and etcd tracks them in a record called the plan.
+// durabilityChanges holds that record for the simulator. The real cluster.Durability decides on each step (R53).
 type durabilityChanges struct {
-	// enabled says that the run changes the durability settings. In such a run, power failures do not destroy Raft
-	// logs on disk.
+	// enabled is true if this run changes the durability settings. Other runs may destroy a Raft log even if it is on
+	// disk. In this run, such a log survives every power failure.
 	enabled bool
-	// changesLeases says that the run turns leases on and off. That change uses the field plan too.
+	// changesLeases says that the run turns leases on and off. Such a change is tracked in "plan", like a change of
+	// the durability settings.
 	changesLeases bool
-	plan          *metapb.DurabilityPlan // nil before the first change
+	plan          *metapb.DurabilityPlan // the progress of the latest change of settings; nil before the first
 }
 
-// created is the durability that the run begins with.
+// created returns the durability settings with which the simulated cluster is created.
 func (s *shape) created() *metapb.Durability {
 	d := &metapb.Durability{WalSync: map[store.SyncPolicy]metapb.WalSync{
 		store.SyncAlways: metapb.WalSync_WAL_SYNC_ALWAYS, store.SyncNever: metapb.WalSync_WAL_SYNC_NEVER,
@@ -31,8 +32,8 @@ func (s *shape) created() *metapb.Durability {
 	return d.Settled()
 }
 
-// certain returns the durability that the plan in etcd guarantees. The cluster's status never shows a stronger
-// durability.
+// During a change of the durability settings, some stores have the old settings and some have the new ones. certain
+// returns the durability that all stores provide even then, according to the simulated etcd.
 func (w *World) certain() *metapb.Durability {
 	if plan := w.durability.plan; plan != nil {
 		return plan.Certain
@@ -40,13 +41,15 @@ func (w *World) certain() *metapb.Durability {
 	return w.shape.created()
 }
 
-// promisesNoLoss reports whether a power failure at this moment must not lose an acknowledged write.
+// promisesNoLoss reports whether the current durability settings guarantee that acknowledged writes survive a power
+// failure.
 func (w *World) promisesNoLoss() bool {
 	return w.certain().WalSync == metapb.WalSync_WAL_SYNC_ALWAYS || w.durability.enabled && w.certain().LogOnDisk()
 }
 
-// writeDurability stores a durability plan from the leading driver. It checks that every store is at least as durable
-// as the plan guarantees.
+// writeDurability saves the progress of a change of the durability settings in the simulated etcd, if this driver
+// leads. The saved record states a minimum durability for all stores (next.Certain). writeDurability fails the run if
+// some store provides less.
 func (d *driver) writeDurability(next *metapb.DurabilityPlan) {
 	w := d.pd.world
 	if next == nil || !d.leads() {
@@ -69,7 +72,8 @@ func (n *node) checkProvides(certain *metapb.Durability) {
 	}
 }
 
-// checkLogMove checks that, once n keeps its Raft log in memory, no store still assumes that all logs are on disk.
+// While all Raft logs are on disk, stores may skip the extra syncs for transactions. checkLogMove fails the run if
+// some store still skips them although n now keeps its log in memory.
 func (n *node) checkLogMove() {
 	for _, other := range n.world.nodes {
 		if !n.logOnDisk && other.up() && other.stepper.ReliesOnLogsOnDisk() {
@@ -78,8 +82,8 @@ func (n *node) checkLogMove() {
 	}
 }
 
-// changesDurability reports whether this seed runs the scenario changeDurability. It must be called before the
-// feature level is raised.
+// changesDurability reports whether this seed runs the scenario changeDurability. The answer depends on the run's
+// initial feature level, so call it before that level is raised.
 func (w *World) changesDurability() bool {
 	s := &w.shape
 	return w.seed%2 == 0 && s.quorumLoss && !s.early && !s.moves && !s.splits && !s.bank && w.releases.level >= level.Durability
@@ -118,7 +122,8 @@ func (w *World) requestChange() {
 	d.writeDurability(next)
 }
 
-// disturbChange lets some stores hear of the change late, and restarts some.
+// disturbChange injects random faults while a durability or lease setting changes. Stores may learn of the new
+// setting late or restart, and the driver may fail over.
 func (w *World) disturbChange() {
 	for range w.rng.IntN(4) {
 		n := pick(w, w.nodes...)
@@ -138,7 +143,7 @@ func (w *World) disturbChange() {
 	w.advance(w.between(0, 150*millisecond))
 }
 
-// restart stops the process, gracefully or not, and starts it at once.
+// restart stops the simulated store, gracefully or by a crash, and starts it again at once.
 func (n *node) restart() {
 	if n.up() && n.world.odds(0.5) {
 		n.stopNow(false)
@@ -159,7 +164,9 @@ func (w *World) failPowerEverywhere() {
 	}
 	w.advance(60 * millisecond)
 	w.poll(recoveryTimeout, func() bool {
-		w.startAll() // with a faulty network, stores may have crashed while sending snapshots
+		// Restart any store that has crashed since the power came back. That can happen because the simulator
+		// sometimes crashes a store during a snapshot transfer.
+		w.startAll()
 		return w.pd.formed && w.leader(targetShard) != nil
 	})
 	w.advance(w.between(20*millisecond, 100*millisecond))
@@ -171,7 +178,8 @@ func (w *World) startAll() {
 	}
 }
 
-// finishChange restarts the stores that must move their logs, and expects the change to end.
+// finishChange waits until the change of the durability settings is complete, and fails the run after a timeout.
+// Meanwhile it restarts the stores that must move their Raft logs between memory and disk.
 func (w *World) finishChange() {
 	w.network.faulty = false
 	w.startAll()

@@ -1,7 +1,8 @@
 package sim
 
-// Stores suspect a peer that refuses connections (R41). The refusals may come late, repeatedly,
-// not at all, or from a firewall in front of a healthy store.
+// A store suspects that a peer is down if the peer refuses connections (R41). The simulator makes this signal
+// unreliable: a refusal may come late, repeatedly or not at all. It may also come from a firewall in front of a
+// healthy store.
 
 // suspect tells this node's store that the peer has refused a connection.
 func (n *node) suspect(peer *node) {
@@ -14,7 +15,8 @@ func (n *node) suspect(peer *node) {
 	n.kick()
 }
 
-// refuseConnections simulates that n refuses two connection attempts from each other store.
+// refuseConnections tells all other simulated stores that n has refused a connection, so that they suspect that n is
+// down. Each store is told twice, to test that it copes with a repeated or late refusal.
 func (n *node) refuseConnections() {
 	w := n.world
 	for _, other := range w.nodes {
@@ -23,7 +25,8 @@ func (n *node) refuseConnections() {
 	}
 }
 
-// refusalDuringLease isolates a leader with a lease behind a firewall that refuses connections.
+// refusalDuringLease cuts off a leader while it holds a lease. A simulated firewall refuses connections to it, so its
+// peers suspect that it is down. Clients read during the failover.
 func refusalDuringLease(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, _ := w.roles()
@@ -36,8 +39,8 @@ func refusalDuringLease(w *World) {
 	w.readAcrossFailover(leader)
 }
 
-// brokenLink refuses all connections between a leader and one follower. The leader must stay.
-// Clients are paused, so that the follower's log is complete and the group may quiesce.
+// brokenLink refuses all connections between a leader and one follower. The leader must keep its leadership. Clients
+// are paused, so that the follower's log stays up to date and the group may quiesce.
 func brokenLink(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	w.roles()

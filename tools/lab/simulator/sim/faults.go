@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
-// Unless shape.quorumLoss is set, random faults destroy the logs of only a minority of each
-// shard, so no shard needs a recovery. All other faults may hit all stores at once.
+// Unless shape.quorumLoss is set, random faults destroy the Raft logs of only a minority of each shard's replicas, so
+// no shard needs a recovery. All other faults may hit all stores at once.
 
 // injector injects random faults until it is stopped.
 type injector struct {
@@ -82,7 +82,7 @@ func (p *injector) inject() {
 		w.pd.failover()
 	}
 	if w.odds(0.1) {
-		p.someLeader().refuseConnections() // the other stores suspect this store without a crash
+		p.someLeader().refuseConnections() // make the other stores suspect a store that has not crashed
 	}
 	p.damageSomeCopy()
 	p.restartSome()
@@ -122,7 +122,7 @@ func (p *injector) powerCut() {
 	}
 }
 
-// restartSome brings back processes that died by themselves.
+// restartSome restarts each simulated store that is down, with a probability of one half.
 func (p *injector) restartSome() {
 	for _, n := range p.world.nodes {
 		if !n.up() && p.world.odds(0.5) {
@@ -131,7 +131,8 @@ func (p *injector) restartSome() {
 	}
 }
 
-// loseLog crashes a machine or deletes only its Raft log.
+// loseLog makes a simulated store lose its Raft log, and restarts the store later. It either cuts the machine's
+// power, or kills the process and deletes the log.
 func (p *injector) loseLog(n *node) {
 	if !n.up() || !p.world.canLoseLog(n) && !p.world.quorumLoss() {
 		return
@@ -145,8 +146,10 @@ func (p *injector) loseLog(n *node) {
 	p.world.after(p.world.between(5*millisecond, 300*millisecond), n.start)
 }
 
-// canLoseLog reports whether every shard keeps a majority, in every configuration still in
-// use, if the store loses its log.
+// canLoseLog reports whether every shard would keep a majority if the store n lost its Raft log.
+//
+// A shard's members may be changing. To be safe, canLoseLog treats a store as a member whenever etcd allows it to
+// hold a replica.
 func (w *World) canLoseLog(n *node) bool {
 	if !w.pd.formed {
 		return false
@@ -170,7 +173,8 @@ func (w *World) canLoseLog(n *node) bool {
 	return true
 }
 
-// mayHave returns the stores that may have a replica of the shard. Any of them may be a member in some configuration.
+// mayHave returns the stores that etcd allows to hold a replica of the shard. Any of them may be a member in one of
+// the shard's Raft configurations.
 func (w *World) mayHave(id ident.ShardID) (nodes []*node) {
 	for _, n := range w.nodes {
 		if w.membership.mayHave(id, n.id) {
@@ -180,8 +184,8 @@ func (w *World) mayHave(id ident.ShardID) (nodes []*node) {
 	return nodes
 }
 
-// hasRejoined reports whether all members of the store's shards have applied the configuration
-// with its new replica IDs.
+// A store that has lost its Raft log must rejoin its shards with new replica IDs. hasRejoined reports whether the
+// store n has finished doing so. Every member of those shards must see n's new replica as a voter.
 func (w *World) hasRejoined(n *node) bool {
 	if !n.up() {
 		return false
@@ -199,8 +203,9 @@ func (w *World) hasRejoined(n *node) bool {
 	return true
 }
 
-// hasVoter reports whether n runs a replica of the reported shard whose configuration has only voters, and includes
-// the reported replica.
+// hasVoter reports whether the store n sees the given replica as a voter of its shard. It returns false while a
+// membership change is unfinished, that is, while the configuration is joint or has a learner. It also returns false
+// if n's own replica is not running.
 func (n *node) hasVoter(other *pdpb.ReplicaReport) bool {
 	for _, r := range n.reports() {
 		if r.Shard != other.Shard {
@@ -218,7 +223,8 @@ func (n *node) hasVoter(other *pdpb.ReplicaReport) bool {
 	return false
 }
 
-// partition starts one of three kinds of temporary partition.
+// partition breaks network links for a while. It divides the stores into two sides, isolates one store, or cuts a few
+// links in one direction.
 func (p *injector) partition() {
 	w := p.world
 	net := w.network

@@ -13,24 +13,27 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// consumer follows a shard's changes as a router does for a watch. Each page must continue exactly where the previous
-// page ended. The shard's history must also still contain all changes that the consumer has seen (F5, F10).
+// consumer simulates a watch: it reads a shard's changes page by page, as a router does. Each page must continue
+// exactly where the previous page ended. Every change that the consumer has seen must also still be in the shard's
+// history (F5, F10).
 type consumer struct {
 	world *World
 	shard ident.ShardID
 
-	at    *kvpb.FeedPosition // the consumer's position; nil makes it start over
+	at    *kvpb.FeedPosition // how far the shard's changes have been read; nil means start over
 	hint  uint64
-	seen  []effect          // the shard's writes up to the consumer's position
-	state map[string]string // the shard's state when the consumer began, plus the changes since
+	seen  []effect          // the shard's writes up to this simulated watch's position
+	state map[string]string // state is this simulated watch's copy of the shard's keys, with all received changes applied.
 
-	asked  int   // identifies the request whose response is awaited
+	asked  int   // asked is the number of the latest request. Responses to earlier requests are ignored.
 	store  *node // the store to ask next; nil means any
 	paused bool
-	slow   bool // the consumer lags so far that it misses whole splits
+	// slow makes this simulated watch pause after each page, so that a split can begin and finish between two pages.
+	slow bool
 }
 
-// trims reports whether this run trims the histories of changes so early that consumers may miss changes.
+// trims reports whether the shards in this run discard their recorded changes so soon that a simulated watch may miss
+// some.
 func (w *World) trims() bool { return w.watched() && w.seed/4%3 == 0 }
 
 // watched reports whether a run has consumers that follow the shards' changes, as watches do.
@@ -41,7 +44,8 @@ func (w *World) watched() bool {
 	return w.seed%4 == 1
 }
 
-// feedLimits returns the values for a store's settings FeedRetain and FeedShardBytes. Zero selects the default.
+// feedLimits returns how long a simulated store keeps changes for watches (FeedRetain). It also returns how many
+// bytes of them each shard keeps (FeedShardBytes). Zero selects the default.
 func (w *World) feedLimits() (time.Duration, int64) {
 	if w.trims() {
 		return 300 * time.Millisecond, 4 << 10
@@ -105,7 +109,7 @@ func (c *consumer) next() {
 		}
 		c.receive(n, r)
 		if c.slow && r.GetFeedPage() != nil && !w.pd.settling {
-			c.asked++ // cancels the timeout
+			c.asked++ // Cancel the retry that was scheduled above. It runs only if c.asked is unchanged.
 			w.after(w.between(50*millisecond, 600*millisecond), c.next)
 			return
 		}
@@ -164,10 +168,12 @@ func (c *consumer) takeChanges(h *history, changes []byte) {
 		want := h.at(due)
 		got := effect{key: string(change.Key), value: string(change.Value), deleted: change.Deleted, expiry: change.Expiry}
 		if change.LacksValue() && change.Length > keys.MaxStoredValue && change.Length == len(want.value) {
-			got.value = want.value // a router would fetch the omitted value
+			// A watch's change record has only the length of a large value, so skip the comparison. A real router
+			// would fetch the value separately.
+			got.value = want.value
 		}
 		if change.Type == want.typ && got.value == want.shownValue() {
-			got.value = want.value // a change does not include a collection's head
+			got.value = want.value // A watch gets no value for a change to a collection, so there is none to compare.
 		}
 		if !sameEffect(got, *want) {
 			w.fail("shard %v: the change at sequence %d is %v, and the effect was %v", c.shard, due, &got, want)
@@ -197,13 +203,14 @@ func stateAfter(effects []effect) map[string]string {
 	return state
 }
 
-// caughtUp reports whether the consumer's start state and changes add up to the shard's state.
+// caughtUp reports whether this simulated watch has received all of the shard's changes, and its copy of the keys
+// equals the shard's current state.
 func (c *consumer) caughtUp() bool {
 	all := c.world.checker.history(c.shard).effects
 	return c.at != nil && c.world.pd.records[c.shard-1].Serves() && len(c.seen) == len(all) && maps.Equal(c.state, stateAfter(all))
 }
 
-// checkConsumers checks that all consumers catch up after the last fault.
+// checkConsumers checks that all simulated watches (consumers) catch up with their shards after the last fault.
 func (w *World) checkConsumers() {
 	behind := func() int { return slices.IndexFunc(w.consumers, func(c *consumer) bool { return !c.caughtUp() }) }
 	if w.releases.level < level.Watch {
@@ -221,8 +228,8 @@ func (w *World) pauseConsumers(paused bool) {
 	}
 }
 
-// withConsumers adds consumers of the shards' changes to a scenario. It may also replace the scenario with one that
-// is aimed at such consumers.
+// withConsumers adds simulated watches (consumers) to a scenario, if the run has watches. It may also replace the
+// scenario with one that specifically tests watches.
 func (w *World) withConsumers(p scenario) scenario {
 	if !w.watched() {
 		return p
@@ -248,8 +255,9 @@ func (w *World) withConsumers(p scenario) scenario {
 	return p
 }
 
-// twoRecoveries causes a power failure that loses changes which consumers have already seen. The consumers resume
-// only after a second recovery, which loses nothing.
+// twoRecoveries tests watches that resume after a recovery. It pauses the simulated watches, and causes a power
+// failure that may lose changes which they have already seen. In half of the runs, a second recovery without data
+// loss follows before the watches resume.
 func twoRecoveries(w *World) {
 	w.focusClients()
 	w.advance(w.between(300*millisecond, 500*millisecond))
@@ -274,8 +282,11 @@ func twoRecoveries(w *World) {
 	w.advance(200 * millisecond)
 }
 
-// trimmedHistory pauses one consumer for about as long as the shard retains its changes. A second consumer goes on
-// reading, so that the shard keeps recording changes.
+// trimmedHistory tests a watch that resumes just as the shard trims (discards) the changes that the watch needs. The
+// watch must either get all changes, or be told that they are gone.
+//
+// The scenario pauses one simulated watch for about as long as the shard retains changes. A second watch goes on
+// reading, so that the shard keeps recording them.
 func trimmedHistory(w *World) {
 	w.focusClients()
 	for range 3 {
@@ -287,8 +298,8 @@ func trimmedHistory(w *World) {
 	w.spreadClients()
 }
 
-// quiescedLeaderCutOff checks that a request for a page of changes does not wake a quiesced group. It also checks
-// that such a request stops waiting when the leader is cut off (F7).
+// quiescedLeaderCutOff checks that a watch's request for changes does not wake an idle (quiesced) Raft group. It also
+// checks that such a request stops waiting for changes when the leader is cut off (F7).
 func quiescedLeaderCutOff(w *World) {
 	defer func() { w.clientsPaused = false; w.pauseConsumers(false) }()
 	c := w.consumers[0]
@@ -297,7 +308,9 @@ func quiescedLeaderCutOff(w *World) {
 		return
 	}
 	w.pauseConsumers(true)
-	const tries = 4 // an expiry may wake the group too
+	// Check that a watch's request does not wake the idle Raft group. An expiring key may wake the group by
+	// coincidence, so fail the run only if the group wakes on every try.
+	const tries = 4
 	for try := 1; ; try++ {
 		leader := w.quiescedLeader()
 		if leader == nil {

@@ -7,11 +7,12 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// After a split, a consumer continues from its position in both children, as a watch does (S21). Each child must
-// serve the parent's remaining changes to the child's own keys, and may not answer HISTORY_GONE.
+// A consumer reads a shard's changes as a watch does. After a split it continues in both children, from the position
+// that it had reached in the parent (S21). Each child must still serve the changes that the parent made to the
+// child's keys, and must not answer HISTORY_GONE.
 
-// followSplits moves the consumer to the first child if its shard has split, and starts another consumer for the
-// second child.
+// followSplits continues this simulated watch in both new shards if its shard has split. It moves c to the first new
+// shard, and starts a copy of c for the second.
 func (c *consumer) followSplits() {
 	w := c.world
 	for split := w.pd.records[c.shard-1].GetSplit(); split.Ended(); split = w.pd.records[c.shard-1].GetSplit() {
@@ -23,7 +24,8 @@ func (c *consumer) followSplits() {
 	}
 }
 
-// narrowTo forgets the keys that a child does not have.
+// narrowTo moves this simulated watch to one child of a split, and makes it forget the keys outside that child's hash
+// range.
 func (c *consumer) narrowTo(child *metapb.SplitChild) {
 	c.shard, c.store = ident.ShardID(child.Shard), nil
 	c.seen = slices.Clone(c.seen)
@@ -35,8 +37,8 @@ func (c *consumer) narrowTo(child *metapb.SplitChild) {
 	c.state = stateAfter(c.seen)
 }
 
-// passForeign skips the next writes in the history while they belong to other shards' keys, at most up to the
-// sequence number upTo.
+// passForeign moves this simulated watch past writes whose keys a split has given to another shard. It stops at the
+// first write to one of its own shard's keys, or at the sequence number upTo.
 func (c *consumer) passForeign(h *history, upTo uint64) {
 	for next := uint64(len(c.seen) + 1); next <= upTo && h.at(next) != nil && h.at(next).foreign; next++ {
 		c.seen = append(c.seen, effect{foreign: true})

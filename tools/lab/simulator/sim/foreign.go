@@ -17,20 +17,21 @@ const (
 	foreignEvery = 7
 )
 
-// foreignDriver is a placement driver of another cluster, at an address that the stores call. Real code runs on both
-// sides: pd/cluster decides whether the driver accepts a store, and pd/client decides whether a refusal stops the
-// store.
+// foreignDriver simulates a mix-up of addresses: the stores call their placement driver, but reach a driver of
+// another cluster. Real code decides on both sides. Package pd/cluster decides whether the driver accepts a store,
+// and pd/client decides whether a refused store must stop.
 type foreignDriver struct {
 	view *cluster.View
-	// share is the fraction of the stores' new streams that reach the foreign driver. A share of 1 means that the
-	// foreign driver has replaced all of the cluster's own drivers.
+	// share is the probability that a store's new heartbeat stream reaches the wrong cluster's driver. At 1, the
+	// stores never reach their own drivers.
 	share float64
-	// older simulates a driver of an earlier release, whose refusals do not carry its cluster ID.
+	// older simulates a driver of an earlier release. When such a driver refuses a store, its error does not say
+	// which cluster the driver belongs to.
 	older bool
 }
 
-// planForeign schedules a placement driver of another cluster, in some seeds. That driver starts during the faults,
-// and stops before the faults end.
+// planForeign makes the stores meet a placement driver of another cluster, in some runs. That driver starts and stops
+// within the run's period of random faults.
 func (p *pd) planForeign() {
 	w := p.world
 	if w.seed%foreignEvery != 0 {
@@ -66,8 +67,8 @@ func (p *pd) startForeign() {
 	}
 }
 
-// reachesForeign reports whether a store's new stream ends at the foreign driver.
-// The store must be refused there and must keep running.
+// reachesForeign decides at random whether a store's new heartbeat stream reaches the placement driver of another
+// cluster. If so, it checks that this driver refuses the store, and that the store keeps running.
 func (p *pd) reachesForeign(n *node) bool {
 	w, f := p.world, p.foreign
 	if f == nil || !w.odds(f.share) {
@@ -90,7 +91,8 @@ func (p *pd) reachesForeign(n *node) bool {
 	return true
 }
 
-// discoverForeign answers the Discover call with which a refused store asks for the foreign driver's cluster ID.
+// When a placement driver refuses to register a store, the store calls Discover to learn the driver's cluster.
+// discoverForeign answers that call as a driver of another cluster would. Sometimes it simulates a failure instead.
 func (p *pd) discoverForeign() (*pdpb.DiscoverResponse, error) {
 	switch p.world.rng.IntN(4) {
 	case 0:

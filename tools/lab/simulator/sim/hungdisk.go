@@ -8,12 +8,14 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// A store whose disk hangs gives up its leaderships, unless the other disks hang too (R50). In the simulator, the
-// watchdog checks once per tick, and needs half a second to detect a hang.
+// A store whose disk hangs gives up its leaderships, unless the other stores' disks hang too (R50). In the simulator,
+// a store checks its disk once per tick, and needs half a second to detect a hang.
 const (
-	// hungTimeout is the time for the watchdog to detect a hung disk, for a failed transfer, and for several elections.
+	// hungTimeout is how long a shard may take to replace a leader whose disk hangs. It allows for detecting the
+	// hang, for a failed leadership transfer, and for several elections.
 	hungTimeout = 2500 * millisecond
-	// hungForgotten is the time after a disk's hang by which all warnings about it have ended.
+	// A store whose disk has hung keeps warning the other stores about that disk for a while. hungForgotten is how
+	// long to wait after the hang until those warnings have stopped.
 	hungForgotten = 3 * second
 )
 
@@ -27,8 +29,8 @@ func hungDiskScenarios() []scenario {
 	}
 }
 
-// hang blocks some loops until the returned function is called. The callback tells the store's watchdog which step
-// the loops are stuck in.
+// hang simulates a hung disk by blocking the given loops of a store until the returned function is called. The
+// callback "show" must make the hang visible to the store's watchdog, which detects hung disks.
 func (n *node) hang(show func() (end func()), loops ...*loop) (resume func()) {
 	n.world.mark('H', uint64(n.id))
 	n.world.tracef("the disk of store %v hangs", n.id)
@@ -49,7 +51,7 @@ func (n *node) loopsOf(kinds ...loopKind) []*loop {
 	return slices.DeleteFunc(slices.Clone(n.loops), func(l *loop) bool { return !slices.Contains(kinds, l.kind) })
 }
 
-// hangDisk blocks all loops that use the data disk.
+// hangDisk simulates a hung data disk. It blocks each of the store's simulated goroutines (loops) that uses the disk.
 func (n *node) hangDisk() (resume func()) {
 	return n.hang(n.stepper.HangSync, n.loopsOf(applierLoop, recorderLoop, readerLoop, logSyncLoop, syncerLoop, copierLoop)...)
 }
@@ -100,7 +102,8 @@ func hungQuiescedLeader(w *World) {
 	w.clientsPaused = false
 }
 
-// hungWorker blocks only the worker of a quiesced leader. Another worker may send the store's heartbeats.
+// hungWorker blocks only the worker that runs the leader of an idle (quiesced) Raft group. The group must get a new
+// leader, even if another worker keeps sending the store's heartbeats.
 func hungWorker(w *World) {
 	if leader := w.quiescedLeader(); leader != nil {
 		i := int(targetShard) % leader.stepper.Workers()
@@ -110,8 +113,8 @@ func hungWorker(w *World) {
 	w.clientsPaused = false
 }
 
-// allDisksHang makes the syncs of all stores hang for a second. The hangs begin a few ticks apart. No leader may
-// transfer its leadership.
+// allDisksHang makes the syncs of all stores hang for a second. Each hang begins at most one tick after the previous
+// one. No leader may transfer its leadership, because no other store has a better disk.
 func allDisksHang(w *World) {
 	w.network.filter = func(l link, m *transport.Envelope) verdict {
 		if m.Message.Type == raftpb.MsgTimeoutNow {

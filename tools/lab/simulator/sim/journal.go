@@ -2,9 +2,9 @@ package sim
 
 import "slices"
 
-// powerFailsAgain cuts the power of all stores under load, and again during or after each recovery. One
-// member may be cut off from its peers meanwhile, and miss whole generations. No member may need a snapshot
-// to begin a generation (R60, R61).
+// powerFailsAgain cuts the power of all stores under load, and again during or after each recovery. One member may be
+// cut off from its peers meanwhile, and miss whole generations. Every member must catch up from the journals, and
+// enter the new generation without a snapshot (R60, R61).
 func powerFailsAgain(w *World) {
 	_, followers := w.rolesOfThree()
 	if followers == nil {
@@ -28,7 +28,10 @@ func powerFailsAgain(w *World) {
 	}
 	w.network.heal()
 	w.spreadClients()
-	exempt := w.installed > installed // a journal lacks the entries that a snapshot has skipped
+	// The loop below checks that the followers have entered the new generation without a snapshot. That check is
+	// valid only if all journals are complete. Installing a snapshot leaves a gap in a store's journal. So skip the
+	// check if any store has installed one during the power failures above.
+	exempt := w.installed > installed
 	behind := func(n *node) bool { return n.reached(targetShard).generation < w.pd.generation(targetShard) }
 	w.until(2*second, func() bool { return !slices.ContainsFunc(followers, behind) })
 	for _, n := range followers {

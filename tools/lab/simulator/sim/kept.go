@@ -11,9 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// keptChecker fails a run in which a store needlessly keeps a replica's old data instead of deleting it (R63). An
-// administrator must deal with each such copy, so crashes, power failures, partitions, moves and splits must leave
-// none.
+// A replica's old data may contain writes that the cluster lacks. In that case the store keeps the data, and an
+// administrator must deal with it (R63).
+//
+// keptChecker fails the run if a store keeps data needlessly. Ordinary crashes, power failures, partitions, moves and
+// splits must never create such work for an administrator.
 type keptChecker struct {
 	// forced says that an administrator has forced a recovery.
 	forced bool
@@ -25,8 +27,9 @@ type keptSpace struct {
 	space engine.Space
 }
 
-// recordKept inspects a write to the store's local records. If the write is a localpb.Kept record, which says that
-// the store keeps a replica's old data, the batch remembers that record.
+// A store keeps a replica's old data if that data may contain writes that the cluster lacks. It notes this in a
+// localpb.Kept record. If the given write is such a record, recordKept saves it in b.kept. The simulator then checks
+// the store's decision when the batch commits.
 func (b *tappedBatch) recordKept(key, value []byte) {
 	if record := new(localpb.Kept); bytes.HasPrefix(key, []byte("kept/")) && proto.Unmarshal(value, record) == nil {
 		b.kept = record
@@ -36,8 +39,11 @@ func (b *tappedBatch) recordKept(key, value []byte) {
 func (k *keptChecker) check(n *node, record *localpb.Kept) {
 	w := n.world
 	w.tracef("store %v keeps %v", n.id, record)
-	// After a recovery, a store may be unable to prove that its copy is redundant: the copy may be unreadable, or
-	// the feature level may record too little about earlier generations.
+	// The store has decided to keep an outdated replica's data for an administrator. Fail the run unless one of these
+	// reasons applies:
+	//   - An administrator has forced a recovery.
+	//   - There was a recovery, and the store cannot prove that the data is safe to delete. Either the data is
+	//     unreadable, or an old feature level has recorded too little about earlier generations.
 	unprovable := w.recovered > 0 && (record.State.Unreadable || newReleases(w.seed).level < level.Repair)
 	if !k.forced && !unprovable {
 		w.fail("store %v keeps its copy of shard %d after ordinary faults, because %s", n.id, record.State.Shard, record.Reason)

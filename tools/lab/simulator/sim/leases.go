@@ -9,7 +9,8 @@ import (
 
 // In runs with leases, the stores' clocks and tickers drift apart as far as leases allow.
 
-// drift is how much longer a second takes by the node's clock, in percent.
+// drift returns by how many percent the simulated machine's clock runs slow. A negative value means that it runs
+// fast.
 func (n *node) drift() Time {
 	most := 10
 	if n.world.shape.leases || n.world.durability.changesLeases {
@@ -18,7 +19,7 @@ func (n *node) drift() Time {
 	return Time(int(uint64(n.id)*37+n.world.seed)%(2*most+1) - most)
 }
 
-// boottime is the node's clock for leases, which never pauses.
+// boottime reads the clock by which the simulated store measures leases. This clock never pauses.
 func (n *node) boottime() shard.Instant {
 	return shard.Instant(int64(n.id)*1_000_000_000 + int64(n.world.now*1000*100/(100+n.drift())))
 }
@@ -72,7 +73,8 @@ func expiredLease(w *World) {
 	leader.ticksPaused = false
 }
 
-// lateLease delays the responses to a read round until there is a new leader.
+// lateLease tests that late heartbeat responses do not give a deposed leader a valid lease. It holds back the
+// responses to a read round until there is a new leader, and then reads at the old leader.
 func lateLease(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, _ := w.roles()
@@ -97,7 +99,8 @@ func lateLease(w *World) {
 	net.heal()
 }
 
-// leaseAfterTransfer starts a leader transfer and then drops all messages to the old leader.
+// leaseAfterTransfer tests that a leader stops using its lease when it transfers its leadership. It starts a
+// transfer, drops all messages to the old leader, and keeps reading at that leader.
 func leaseAfterTransfer(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, _ := w.roles()
@@ -118,14 +121,16 @@ func leaseAfterTransfer(w *World) {
 	leader.kick()
 	w.readAcrossFailover(leader)
 	if leader.incarnation == incarnation {
-		leader.crash() // otherwise the store would keep transferring leaderships
+		// Restart the store to undo the call of Depart above. Otherwise the store would go on transferring every
+		// leadership that it gets.
+		leader.crash()
 	}
 	leader.start()
 }
 
-// restartDuringLease restarts a follower that has just confirmed a lease, isolates the leader,
-// and lets the other follower campaign. Writes are paused so that the candidate's log is
-// complete.
+// restartDuringLease tests that a restarted follower does not vote while a lease that it has confirmed may still be
+// valid. It restarts the follower, isolates the leader, and lets the other follower campaign. Writes are paused, so
+// that the candidate's log stays up to date.
 func restartDuringLease(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()

@@ -11,12 +11,13 @@ import (
 // whether leases are on (R81).
 type leaseChanges struct {
 	*World
-	// planLost turns off checkStages, once the scenario has made the stores disagree about leases.
+	// planLost is set once the scenario has deliberately made the stores disagree on whether leases are on. From then
+	// on, checkStages does not fail the run for such a disagreement.
 	planLost bool
 }
 
-// changesLeases reports whether this seed runs the scenario changeLeases. It must be called before the feature level
-// is raised.
+// changesLeases reports whether this seed runs the scenario changeLeases. The choice depends on the cluster's initial
+// feature level, so call it before the run raises that level.
 func changesLeases(w *World) bool {
 	s := &w.shape
 	return w.seed%4 == 3 && s.replicas == 3 && !s.quorumLoss && !s.early && w.releases.level >= level.Leases
@@ -36,7 +37,9 @@ func changeLeases(w *World) {
 			w.disturbChange()
 			c.cutPower(pick(w, w.nodes...))
 		}
-		if w.odds(0.6) { // otherwise the next change may reverse this one midway
+		// Usually wait until this change of the lease setting has finished. Otherwise go straight on, so that the
+		// next iteration reverses a change that is still in progress.
+		if w.odds(0.6) {
 			refusalDuringLease(w)
 			c.finish(on)
 		}
@@ -50,8 +53,9 @@ func changeLeases(w *World) {
 	c.planLost = false
 }
 
-// checkStages fails the run if one store uses leases while another does not honour them. It repeats every 2 ms
-// for the rest of the run.
+// Leases are turned on in stages: all stores must honour leases before any store uses them for reads. A store that
+// ignores leases could vote for a new leader too early. checkStages fails the run if one store uses leases while
+// another ignores them. It repeats every 2 ms for the rest of the run.
 func (c *leaseChanges) checkStages() {
 	c.after(2*millisecond, c.checkStages)
 	var user, ignorer *node
@@ -71,8 +75,8 @@ func (c *leaseChanges) checkStages() {
 	}
 }
 
-// cutPowerAfterConfirmation cuts a store's power right after the store has confirmed a change of leases, and the
-// driver has acted on that confirmation.
+// cutPowerAfterConfirmation tests that a store does not forget a lease setting that it has confirmed. It turns leases
+// on or off, and waits until the driver considers the change complete. It then cuts the power of one store.
 func (c *leaseChanges) cutPowerAfterConfirmation(on bool) {
 	const limit = 200 * millisecond
 	n := pick(c.World, c.nodes...)
@@ -83,7 +87,8 @@ func (c *leaseChanges) cutPowerAfterConfirmation(on bool) {
 	c.advance(2 * reportEvery)
 }
 
-// delayOneStore usually makes one random store apply the next change of the lease setting late.
+// delayOneStore disturbs a random store, so that it applies the next change of the lease setting late. One time in
+// four it does nothing.
 func (c *leaseChanges) delayOneStore() {
 	n, delay := pick(c.World, c.nodes...), c.between(50*millisecond, 600*millisecond)
 	switch c.rng.IntN(4) {
@@ -112,8 +117,8 @@ func (c *leaseChanges) set(on bool) {
 	d.writeDurability(next)
 }
 
-// cutPower restarts a store, and keeps the store from reaching the placement driver for a while. The store loses
-// power if its shards can survive that. Otherwise only its process crashes.
+// cutPower cuts a simulated store's power if its shards can survive that, and otherwise only crashes its process. It
+// then restarts the store, but keeps it from reporting to the placement driver for a while.
 func (c *leaseChanges) cutPower(n *node) {
 	switch {
 	case n.logOnDisk:
@@ -127,7 +132,7 @@ func (c *leaseChanges) cutPower(n *node) {
 	n.start()
 }
 
-// finish expects the change to reach every store.
+// finish waits until every store has turned leases on or off as requested, and fails the run after a timeout.
 func (c *leaseChanges) finish(on bool) {
 	ended := c.poll(recoveryTimeout, func() bool {
 		c.startAll()
@@ -147,7 +152,9 @@ func (c *leaseChanges) finish(on bool) {
 	}
 }
 
-// losePlan turns leases off at a leader's followers alone, as a driver with a restored etcd could.
+// The plan is etcd's record of the latest change of settings, and keeps the stores in step. If etcd is restored to an
+// older state, the plan is lost, and the stores may end up with different settings. losePlan simulates that result:
+// it turns leases off on a shard's followers, but not on its leader.
 func (c *leaseChanges) losePlan() {
 	_, followers := c.roles()
 	if c.failure != "" {

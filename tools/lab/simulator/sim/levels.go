@@ -38,7 +38,8 @@ func (r *releases) next() level.Level {
 	return r.level
 }
 
-// install draws a driver's release, and how long the driver waits before it raises the feature level.
+// install chooses at random which software release a simulated driver runs, and how long the driver waits before it
+// raises the feature level.
 func (r *releases) install(d *driver) {
 	d.view.SetDrivers([]cluster.Process{{Name: "driver", Start: d.number, Newest: r.next()}})
 	d.view.SetRaiseAfter(time.Duration(r.rng.IntN(600)) * time.Millisecond)
@@ -88,7 +89,7 @@ func (w *World) checkEntry(h command.Header, d command.Decoder) {
 	}
 }
 
-// shardsAtLevel reports whether all members have applied the cluster's level.
+// shardsAtLevel reports whether every replica of every shard has reached the cluster's feature level.
 func (w *World) shardsAtLevel() bool {
 	for _, id := range w.shardIDs() {
 		for _, m := range w.shape.members[id-1] {
@@ -102,8 +103,8 @@ func (w *World) shardsAtLevel() bool {
 	return true
 }
 
-// twoReleases restarts stores under load, each with an old or the new release. The last restart comes close to the
-// raise of the feature level. Finally the scenario upgrades all processes.
+// twoReleases restarts stores under load, each with either an old release or the new one. The last restart happens at
+// about the time when the cluster's feature level rises. Finally the scenario upgrades all stores and the driver.
 func twoReleases(w *World) {
 	for range 2 + w.rng.IntN(5) {
 		n := pick(w, w.nodes...)
@@ -126,10 +127,14 @@ func twoReleases(w *World) {
 	}
 }
 
-// sequence returns a version minus its generation's base. Unlike versions, these numbers continue without a jump
-// across generations.
+// sequence converts a record's version into its sequence number, which is the write's position in the shard's
+// history. A version is that number plus an offset that depends on the generation. Versions therefore jump at a
+// recovery, and sequence numbers do not.
 func (x *Checker) sequence(id ident.ShardID, version uint64) uint64 {
-	base := version &^ (1<<48 - 1) // the base that a shard created at the first feature level uses
+	// Each generation adds its own offset, here called "base", to a sequence number to make a version. Find the
+	// offset of this version: it is the highest known offset that does not exceed the version. In a shard created at
+	// the first feature level, the offset is the version's top 16 bits.
+	base := version &^ (1<<48 - 1)
 	for b := range x.versionBases[id] {
 		if b <= version {
 			base = max(base, b)

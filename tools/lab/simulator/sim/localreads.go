@@ -7,11 +7,14 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// submit passes a request to the store. In half of the runs it first tries a local read, as a router in the
-// store's process does (R82). All other work goes on between the steps of that read.
+// submit passes a request to the simulated store. In half of the runs it first tries a local read, the shortcut that
+// a router uses when it runs in the store's process (R82). That read runs in several steps, and other simulated
+// events can happen between them.
 func (n *node) submit(r *store.Request) {
 	var read *store.LocalRead
-	// Choose by the parity of the seed's bits. With the seed modulo 2, some scenarios would never have local reads.
+	// In half of the runs, first try the read shortcut for a router in the store's own process. Choose those runs by
+	// counting the seed's set bits. A test of seed%2 would miss the scenarios that run only with even seeds, or only
+	// with odd ones.
 	if bits.OnesCount64(n.world.seed)%2 == 1 {
 		read = n.store.LocalReads.Begin(r.Call)
 	}
@@ -28,7 +31,8 @@ func (n *node) submit(r *store.Request) {
 	})
 }
 
-// continueLocalRead runs the next step after a pause, which sometimes outlasts an election.
+// continueLocalRead schedules the next step of a local read, which is a read by a router in the store's own process.
+// The step runs after a random pause, which is sometimes longer than an election.
 func (n *node) continueLocalRead(step func()) {
 	w, read := n.world, n.localRead
 	longest := w.shape.readerDelay
@@ -55,8 +59,8 @@ func (n *node) finishLocalRead(r *store.Request) {
 	r.Respond(r, response)
 }
 
-// dropLocalRead ends the local read in progress without a response. The store's Close would otherwise wait for that
-// read.
+// dropLocalRead abandons n.localRead, a read that a router in the store's own process has begun. The store's Close
+// would otherwise wait for that read.
 func (n *node) dropLocalRead() {
 	if n.localRead != nil {
 		n.localRead.Finish()
@@ -64,7 +68,8 @@ func (n *node) dropLocalRead() {
 	}
 }
 
-// GetCached reports a cache miss at random. Otherwise it is GetMany, and fails on damaged blocks.
+// GetCached sometimes simulates a cache miss. Otherwise it calls GetMany, which may fail on simulated bad disk
+// blocks.
 func (v damageableView) GetCached(all [][]byte, found func(i int, value []byte, ok bool)) error {
 	if v.node.world.odds(0.05) {
 		return engine.ErrNotCached
@@ -72,7 +77,8 @@ func (v damageableView) GetCached(all [][]byte, found func(i int, value []byte, 
 	return v.GetMany(all, found)
 }
 
-// GetCached is GetMany, so that writes can be applied in the middle of a local read too.
+// GetCached stands in for a read from the engine's cache. Like GetMany, it sometimes lets the simulated store apply
+// writes in the middle of the read.
 func (v observedView) GetCached(all [][]byte, found func(i int, value []byte, ok bool)) error {
 	return v.GetMany(all, found)
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// membership checks the membership rules (R7a, R23). A violation counts even if no write is lost yet, because a later
-// crash could cause a loss.
+// membership checks the rules for changing a shard's Raft members (R7a, R23). A violation fails the run even if no
+// write has been lost yet, because a later crash could cause a loss.
 type membership struct {
 	world *World
 	// newest is each shard's newest configuration that any replica has applied.
@@ -23,7 +23,7 @@ type membership struct {
 	left map[ident.PeerID]departure
 }
 
-// confOf is a configuration in a generation.
+// confOf is a shard's Raft configuration, together with the generation that it belongs to.
 type confOf struct {
 	generation uint32
 	fsm.Configuration
@@ -43,7 +43,9 @@ func newMembership(w *World) *membership {
 	return &membership{world: w, newest: map[ident.ShardID]confOf{}, left: map[ident.PeerID]departure{}}
 }
 
-// applied checks the configuration that a replica has applied.
+// applied is called when a replica has applied its log up to the given index, and has the Raft configuration conf. It
+// checks that the replica has applied nothing after its own removal. If no replica has applied conf before, it also
+// checks that the members of conf are allowed.
 func (b *membership) applied(n *node, p *progress, conf fsm.Configuration, index uint64) {
 	p.conf = conf
 	row := n.rows[p.shard]
@@ -52,7 +54,10 @@ func (b *membership) applied(n *node, p *progress, conf fsm.Configuration, index
 	}
 	own := ident.PeerID(row.Peer)
 	if conf.Left(own) {
-		// A member may be removed while it waits for its first snapshot.
+		// The replica was removed from the shard at conf.Index. Check that it has applied no later entry.
+		//
+		// There is one exception. A replica can be removed while it waits for its first snapshot. It may still
+		// install that snapshot, whose index (p.since) can be higher.
 		if index > max(conf.Index, p.since) {
 			b.world.fail("store %v applies shard %v up to %d, and its replica %v has left at %d", n.id, p.shard, index, own, conf.Index)
 		}
@@ -63,15 +68,18 @@ func (b *membership) applied(n *node, p *progress, conf fsm.Configuration, index
 	is := confOf{p.generation, conf}
 	switch newest := b.newest[p.shard]; {
 	case !is.after(newest):
-	case p.generation < b.world.pd.generation(p.shard): // an ended generation
-	// The shard is the child of a split that may be abandoned, or a parent that is being dropped.
+	case p.generation < b.world.pd.generation(p.shard): // ignore a generation that has been replaced
+	// Skip a shard for which etcd lists no stores. It is either the child of a split that may still be abandoned, or
+	// a split's parent that is being dropped.
 	case len(b.world.pd.records[p.shard-1].Stores) == 0:
 	default:
 		b.checkNewConf(p.shard, newest, is)
 	}
 }
 
-// checkNewConf checks a configuration the first time any replica applies it.
+// checkNewConf runs the first time that any replica applies a Raft configuration. It records the shard's new members.
+// It fails the run if a removed replica ID has returned, or if etcd does not allow a member's store to hold a
+// replica.
 func (b *membership) checkNewConf(id ident.ShardID, former, conf confOf) {
 	if former.generation < conf.generation {
 		b.startGeneration(id)
@@ -88,7 +96,7 @@ func (b *membership) checkNewConf(id ident.ShardID, former, conf confOf) {
 	}
 	b.world.tracef("shard %v has the members %v since %d, under the fence %v", id, members, conf.Index, conf.Fence)
 	if conf.Joint() && b.world.network.faulty && b.world.odds(0.2) {
-		// A crash during a joint configuration exposes wrong quorum assumptions.
+		// Crash a member soon, while the configuration is joint. That exposes code that counts quorums wrongly.
 		n := b.world.nodes[pick(b.world, members...).Store()-1]
 		n.crashAfterSends = 1 + b.world.rng.IntN(15)
 	}
@@ -102,13 +110,15 @@ func (b *membership) checkNewConf(id ident.ShardID, former, conf confOf) {
 	}
 }
 
-// startGeneration forgets the removals above the base index of a new generation.
+// startGeneration updates the list of removed members after a recovery. The recovery discards all entries after the
+// base index, so the removals in those entries no longer count.
 func (b *membership) startGeneration(id ident.ShardID) {
 	base := b.world.pd.records[id-1].Formation.GetBaseIndex()
 	maps.DeleteFunc(b.left, func(_ ident.PeerID, d departure) bool { return d.shard == id && d.index > base })
 }
 
-// members records the stores of a shard's voters. An unchanged set keeps its original order.
+// This method updates w.shape.members, the simulator's list of the stores that hold a shard's voters. It leaves the
+// list unchanged if the voters are still on the same stores.
 func (w *World) members(id ident.ShardID, voters []uint64) {
 	was := w.shape.members[id-1]
 	var at []int
@@ -126,15 +136,17 @@ func (w *World) members(id ident.ShardID, voters []uint64) {
 // mayHave reports whether the shard's record in etcd allows a store to hold a replica.
 func (b *membership) mayHave(id ident.ShardID, store ident.StoreID) bool {
 	record := b.world.pd.records[id-1]
-	if record.Parent != 0 && record.Generation == 0 { // the child of a split that has not ended
+	// If the shard is a split's child that has not taken over yet, use the parent's list of stores.
+	if record.Parent != 0 && record.Generation == 0 {
 		parent := b.world.pd.records[record.Parent-1]
 		return parent.Split.Pending() && parent.Split.HasChild(record.Id) && slices.Contains(parent.Stores, uint64(store))
 	}
 	return slices.Contains(record.Stores, uint64(store))
 }
 
-// checkDropped is called when a store is removed from the stores that may hold the shard. It checks that no voter
-// counts the store as a member, and that none would after losing power now.
+// checkDropped checks that it is safe to remove a store from a shard's record in etcd. The store must be absent from:
+//   - the shard's newest Raft configuration
+//   - each voter's last synced configuration, because a voter can fall back to it after a power failure
 func (b *membership) checkDropped(id ident.ShardID, store ident.StoreID) {
 	conf := b.newest[id]
 	if on(conf.Members(), store) {
@@ -170,8 +182,10 @@ func (b *membership) checkDiscarded(n *node, id ident.ShardID) {
 	delete(n.rows, id)
 }
 
-// obsolete reports whether a replica is only reserved, or belongs to an ended generation while its store is not a
-// member of the newest generation.
+// obsolete reports whether the shard no longer needs a replica. That is so in three cases:
+//   - The replica is only reserved: it has an ID but no data.
+//   - The replica is an unfinished copy for a split's child, and etcd shows that the child has already started.
+//   - The replica belongs to an old generation, and its store is not a member of the newest generation.
 func (b *membership) obsolete(n *node, row *localpb.Replica) bool {
 	is := row.Shard.Generation
 	switch row.State {
@@ -201,7 +215,8 @@ func (b *membership) checkRemovedSender(n *node, e *transport.Envelope) {
 	}
 }
 
-// noteRow records a catalog row; nil means that it was deleted.
+// noteRow notes that the store has written the metadata record (row) of its replica of a shard. A nil row means that
+// the store has deleted the record.
 func (n *node) noteRow(id ident.ShardID, row *localpb.Replica) {
 	if row == nil {
 		n.world.membership.checkDiscarded(n, id)
@@ -210,7 +225,7 @@ func (n *node) noteRow(id ident.ShardID, row *localpb.Replica) {
 	n.rows[id] = row
 }
 
-// shardIn finds the shard of a space by the catalog.
+// shardIn returns the shard whose replica uses the given space on this store, or 0 if there is none.
 func (n *node) shardIn(s engine.Space) ident.ShardID {
 	for id, row := range n.rows {
 		if engine.Space(row.Space) == s {
@@ -220,8 +235,8 @@ func (n *node) shardIn(s engine.Space) ident.ShardID {
 	return 0
 }
 
-// DropSpace drops a space and the simulator's records of it. Only the progress of the space's replica is kept, in
-// node.discarded.
+// DropSpace drops a space, and what the simulator has recorded about it. Only the replica's last applied state is
+// kept, in node.discarded. The checker needs that state if one of the replica's responses is sent later.
 func (t tap) DropSpace(s engine.Space) error {
 	delete(t.node.badBlocks, s)
 	if err := t.Engine.DropSpace(s); err != nil {

@@ -1,10 +1,11 @@
 package sim
 
-// A shard may be recovered without one store if that store cannot have returned newer data to
-// clients (R22). In these scenarios the missing store has newer data and returns much later.
+// These scenarios test a recovery while the store with the newest data is down for a long time. A recovery may go
+// ahead without a store only if that store cannot have shown clients any data that the other stores lack (R22).
 
-// withoutLeader crashes the leader after it has acknowledged writes that its followers have
-// not applied, and deletes their logs.
+// withoutLeader tests that a recovery loses no acknowledged write while the last leader is down. The leader
+// acknowledges writes that its followers have not applied. Then the leader crashes, and the followers lose their
+// logs. The recovery must wait for the leader to return.
 func withoutLeader(w *World) {
 	leader, followers := w.rolesOfThree()
 	if leader == nil {
@@ -19,8 +20,9 @@ func withoutLeader(w *World) {
 	w.recoverWithout(leader, followers)
 }
 
-// withoutLaterLeader crashes a new leader that has acknowledged writes before any other
-// replica has applied an entry of its term.
+// withoutLaterLeader tests that a recovery waits for a newly elected leader that is down. That leader acknowledges
+// writes, and crashes before any other replica has applied an entry of the new term. A recovery without it would lose
+// those writes.
 func withoutLaterLeader(w *World) {
 	former, followers := w.rolesOfThree()
 	if former == nil {
@@ -31,7 +33,8 @@ func withoutLaterLeader(w *World) {
 		n.stall(applierLoop, 2*second)
 	}
 	w.network.isolate(former.id)
-	// The voter times out on the leader but does not campaign.
+	// A follower grants no vote for one election timeout after it has last heard from its leader, so wait that long.
+	// Then stop the ticks of "voter", so that it votes but does not campaign.
 	w.advance((electionTicks + 2) * tick)
 	voter.ticksPaused = true
 	w.until(600*millisecond, func() bool { return successor.claimsToLead() })
@@ -48,8 +51,9 @@ func withoutLaterLeader(w *World) {
 	w.recoverWithout(successor, []*node{former, voter})
 }
 
-// withoutFastFollower crashes a follower that has applied more than its leader. Those writes
-// were not acknowledged: they may be lost, and must not reappear.
+// withoutFastFollower lets a follower apply more writes than its leader. It then takes that follower down, and causes
+// a recovery. The extra writes were never acknowledged, so the recovery may lose them. If it does, they must not
+// reappear when the follower returns.
 func withoutFastFollower(w *World) {
 	leader, followers := w.rolesOfThree()
 	if leader == nil {
@@ -76,7 +80,8 @@ func (w *World) rolesOfThree() (leader *node, followers []*node) {
 	if leader, followers = w.roles(); leader == nil {
 		return nil, nil
 	}
-	// All replicas learn the term's leader by applying one of its entries.
+	// Make one write, and wait until all replicas have applied it. Applying an entry also records which store led in
+	// its term. A recovery needs that information to decide whether it can go ahead without a store (R22).
 	c, done := newClient(w, 1000), false
 	c.do(&operation{shard: targetShard, kind: put, key: "1/0"}, func(o *operation) { done = o.outcome == answered })
 	h := w.checker.history(targetShard)
@@ -94,8 +99,8 @@ func (w *World) rolesOfThree() (leader *node, followers []*node) {
 	return leader, followers
 }
 
-// recoverWithout crashes all given stores, and restarts all but the first without their logs. The first store returns
-// only after enough time for a recovery.
+// recoverWithout makes a recovery necessary while the store "gone" is down. It crashes that store, and restarts the
+// stores in "stay" without their Raft logs. It restarts "gone" only after enough time for a recovery.
 func (w *World) recoverWithout(gone *node, stay []*node) {
 	gone.crash()
 	for _, n := range stay {

@@ -13,21 +13,23 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// In runs with moves, drivers move random replicas using the real pd/cluster view. They plan
-// as carelessly as the rules allow: they repeat and cancel steps, promote learners early and
-// trust stale reports. Their instructions arrive late, twice, or after a failover.
+// In some runs, the simulated drivers move random replicas between stores, using the real cluster.View. To stress the
+// protocol, they are as careless as its rules allow: they repeat and cancel steps, promote learners early and trust
+// stale reports. Their instructions may arrive late, twice, or after a failover.
 
-// move is one driver's plan for the next move of a shard.
+// move says how a simulated driver will carry out its next move of one of a shard's replicas.
 type move struct {
 	generation uint32
 	learner    bool // add the replica as a learner first
-	twoSteps   bool // add and remove in separate changes
-	cancel     bool // cancel while the instruction is in flight
-	// leaving holds the stores that are being removed from the shard's list of allowed stores, each with its fence.
+	twoSteps   bool // twoSteps adds the new replica and removes the old one in separate configuration changes.
+	cancel     bool // cancel makes the driver cancel the move while its instruction to add the replica is still in flight.
+	// leaving holds the stores that the driver is removing from the shard's record in etcd. It maps each store to a
+	// fence, which the shard must apply before the removal. The fence keeps a delayed instruction from adding the
+	// store again.
 	leaving map[ident.StoreID]*metapb.Fence
 }
 
-// startMoving enables moves. The shards must be formed.
+// startMoving lets the simulated drivers move replicas. Call it only after all shards have started.
 func startMoving(w *World) { w.pd.moving = true }
 
 // move takes the next step in moving the replicas of each shard.
@@ -40,8 +42,8 @@ func (d *driver) move() {
 	}
 }
 
-// writeStores writes a shard's allowed stores if the driver still leads and the record is
-// unchanged. It reports success.
+// writeStores writes to etcd which stores may hold a replica of the shard, and reports whether it succeeded. It fails
+// if the driver no longer leads, or if the shard's record has changed since the driver last saw it.
 func (d *driver) writeStores(id ident.ShardID, stores []uint64) bool {
 	if d != d.pd.newest() {
 		d.pd.world.tracef("placement driver %d finds that it does not lead any more", d.number)
@@ -128,10 +130,11 @@ func (d *driver) stepShard(id ident.ShardID) {
 	}
 }
 
-// beginMove sometimes adds a random store to the allowed stores.
+// beginMove sometimes starts a move, by adding a random store to those that may hold a replica of the shard.
 func (d *driver) beginMove(s *state) {
 	w := d.pd.world
-	if d.pd.settling || !w.odds(0.2) || w.shape.splits && w.odds(0.8) { // a moving shard cannot split
+	// Runs with splits begin fewer moves, because a shard cannot split while one of its replicas moves.
+	if d.pd.settling || !w.odds(0.2) || w.shape.splits && w.odds(0.8) {
 		return
 	}
 	delete(d.moves, s.id)
@@ -142,8 +145,9 @@ func (d *driver) beginMove(s *state) {
 	d.writeStores(s.id, append(slices.Clone(s.stores), uint64(n.id)))
 }
 
-// resolveNonMember handles a store that is allowed to hold the shard but has no member. It either adds a member
-// there, or removes the store from the allowed stores. It reports whether there was nothing to do.
+// resolveNonMember handles a store that the shard's record in etcd lists, but that is not in the shard's Raft group.
+// It either adds the store's replica to the group, or removes the store from the record. It returns true if there was
+// nothing to do.
 func (d *driver) resolveNonMember(s *state, store ident.StoreID) bool {
 	w, r := d.pd.world, s.reports[store]
 	spare := len(s.voters) >= w.shape.replicas && (d.pd.settling || w.odds(0.05))
@@ -151,14 +155,14 @@ func (d *driver) resolveNonMember(s *state, store ident.StoreID) bool {
 	case s.move.leaving[store] != nil || spare:
 		return d.dropStore(s, store)
 	case r == nil:
-		return true // the store has been told to create a replica
+		return true // wait for the store to create its replica and report it
 	case cluster.Waits(r, d.known[s.id-1].Shard):
 		return d.addMember(s, r)
 	}
 	return d.dropStore(s, store)
 }
 
-// addMember adds a waiting replica to the group.
+// addMember adds a newly created replica, which is waiting to join, to the shard's Raft group.
 func (d *driver) addMember(s *state, r *pdpb.ReplicaReport) bool {
 	switch {
 	case s.learner != nil || len(s.voters) > d.pd.world.shape.replicas:
@@ -171,7 +175,8 @@ func (d *driver) addMember(s *state, r *pdpb.ReplicaReport) bool {
 	return d.addVoter(s, r.Peer)
 }
 
-// cancelMove sends a delayed instruction to add a learner, and cancels the move before that instruction arrives.
+// cancelMove tests that a delayed instruction cannot add a store that has since been dropped from the shard. It sends
+// an instruction to add a learner, and delays its delivery. Meanwhile it cancels the move.
 func (d *driver) cancelMove(s *state, r *pdpb.ReplicaReport) bool {
 	w, to := d.pd.world, d.pd.world.nodes[ident.PeerID(s.leader.Peer).Store()-1]
 	late := &pdpb.Order{Shard: d.known[s.id-1].Shard, Step: &pdpb.Order_Change{Change: &pdpb.Change{
@@ -184,7 +189,9 @@ func (d *driver) cancelMove(s *state, r *pdpb.ReplicaReport) bool {
 	return false
 }
 
-// promote promotes the learner if it seems to have caught up, or removes it.
+// promote decides what happens to the shard's learner. Normally it makes the learner a voter once the learner has
+// nearly caught up. With a small probability it promotes the learner early, or removes it. It also removes the
+// learner if the run is ending and the shard has enough voters.
 func (d *driver) promote(s *state) {
 	w := d.pd.world
 	near := slices.ContainsFunc(s.leader.Followers, func(f *pdpb.FollowerProgress) bool {
@@ -210,7 +217,8 @@ func (d *driver) addVoter(s *state, peer uint64) bool {
 	return d.change(s, changes...)
 }
 
-// removal picks a voter to remove. A leader may be asked to transfer first.
+// removal picks a random voter, and returns the change that removes it. If it picks the leader, it usually returns
+// nil instead, and may tell the leader to transfer its leadership.
 func (d *driver) removal(s *state) []*pdpb.PeerChange {
 	w := d.pd.world
 	leaver := pick(w, s.voters...)
@@ -223,7 +231,9 @@ func (d *driver) removal(s *state) []*pdpb.PeerChange {
 	return []*pdpb.PeerChange{single(pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE, leaver.Id)}
 }
 
-// dropStore removes a store from the allowed stores once that is safe.
+// dropStore tries to remove a store from the shard's record in etcd. That is safe only when no delayed instruction
+// can make the store a member again. So dropStore first tells the leader to raise the fence, which invalidates such
+// instructions. A later call removes the store.
 func (d *driver) dropStore(s *state, store ident.StoreID) bool {
 	f := s.move.leaving[store]
 	if f == nil {
@@ -240,8 +250,11 @@ func (d *driver) dropStore(s *state, store ident.StoreID) bool {
 	return false
 }
 
-// change sends a membership change under a new fence. It always returns false, which tells the caller to take no
-// further step for the shard in this round.
+// change tells the shard's leader to make a membership change. The instruction carries a new fence, which invalidates
+// older instructions.
+//
+// The result is always false. To the caller, false means "do nothing more for this shard until the driver's next
+// iteration".
 func (d *driver) change(s *state, changes ...*pdpb.PeerChange) bool {
 	if len(changes) > 0 {
 		d.instruct(s, &pdpb.Order{Step: &pdpb.Order_Change{Change: &pdpb.Change{
@@ -265,7 +278,8 @@ func (d *driver) instruct(s *state, o *pdpb.Order) {
 	}
 }
 
-// arrive delivers an instruction, even if the store has restarted.
+// arrive delivers an instruction to the simulated store, if that store is running. It does so even if the store has
+// restarted since the instruction was sent.
 func (d *driver) arrive(n *node, o *pdpb.Order, records *pdpb.RecordsCopy) {
 	if n.up() {
 		d.pd.world.tracef("store %v is instructed: %v", n.id, o.Step)
@@ -277,7 +291,7 @@ func single(kind pdpb.PeerChangeKind, peer uint64) *pdpb.PeerChange {
 	return &pdpb.PeerChange{Kind: kind, Peer: peer}
 }
 
-// unsettled names a shard whose move is not finished, "" if there is none.
+// unsettled describes a shard that has not finished moving its replicas. It returns "" if there is none.
 func (d *driver) unsettled() string {
 	for _, id := range d.pd.world.shardIDs() {
 		s := d.shardState(id)

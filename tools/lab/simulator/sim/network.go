@@ -13,8 +13,8 @@ import (
 type network struct {
 	world  *World
 	cut    map[link]bool // the partitioned links; each link is one direction
-	faulty bool          // drops, duplicates and delays messages
-	// filter, if a scenario sets one, sees each message first.
+	faulty bool          // While faulty is set, the network drops, duplicates and delays messages at random.
+	// filter, if a scenario sets one, decides whether each message is delivered, dropped or held back.
 	filter func(l link, m *transport.Envelope) verdict
 	held   []packet
 }
@@ -40,8 +40,8 @@ func newNetwork(w *World) *network { return &network{world: w, cut: map[link]boo
 // sender connects a store to the network.
 type sender struct{ node *node }
 
-// Send implements store.Network. The process may crash after any message; those already sent
-// stay in flight.
+// Send implements store.Network. The simulated store may crash after any message. The messages that it has already
+// sent stay in flight.
 func (s sender) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 	n := s.node
 	for i := range envelopes {
@@ -63,10 +63,11 @@ func (s sender) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 	return 0
 }
 
-// AwaitSenders implements store.Network. Send has put all messages in flight already.
+// AwaitSenders implements store.Network. It has nothing to wait for, because the simulated Send queues no messages.
 func (sender) AwaitSenders() {}
 
-// checkAddresses fails on envelopes that the real transport would drop.
+// checkAddresses fails the run if an envelope and the Raft message inside it name different senders or receivers. The
+// real transport would drop such an envelope.
 func (w *World) checkAddresses(e *transport.Envelope) {
 	if e.Message.From != uint64(e.From) || e.Message.To != uint64(e.To) {
 		w.fail("an envelope from %v to %v holds a message from %v to %v", e.From, e.To, ident.PeerID(e.Message.From), ident.PeerID(e.Message.To))
@@ -126,7 +127,7 @@ func (n *network) schedule(p packet) {
 		delay = w.between(10*millisecond, 1500*millisecond)
 	}
 	w.after(delay, func() {
-		// Very late messages bypass partitions.
+		// Deliver the message unless its link is cut. A very late ("stray") message is delivered even then.
 		if !n.cut[p.link] || stray {
 			n.arrive(p)
 		}
@@ -175,7 +176,7 @@ func (n *network) isolate(id ident.StoreID) {
 	}
 }
 
-// isHolding reports whether a held message matches.
+// isHolding reports whether the network is holding back a message for which the given function returns true.
 func (n *network) isHolding(matches func(l link, m *raftpb.Message) bool) bool {
 	return slices.ContainsFunc(n.held, func(p packet) bool { return matches(p.link, &p.envelope.Message) })
 }

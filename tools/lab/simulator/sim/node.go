@@ -25,27 +25,34 @@ import (
 
 const clusterID = ident.ClusterID(1)
 
-// cacheBytes are the sizes of the stores' caches. They hold almost none, some, or all records of a shard's
-// collections (C26).
+// cacheBytes lists the sizes that the simulated stores use for their cache of collection records (C26). The smallest
+// cache holds almost none of a shard's records, the second holds some, and the largest holds all.
 var cacheBytes = []int{4 << 10, 32 << 10, 64 << 20}
 
-// node is a store's machine and its process.
+// node simulates one machine and the store process that runs on it.
 type node struct {
 	world *World
 	id    ident.StoreID
 
-	// The following fields survive a restart of the process.
-	driverCopy *pdpb.RecordsCopy // the store's copy of etcd, without the records themselves (see etcdLoss)
+	// The following fields survive a restart of the simulated store.
+	//
+	// driverCopy stands for the copy of etcd's records that a real store keeps. In the simulator it holds only a
+	// version number.
+	driverCopy *pdpb.RecordsCopy
 	engine     *mem.Engine
 	dir        string // the directory of the Raft log's segments
 	osBoot     int    // counts reboots
 	logOnDisk  bool   // whether the Raft log was on disk at the last start
 	spaces     map[uint32]*progress
-	discarded  map[ident.ShardID]*progress        // the last state of the replicas that this process has dropped
-	rows       map[ident.ShardID]*localpb.Replica // the catalog
-	leftAt     map[ident.PeerID]Time              // when its replicas applied their removal
-	// rejoiningAtCrash lists the shards whose replica was already rejoining with a new ID when the store crashed.
-	// These new IDs must not be blamed on the next start.
+	// discarded holds the last state of each replica that the simulated store has dropped since it last started.
+	discarded map[ident.ShardID]*progress
+	// rows holds the metadata record that the store keeps for each of its replicas.
+	rows map[ident.ShardID]*localpb.Replica
+	// leftAt holds the time at which each of the store's replicas applied its own removal from its shard.
+	leftAt map[ident.PeerID]Time
+	// If a store restarts with an intact log, the simulator checks that none of its replicas has to rejoin its shard.
+	// rejoiningAtCrash lists the shards that are exempt, because their replicas were still rejoining when the store
+	// crashed.
 	rejoiningAtCrash []uint64
 	replicaIDs       map[ident.PeerID]bool // the IDs of the store's replicas since the last start
 	badBlocks        map[engine.Space]badBlocks
@@ -53,38 +60,45 @@ type node struct {
 	// stoppedAt is the replicas' state at the last clean stop.
 	stoppedAt map[ident.PeerID]raftState
 
-	// witnessed is what the cluster knows of the store's last accepted boot (R1).
+	// witnessed is what the store's peers know of its progress: its latest boot, and the last sync that it has
+	// announced. It is used to detect an outdated copy of the data directory (R1). A directory is outdated if it
+	// lacks that boot or that sync.
 	witnessed *metapb.BootMark
-	// onOldCopy says that the store's directory was replaced by an old copy, so that the store may be refused when it
-	// starts.
+	// onOldCopy says that a scenario has replaced the store's data directory with an outdated copy. While it is set,
+	// the run does not fail if the store's start is refused.
 	onOldCopy bool
-	// rejoinOldCopy simulates the flag --copied-raft-log=discard.
+	// rejoinOldCopy lets the store start from an outdated copy of its data directory and rejoin with new replica IDs,
+	// as the flag --copied-raft-log=discard does.
 	rejoinOldCopy bool
 
-	// observed are the writes on collections that no batch has committed yet.
+	// The simulator observes each write that the state machine makes to a collection. This map holds those writes
+	// until their batch commits to the engine. They then go to the checker.
 	observed map[writeID]*effect
-	reading  bool // its reader is running
+	reading  bool // set while the simulated store executes a read
 
 	newest level.Level // the highest feature level of the release that the store last started with
 
-	// The following fields belong to the running process. The field store is nil while the process is down.
+	// The following fields belong to the simulated store's running process. n.store is nil while that process is
+	// down.
 	incarnation int
 	store       *store.Store
 	stepper     store.StepDriver
 	local       *localspace.Records
 	files       *segment.Dir
 	loops       []*loop
-	localRead   *store.LocalRead // the local read in progress; the store allows one at a time
+	// A router in the store's own process can read from the store directly. localRead is the direct read that is in
+	// progress, or nil. The store allows only one at a time.
+	localRead *store.LocalRead
 
 	ticks           int                   // the ticks since the last start
 	resumed         map[ident.PeerID]bool // replicas that kept their IDs over the restart
-	slowTicks       Time                  // added to every tick
+	slowTicks       Time                  // an extra delay between two ticks
 	ticksPaused     bool
-	skew            int64 // ms by which its wall clock is ahead
+	skew            int64 // how far the node's wall clock is ahead, in ms
 	crashAfterSends int   // messages to send before a crash; 0: never
 	fault           *mem.Fault
-	faultAt         mem.Operation // the operation that fails
-	struck          bool          // the fault fired: the engine rejects writes
+	faultAt         mem.Operation // the kind of engine operation that n.fault will hit
+	struck          bool          // struck is set once the injected engine fault has happened. The engine then rejects writes.
 	sending         int           // the number of outgoing snapshots
 	lost            bool          // the store has lost its log, and has not rejoined all shards
 	mute            bool          // the store reports to no placement driver
@@ -92,12 +106,13 @@ type node struct {
 	// powerLosses lists the machine's power failures.
 	powerLosses []powerLoss
 
-	// rowsInDoubt says that a commit changed the store's catalogue of replicas and then failed to sync. A power
-	// failure may undo that commit, so n.spaces is unreliable until the next start reloads it.
+	// rowsInDoubt is set if the store has changed its replicas' metadata records (rows), and the sync has failed. The
+	// simulator cannot know whether that change will survive. It therefore skips the checks that depend on those
+	// records until the store restarts.
 	rowsInDoubt bool
 }
 
-// crashSignal is the panic with which a process ends in the middle of an event.
+// crashSignal is the panic value that crashes a simulated store in the middle of an event.
 type crashSignal struct{ node *node }
 
 var errInjected = errors.New("injected fault")
@@ -206,8 +221,8 @@ func (n *node) open() error {
 	return err
 }
 
-// faulted returns the store's fault handler, which crashes the store. A fault that was not injected also fails the
-// run.
+// faulted returns the callback for the simulated store's fatal errors. The callback crashes the store. It also fails
+// the run, unless the simulator has injected the error.
 func (n *node) faulted(incarnation int) func(error) {
 	return func(err error) {
 		if n.incarnation != incarnation || !n.up() {
@@ -220,8 +235,9 @@ func (n *node) faulted(incarnation int) func(error) {
 	}
 }
 
-// inject is the hook that the engine calls before every operation. It returns the planned fault once, for the planned
-// operation.
+// inject decides whether an operation of the simulated engine fails. The engine calls it before every operation. To
+// plan a failure, the simulator sets n.fault, and puts the kind of operation in n.faultAt. Only the next operation of
+// that kind fails.
 func (n *node) inject(o mem.Operation) mem.Fault {
 	if n.fault == nil || o != n.faultAt {
 		return mem.Fault{}
@@ -231,7 +247,8 @@ func (n *node) inject(o mem.Operation) mem.Fault {
 	return f
 }
 
-// crash kills the process. Committed batches and published log frames survive.
+// crash kills the simulated store's process, but not its machine. The engine's committed batches and all completed
+// writes to the Raft log survive.
 func (n *node) crash() {
 	if !n.up() {
 		return
@@ -247,14 +264,15 @@ func (n *node) crash() {
 	if n.world.odds(0.3) {
 		n.tear()
 	}
-	// Refused connections can wake a group. Skip them in a scenario that pauses the clients, because such a scenario
-	// controls what wakes a group.
+	// Sometimes let the peers notice the crash through refused connections. Do not do so while a scenario has paused
+	// the clients: a refusal can wake an idle Raft group, and such a scenario must control what wakes the group.
 	if !n.world.clientsPaused && n.world.odds(0.5) {
 		n.refuseConnections()
 	}
 }
 
-// rejoining returns the shards whose replica has a new ID and has not rejoined yet.
+// A replica that has lost its Raft log gets a new ID, and must join its shard again. rejoining returns the shards in
+// which this store's replica is still waiting to join.
 func (n *node) rejoining() (shards []uint64) {
 	for _, r := range n.store.Report() {
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING {
@@ -286,14 +304,15 @@ func (n *node) tear() {
 	}
 }
 
-// machineCrash loses the Raft log and part of the engine's unsynced batches. Without its log
-// the store must not act for its shards.
+// machineCrash simulates a power failure. The store loses its Raft log, and a random number of the engine's unsynced
+// batches. Its replicas must then not take part in Raft under their old IDs.
 func (n *node) machineCrash() {
 	n.crash()
 	n.losePower(n.world.rng.IntN(n.engine.Unsynced() + 1))
 }
 
-// losePower is machineCrash with a given number of unsynced batches that survive.
+// losePower simulates a power failure of the store's machine. The Raft log is lost, and only the given number of the
+// engine's unsynced batches survive.
 func (n *node) losePower(surviving int) {
 	n.crash()
 	n.notePowerLoss()
@@ -302,7 +321,8 @@ func (n *node) losePower(surviving int) {
 	n.osBoot++
 }
 
-// loseLog deletes the segments, as logind does when a user logs out.
+// loseLog deletes the store's Raft log files. That can happen to a real store, because systemd-logind removes a
+// user's files in /dev/shm at logout.
 func (n *node) loseLog() {
 	n.lost = true
 	n.world.tracef("store %v loses its log", n.id)

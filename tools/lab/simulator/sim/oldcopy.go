@@ -9,9 +9,13 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// proveLineage checks whether a starting store runs on an old copy of its directory (R1). It acts as a peer that has
-// received all of the store's heartbeats. Every start of every run thus also tests that a current directory is never
-// taken for an old copy. tools/lab/model/copies.pml covers peers that have missed heartbeats.
+// proveLineage checks that a starting store continues from its latest boot and sync. If it does not, its data
+// directory is an outdated copy, and proveLineage crashes the store (R1). The check runs at every start, so it also
+// tests that an up-to-date directory is never refused.
+//
+// In a real cluster the store's peers make this check, using what they have learnt from its heartbeats. The simulator
+// acts as a peer that has missed no heartbeat. The model tools/lab/model/copies.pml covers peers that have missed
+// some.
 func (n *node) proveLineage() error {
 	boot := n.local.Boot
 	err := lineage.Check(n.witnessed, lineage.Claim{Boot: boot.Boot, Nonce: boot.Nonce, Ancestors: boot.Ancestors})
@@ -20,7 +24,9 @@ func (n *node) proveLineage() error {
 		n.witnessed = &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce}
 		return err
 	}
-	if n.world.odds(0.5) { // otherwise the store is killed before it has recorded the refusal
+	// The store may not start, because its data directory is outdated. A real store records this refusal on disk.
+	// Skip that half of the time, to simulate a crash just before the record is written.
+	if n.world.odds(0.5) {
 		if err := n.local.RecordRefusal(old.Detail); err != nil {
 			return err
 		}
@@ -36,8 +42,8 @@ func (w *World) canRestoreOldCopy() bool {
 }
 
 // restoreOldCopy lets a leader commit writes with one follower, and then replaces that follower's directory by an
-// earlier copy. If the copy voted, it would elect the other follower, which lacks those writes. restoreOldCopy
-// reports whether it could set up this situation.
+// earlier copy. The restored follower must not vote, because it could help to elect the other follower, which also
+// lacks those writes. restoreOldCopy reports whether it could set up this situation.
 func restoreOldCopy(w *World) bool {
 	leader, followers := w.rolesOfThree()
 	if leader == nil || !w.canLoseLog(followers[0]) {
@@ -53,7 +59,8 @@ func restoreOldCopy(w *World) bool {
 	}
 	w.focusClients()
 	w.awaitWrites(5, second)
-	// An old copy is certain to be detected only once the cluster has heard of a sync that the copy lacks.
+	// Wait until the victim has told its peers of a sync that happened after its directory was copied. Only then is
+	// the cluster sure to recognize the copy as outdated.
 	noticeable := w.until(second, func() bool { return victim.witnessed.Sequence > copiedAt })
 	w.spreadClients()
 	w.network.heal()
@@ -67,8 +74,8 @@ func restoreOldCopy(w *World) bool {
 		victim.start()
 	}
 	w.advance(w.between(500*millisecond, second))
-	// Start the intact stores first, as an administrator would. A recovery that included the old copy would wait for
-	// the administrator's decision (R24).
+	// Start the intact stores first, as an administrator would. Otherwise a recovery could include the store with the
+	// outdated directory, and would then wait for an administrator's decision (R24).
 	leader.start()
 	w.mustWrite(targetShard, availableTimeout)
 	victim.rejoinFromOldCopy()
@@ -91,10 +98,12 @@ func (n *node) copyDirectory() (restore func()) {
 	}
 }
 
-// rejoinFromOldCopy restarts a store with --copied-raft-log=discard, as an administrator would after the store was
-// refused as an old copy.
+// rejoinFromOldCopy restarts a store that was refused because its data directory is an outdated copy. Like an
+// administrator, it uses --copied-raft-log=discard, which lets the store rejoin with new replica IDs.
 func (n *node) rejoinFromOldCopy() {
-	const maxStarts = 64 // each start records the refusal with a probability of one half
+	// Start the store repeatedly. It can rejoin only after an earlier start has recorded on disk that the data
+	// directory is outdated. The simulator crashes half of the starts before they write that record.
+	const maxStarts = 64
 	n.rejoinOldCopy, n.lost = true, true
 	for range maxStarts {
 		n.start()

@@ -17,31 +17,37 @@ type operation struct {
 	kind    operationKind
 	key     string
 	guard   *kvpb.Condition
-	expect  string // the value that the condition in the field guard demands, if there is a condition
+	expect  string // the value that operation.guard requires the key to have, if any
 	padding int    // bytes of padding in a put's value
 	ttl     uint64 // the TTL of a put in ms, or 0 for none
-	merged  bool   // set if the request of a scan names other shards too
-	patient bool   // set if the operation never gets a short timeout
+	merged  bool   // set for a scan whose request covers several shards
+	// The simulator gives every fourth operation a very short timeout. A patient operation is exempt from that.
+	patient bool
 
-	transfer *transfer // set if the operation is sent as a transaction
-	call     *bankCall // set if the operation only carries a call on collections
+	transfer *transfer // transfer is set if the operation is a money transfer, which is a transaction over two accounts.
+	// call is set if this operation is a wrapper for a call on collections. The request is then built from that call.
+	call *bankCall
 
 	session *kvpb.Session // nil if the operation is not retried after an unknown outcome
 
 	began, ended Time
 	outcome      outcome
 	answer       *kvpb.Response // the response, once the operation is answered
-	// floor is the sequence number of the key's newest write that any client had observed when the operation began.
+	// floor is used to detect stale reads: the operation must not see an older state of its key. It is the sequence
+	// number of the key's newest write that any client had observed when the operation began.
 	floor uint64
-	// expired is the sequence number of the key's newest record that any client had observed as expired when the
-	// operation began.
+	// Once a client has found a record expired, no later operation may see that record. "expired" is the sequence
+	// number of the key's newest such record when this operation began.
 	expired uint64
-	// floors is set for a scan. It has the values of the two fields above for every key of the shard.
+	// floors is set only for a scan, and gives the oldest state that the scan may return. For each key of the shard,
+	// it holds the newest write and the newest expiry that clients had observed when the scan began.
 	floors map[string]floors
 	effect uint64 // the sequence number of the operation's write, 0 for none
 
-	returned    sentResponse // the store's response, delivered or not
-	lossAllowed bool         // the operation's result was lost in a way that the guarantees allow
+	returned sentResponse // the store's response, delivered or not
+	// lossAllowed exempts the operation from the checks. It is set if a recovery may have undone the operation's
+	// result, because the store lost power before a sync.
+	lossAllowed bool
 }
 
 type operationKind int
@@ -101,7 +107,8 @@ func (o *operation) request(target *kvpb.Target) *kvpb.Request {
 	r := &kvpb.Request{
 		Id: uint64(o.number), Session: o.session, Target: target,
 	}
-	if o.number%4 == 0 && !o.patient { // short timeouts, so that some expire in a queue
+	// Give every fourth request a very short timeout, so that some requests time out while they wait in a queue.
+	if o.number%4 == 0 && !o.patient {
 		r.TimeoutMs = uint32(1 + o.number/4%8)
 	}
 	if o.call != nil {
@@ -140,7 +147,7 @@ type observation struct {
 	effect  bool // the operation itself wrote this state
 }
 
-// observed decodes the response.
+// observed returns what the operation's response shows about the key, such as its version and value.
 func (o *operation) observed() observation {
 	if o.call != nil {
 		return observation{}

@@ -12,24 +12,29 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// pd models etcd and the placement drivers. Each driver decides with its own real pd/cluster.View, and writes by
-// compare-and-swap. During a recovery, only the compare-and-swap keeps two drivers from conflicting. To change a
-// shard's allowed stores, a driver must also be the leader (R23).
+// pd simulates etcd and the placement drivers. Each driver makes its decisions with its own real cluster.View, and
+// writes to etcd by compare-and-swap.
+//
+// Even a deposed driver may write the steps of a recovery, so only the compare-and-swap keeps two drivers from
+// writing conflicting steps. In contrast, only the leading driver may change which stores can hold a shard's replicas
+// (R23).
 type pd struct {
 	world *World
 	// records holds the record of shard i at index i-1.
 	records  []shardRecord
 	registry []registered // the stores' records, in the order of their versions
-	versions uint64       // the newest version in the field registry
-	drivers  []*driver    // the newest last
+	// versions counts the writes of store records to the simulated etcd. Each written record gets the count as its
+	// version.
+	versions uint64
+	drivers  []*driver // the newest last
 	terms    uint64
 	foreign  *foreignDriver // a driver of another cluster; nil if none runs
 	loss     etcdLoss
 
 	shards map[ident.PeerID]ident.ShardID // the shard of each replica ID
-	formed bool                           // every member acts in the newest generation
-	// moving makes the drivers move replicas and fail over at random. While the field settling is set, they only
-	// finish the moves that have begun.
+	formed bool                           // formed is set while every serving shard has started its newest generation on all its members.
+	// While "moving" is set, the drivers move replicas at random, and a new driver sometimes takes over. "settling"
+	// ends both, and the drivers then only finish the moves that have begun.
 	moving, settling bool
 }
 
@@ -38,7 +43,7 @@ type shardRecord struct {
 	revision uint64
 }
 
-// registered is a store's record and the version that it got.
+// registered is a store's record in the simulated etcd, with the version at which it was written.
 type registered struct {
 	*metapb.Store
 	version uint64
@@ -74,7 +79,8 @@ func (p *pd) start() {
 // newest returns the driver that started last. That driver leads, unless it is dead.
 func (p *pd) newest() *driver { return p.drivers[len(p.drivers)-1] }
 
-// watch periodically updates p.formed, and makes the stores report.
+// watch periodically makes the simulated stores report to a driver. Each time it updates p.formed, which says whether
+// all shards have started on all their members.
 func (p *pd) watch() {
 	p.formed = p.allActive()
 	if p.moving && !p.settling && p.world.odds(0.01) {
@@ -103,7 +109,8 @@ func (p *pd) allActive() bool {
 	return true
 }
 
-// isActive reports whether the node's replica is active in the record's generation.
+// isActive reports whether the simulated store has a replica of the shard s in generation s.Generation. A replica
+// that is sealed, or that only has a reserved ID, does not count.
 func (n *node) isActive(s *metapb.Shard) bool {
 	for _, r := range n.reports() {
 		if r.Shard == s.Id {
@@ -138,7 +145,8 @@ func (p *pd) register(n *node) {
 	}
 }
 
-// lead starts a new driver without telling the previous one.
+// lead starts a new simulated placement driver as the leader. The previous driver is not told that it has been
+// deposed.
 func (p *pd) lead() {
 	if p.loss.lost {
 		return
@@ -170,8 +178,8 @@ func (w *World) wallTime() time.Time {
 	return time.Unix(1_700_000_000, 0).Add(time.Duration(w.now) * time.Microsecond)
 }
 
-// replace writes a shard's record if the stored record still has the given revision. It writes the records of the
-// shard's children in the same step.
+// replace writes a shard's record to the simulated etcd if the stored record still has the given revision. During a
+// split, it atomically writes the records of the child shards too.
 func (p *pd) replace(next *metapb.Shard, revision uint64, children ...*metapb.Shard) bool {
 	id := ident.ShardID(next.Id)
 	was := p.records[id-1]
@@ -202,7 +210,8 @@ func (p *pd) replace(next *metapb.Shard, revision uint64, children ...*metapb.Sh
 	return true
 }
 
-// checkDroppedStores checks the stores that leave a shard within a generation.
+// checkDroppedStores compares a shard's old and new list of stores in etcd, and checks that each dropped store was
+// safe to remove. Both lists must belong to the same generation.
 func (p *pd) checkDroppedStores(id ident.ShardID, was, stores []uint64) {
 	for _, store := range was {
 		if !slices.Contains(stores, store) {

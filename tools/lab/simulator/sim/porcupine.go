@@ -10,8 +10,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// checkWithPorcupine checks each key using only requests and responses, without versions or
-// the log. It returns the number of keys that timed out.
+// checkWithPorcupine checks that the operations on each key are linearizable. It uses only requests and responses,
+// and neither versions nor the log. It returns the number of keys whose check ran out of time.
 func (w *World) checkWithPorcupine(budget time.Duration) (undecided int) {
 	byKey := map[string][]porcupine.Operation{}
 	var names []string

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// quiesceScenarios let a group quiesce and leave it exactly one reason to wake. Clients are
-// paused.
+// quiesceScenarios returns the scenarios that let a Raft group quiesce, and then test one event that can wake it.
+// They pause the clients, so that nothing else wakes the group.
 func quiesceScenarios() []scenario {
 	return []scenario{
 		{name: "quiesced leader crash", act: quiescedLeaderCrash},
@@ -18,13 +18,15 @@ func quiesceScenarios() []scenario {
 	}
 }
 
-// wakeTimeout allows for waking and an election: two election timeouts and a few campaigns.
+// wakeTimeout is how long an idle (quiesced) Raft group may take to wake and elect a leader. It covers two election
+// timeouts and a few campaigns.
 const wakeTimeout = 1200 * millisecond
 
 // quiesced reports whether the node's replica of targetShard is quiesced.
 func (n *node) quiesced() bool { return n.up() && n.stepper.Quiesced(targetShard) }
 
-// awaitQuiesced pauses the clients and reports whether the shard then quiesces on these nodes.
+// awaitQuiesced pauses the clients, and waits until targetShard has gone idle (quiesced) on all given nodes. It
+// returns false after a timeout.
 func (w *World) awaitQuiesced(nodes ...*node) bool {
 	w.clientsPaused = true
 	return w.until(1500*millisecond, func() bool {
@@ -37,8 +39,9 @@ func (w *World) awaitQuiesced(nodes ...*node) bool {
 	})
 }
 
-// mute drops a node's messages for targetShard, except append and heartbeat responses. The
-// store itself stays reachable.
+// mute keeps a store's replica of targetShard from waking the other replicas. The network drops that replica's
+// messages, except for its responses to appends and heartbeats. The replica can thus still follow a leader that
+// contacts it. The store itself stays reachable.
 func (w *World) mute(n *node) {
 	w.network.filter = func(l link, m *transport.Envelope) verdict {
 		answers := m.Message.Type == raftpb.MsgAppResp || m.Message.Type == raftpb.MsgHeartbeatResp
@@ -49,7 +52,7 @@ func (w *World) mute(n *node) {
 	}
 }
 
-// mustElect fails unless the shard gets another leader than the one given.
+// mustElect fails the run unless targetShard soon elects a different leader, in a term after the given one.
 func (w *World) mustElect(former *node, term uint64) {
 	if !w.until(wakeTimeout, func() bool { l := w.leader(targetShard); return l != nil && l != former && w.termOf(l) > term }) {
 		w.fail("shard %v has no leader %v after that of term %d was gone: it is still quiesced", targetShard, wakeTimeout, term)
@@ -90,8 +93,9 @@ func quiescedLeaderCrash(w *World) {
 	w.clientsPaused = false
 }
 
-// quiescedLeaderRestart restarts the leader of a quiesced group before the other stores notice its absence, and drops
-// most of its replica's messages (see mute).
+// quiescedLeaderRestart restarts the leader of an idle (quiesced) Raft group before the other stores notice its
+// absence. The other replicas must wake by themselves and elect a new leader. To keep the restarted replica from
+// waking them, the network drops all its messages except responses to appends and heartbeats.
 func quiescedLeaderRestart(w *World) {
 	if leader := w.quiescedLeader(); leader != nil {
 		term := w.termOf(leader)
@@ -104,8 +108,9 @@ func quiescedLeaderRestart(w *World) {
 	w.clientsPaused = false
 }
 
-// quiescedFollowerReturn lets two members quiesce without the third, which then returns with a
-// short log and cannot ask for entries.
+// quiescedFollowerReturn isolates a follower, which misses some writes, and lets the other two members go idle
+// (quiesce). When the follower reconnects, the leader must wake by itself and send the missing entries. To keep the
+// follower from waking the leader, the network drops all of the follower's messages except responses.
 func quiescedFollowerReturn(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()
@@ -130,8 +135,8 @@ func quiescedFollowerReturn(w *World) {
 	w.clientsPaused = false
 }
 
-// quiescedExpiry writes a record that expires long after its group has quiesced. It must be
-// removed without being read.
+// quiescedExpiry writes a key that expires long after its Raft group has gone idle (quiesced). The group must remove
+// the key, although no client reads it.
 func quiescedExpiry(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()
@@ -143,7 +148,8 @@ func quiescedExpiry(w *World) {
 	o := &operation{kind: put, ttl: uint64(ttl / millisecond)}
 	w.doOnExpiringKey(leader, o)
 	h := w.checker.history(targetShard)
-	// A write in flight may have replaced the record. Paused clients send no new writes.
+	// Test whether the expiring record is still the key's newest write. The clients are paused, but a write that was
+	// already in flight may have replaced it.
 	present := func() bool {
 		changes := h.key(o.key).changes
 		return o.effect != 0 && changes[len(changes)-1] == o.effect

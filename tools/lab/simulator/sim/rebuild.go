@@ -9,16 +9,20 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// lossEvery says how often the placement drivers may lose their data: in one of this many seeds.
+// lossEvery says that one run in this many may lose the placement drivers' data in etcd.
 const lossEvery = 5
 
-// etcdLoss destroys etcd at random instants, and rebuilds it with the real pd/rebuild (R51). A real store holds a
-// copy of etcd's records. A simulated store holds only a version number, which selects a saved state of etcd.
+// etcdLoss destroys the simulated etcd's data at random times, and rebuilds it with the real pd/rebuild (R51). The
+// rebuild uses the copies of etcd's records that the stores keep. A simulated store's copy is only a version number,
+// which selects an element of etcdLoss.states.
 type etcdLoss struct {
 	pd      *pd
 	enabled bool
-	// lost is set from the loss of etcd until its rebuild. Instructions that are based on versions up to lostVersion
-	// are not delivered, because their streams ended with the loss.
+	// "lost" is true between the loss of etcd's data and its rebuild.
+	//
+	// lostVersion is the version of etcd's state at the loss. A real loss would break the drivers' connections, so
+	// instructions in flight would never arrive. The simulator uses lostVersion to recognize and drop those
+	// instructions.
 	lost        bool
 	lostVersion uint64
 	// states holds every saved state of etcd. Version i is at index i-1.
@@ -30,7 +34,8 @@ type etcdState struct {
 	registry []registered
 }
 
-// enable allows losses of etcd until the run's faults end, if the seed is one of those chosen for such losses.
+// enable lets the simulator destroy etcd's data at random times, until the run's faults end. It has an effect in only
+// one of every lossEvery runs.
 func (l *etcdLoss) enable() {
 	if w := l.pd.world; w.seed%lossEvery == 1 && w.bank == nil && !l.enabled {
 		l.enabled = true
@@ -38,20 +43,24 @@ func (l *etcdLoss) enable() {
 	}
 }
 
-// noteWrite saves etcd's state as a new version, and sometimes schedules the loss of etcd right afterwards. A
-// loss finds the most bugs while only some stores have received the version.
+// noteWrite saves etcd's state as a new version after a write, and sometimes schedules the loss of etcd right
+// afterwards. That timing exposes the most bugs: etcd is rebuilt from the stores' copies of its state, and only some
+// stores have the new version yet.
 func (l *etcdLoss) noteWrite() {
 	l.states = append(l.states, etcdState{slices.Clone(l.pd.records), slices.Clone(l.pd.registry)})
 	odds := 0.2
 	if slices.ContainsFunc(l.pd.records, shardRecord.sealing) {
-		odds = 0.6 // recoveries are rare and short
+		// Raise the odds during a recovery. Recoveries are rare and short, so few losses of etcd would hit one
+		// otherwise.
+		odds = 0.6
 	}
 	if w := l.pd.world; l.enabled && w.odds(odds) {
 		w.after(w.between(0, 2*reportEvery), l.strike)
 	}
 }
 
-// copyFor returns the stand-in for the copy of etcd's records that a driver sends with its instructions.
+// copyFor returns the backup of etcd's records that a driver sends to stores with its instructions. In the simulator
+// it holds only a version number, and not the records.
 func (l *etcdLoss) copyFor(d *driver) *pdpb.RecordsCopy {
 	return &pdpb.RecordsCopy{Term: d.number, Version: uint64(len(l.states))}
 }
@@ -69,8 +78,9 @@ func (l *etcdLoss) strike() {
 	w.after(w.between(millisecond, 200*millisecond), l.rebuild)
 }
 
-// checkerCanFollow reports whether etcd may be lost now. It returns false while etcd records a generation that no
-// store has heard of, because the checker has begun that generation's history and cannot undo it.
+// checkerCanFollow reports whether the checker could handle a loss of etcd now. It returns false if etcd holds a
+// shard generation that no store has heard of yet. Rebuilding etcd from the stores would then undo that generation,
+// which the checker does not support.
 func (l *etcdLoss) checkerCanFollow() bool {
 	var newest uint64
 	for _, n := range l.pd.world.nodes {
@@ -87,7 +97,8 @@ func (l *etcdLoss) checkerCanFollow() bool {
 	return true
 }
 
-// rebuild plans a rebuild of etcd from the running stores, and retries until the plan reports no obstacle.
+// rebuild restores the simulated etcd from what the running stores know. If they know too little and some store is
+// down, it tries again later. If they know too little although all stores are up, it fails the run.
 func (l *etcdLoss) rebuild() {
 	w, in := l.pd.world, l.input()
 	plan := rebuild.Make(in)
@@ -124,8 +135,10 @@ func (l *etcdLoss) input() (in rebuild.Input) {
 	return in
 }
 
-// install writes the plan's records to etcd, and starts a new driver. If the rebuild has lost a split, the records of
-// its children stay as placeholders for the shard IDs that a real rebuild skips.
+// install writes the rebuilt records to the simulated etcd, and starts a new driver.
+//
+// If the rebuilt records predate a split, they lack the split's children. install leaves the children's old records
+// in place, so that their shard IDs are not reused. A real rebuild avoids such reuse by skipping IDs.
 func (l *etcdLoss) install(plan *rebuild.Plan) {
 	p, w := l.pd, l.pd.world
 	for i, s := range plan.Shards {

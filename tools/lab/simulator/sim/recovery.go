@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// drawQuorumLoss decides whether any number of stores may lose their logs. Shards are then
-// recovered, which may truncate their history. A result returned to a client must survive,
+// drawQuorumLoss decides at random whether this run may destroy the Raft logs of a majority of stores. In such a run
+// shards need recoveries, which may lose their latest writes. A result that a client has received must still survive,
 // unless the store that returned it lost power before syncing it.
 func (s *shape) drawQuorumLoss(w *World) {
 	s.quorumLoss = w.odds(0.3) || s.moves && w.odds(0.4)
@@ -36,15 +36,17 @@ type sentResponse struct {
 	answer *kvpb.Response
 }
 
-// powerLoss records how far each shard was synced when the power failed.
+// powerLoss describes one power failure of a simulated machine. For each shard, "durable" holds the sequence number
+// of the last write that the store had synced.
 type powerLoss struct {
 	at      Time
 	durable map[ident.ShardID]uint64
-	// harmless is set if the cluster had promised to lose nothing when the power failed.
+	// harmless is set if the durability settings at that time guaranteed that a power failure loses no acknowledged
+	// write.
 	harmless bool
 }
 
-// notePowerLoss records what the machine may lose now.
+// notePowerLoss records a power failure of the simulated machine, and how far each of its replicas had synced.
 func (n *node) notePowerLoss() {
 	b := powerLoss{n.world.now, map[ident.ShardID]uint64{}, n.world.promisesNoLoss()}
 	for _, p := range n.spaces {
@@ -53,16 +55,20 @@ func (n *node) notePowerLoss() {
 	n.powerLosses = append(n.powerLosses, b)
 }
 
-// mayHaveLost reports whether the store lost power, at or after the given time, before it had synced the write with
-// the given sequence number.
+// mayHaveLost reports whether this store is allowed to have lost the write with the given sequence number. That
+// requires a power failure which meets three conditions:
+//   - It happened at or after the given time.
+//   - The store had not synced the write yet.
+//   - The durability settings did not promise that writes survive a power failure.
 func (n *node) mayHaveLost(id ident.ShardID, sequence uint64, since Time) bool {
 	return slices.ContainsFunc(n.powerLosses, func(b powerLoss) bool {
 		return !b.harmless && b.at >= since && b.durable[id] < sequence
 	})
 }
 
-// recovered starts the history of a recovered shard's new generation. It copies the source replica's history up to
-// the base index.
+// This method tells the checker that a shard has been recovered into a new generation. The checker keeps one history
+// of writes per generation. The new history begins as a copy of the source replica's history, without the writes
+// after f.BaseIndex.
 func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
 	if x.splitLineage.children[id] != nil || f.BaseIndex == 0 && x.splitLineage.origins[id] != nil {
 		x.world.fail("shard %v is recovered at %d, although it has split or is a child", id, f.BaseIndex)
@@ -86,15 +92,20 @@ func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
 		x.world.fail("shard %v has lost what a store had returned, and its recovery reports no loss", id)
 	}
 	next := h.until(end, f.BaseIndex)
-	for len(x.histories[id]) < int(f.Generation) { // a recovered parent may skip the generation of its split's children
+	// Append the new history to the shard's list, which has one element per generation. That takes a loop, because a
+	// recovery that abandons a split may skip a generation number: the one that the split's children had.
+	for len(x.histories[id]) < int(f.Generation) {
 		x.histories[id] = append(x.histories[id], next)
 	}
 	x.world.tracef("shard %v goes on in generation %d from sequence %d of %d", id, f.Generation, end, len(newest.effects))
 }
 
-// checkTruncation checks that cutting the history after the given sequence number loses only what the guarantees
-// allow. It also lowers operation.floor, the oldest state that a pending operation may see. It reports whether a
-// result that a store has returned is lost.
+// checkTruncation checks a recovery that discards all writes after the sequence number "end". It fails the run unless
+// the durability guarantees allow that loss. It returns true if a store had already shown a discarded write in a
+// response.
+//
+// It also updates the operations that are still in flight. If one of them misses a discarded write, that no longer
+// counts as a stale read.
 func (x *Checker) checkTruncation(id ident.ShardID, h *history, end uint64) (lost bool) {
 	for _, o := range x.operations {
 		if o.shard != id || o.lossAllowed {
@@ -115,7 +126,9 @@ func (x *Checker) checkTruncation(id ident.ShardID, h *history, end uint64) (los
 				last := h.key(name).before(end)
 				o.floors[name] = floors{min(f.shown, last), expiredBefore(last, f.expired)}
 			}
-			// A response in flight may show a key as absent. The truncation may bring that key back.
+			// A response to this operation may still be on its way to the client. It may say that a key is absent,
+			// although the recovery has undone the key's deletion. So skip the operation's checks if its store has
+			// lost power with unsynced writes since responding.
 			o.lossAllowed = o.lossAllowed || o.returned.by != nil && o.returned.by.mayHaveLost(id, uint64(len(h.effects)), o.returned.at) && uint64(len(h.effects)) > end
 		}
 		if o.effect > end {
@@ -125,8 +138,8 @@ func (x *Checker) checkTruncation(id ident.ShardID, h *history, end uint64) (los
 	return lost
 }
 
-// returnedSequence returns the newest sequence that the store's response to an operation reveals. It is 0 if
-// there was no response, or it reveals none.
+// returnedSequence returns the sequence number of the newest write that is visible in the store's response to an
+// operation. It returns 0 if there was no response, or if the response shows no write.
 func (x *Checker) returnedSequence(h *history, o *operation) uint64 {
 	if o.returned.by == nil {
 		return 0
@@ -146,7 +159,8 @@ func (x *Checker) returnedSequence(h *history, o *operation) uint64 {
 		return x.absence(o, h, h.key(o.key))
 	}
 	if o.kind == remove && s.effect {
-		// A delete's response shows the deleted record, so the delete itself is the key's next change.
+		// The response to a delete shows the record that was deleted, so "at" is that record's sequence number. The
+		// deletion itself is the key's next change. Find that change, and return its sequence number.
 		for _, change := range h.key(o.key).changes {
 			if change > at {
 				return change
@@ -156,8 +170,8 @@ func (x *Checker) returnedSequence(h *history, o *operation) uint64 {
 	return at
 }
 
-// until returns a copy of the history that ends at the given sequence number and log index. The copy shares the
-// record of sent messages with the original.
+// until returns a copy of the history that ends at the given sequence number and log index. Both histories share the
+// maps in which the checker tracks Raft messages.
 func (h *history) until(end, index uint64) *history {
 	next := &history{
 		effects: slices.Clone(h.effects[:end]), marks: maps.Clone(h.marks), keys: map[string]*keyHistory{},
@@ -186,9 +200,9 @@ func (h *history) until(end, index uint64) *history {
 	return next
 }
 
-// expiredBefore returns the new value of keyHistory.expired when the history is truncated after a sequence number. If
-// the expired record is cut off, it returns 0, because nothing is known about the expiry of the key's previous
-// record.
+// The checker remembers a key's newest expired record by its sequence number, "expired". expiredBefore returns the
+// number to remember after a recovery. The argument "last" is the key's last write that has survived the recovery. If
+// the expired record came later, it is lost, and the result is 0.
 func expiredBefore(last, expired uint64) uint64 {
 	if expired > last {
 		return 0
@@ -196,7 +210,8 @@ func expiredBefore(last, expired uint64) uint64 {
 	return expired
 }
 
-// keysWithAllowedLoss returns the keys with a loss that the guarantees allow.
+// keysWithAllowedLoss returns the keys for which a recovery has lost the result of an operation, in a way that the
+// durability guarantees allow.
 func (x *Checker) keysWithAllowedLoss() map[string]bool {
 	keys := map[string]bool{}
 	for _, o := range x.operations {
@@ -207,8 +222,9 @@ func (x *Checker) keysWithAllowedLoss() map[string]bool {
 	return keys
 }
 
-// majorityLogLoss destroys the logs of most or all stores of the shard and restarts them, one
-// possibly much later. More crashes and driver failovers hit the recovery.
+// majorityLogLoss makes a recovery necessary by destroying the Raft logs of most or all of a shard's stores. It
+// restarts the stores, but one may return much later. It then disturbs the recovery with more crashes and driver
+// failovers.
 func majorityLogLoss(w *World) {
 	w.pd.loss.enable()
 	for range 1 + w.rng.IntN(3) {
@@ -235,7 +251,8 @@ func majorityLogLoss(w *World) {
 	w.spreadClients()
 }
 
-// takeDown takes a store down, with or without its log.
+// takeDown crashes a simulated store, and schedules its restart. With losesLog, the store also loses its Raft log.
+// With "absent", it returns much later. With neither, it crashes only half of the time.
 func (w *World) takeDown(n *node, losesLog, absent bool) {
 	switch {
 	case losesLog && w.odds(0.7):

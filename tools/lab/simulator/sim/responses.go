@@ -1,6 +1,7 @@
 package sim
 
-// noteBegin records what clients had observed when an operation began.
+// noteBegin registers a new operation with the checker. It records the newest state that clients have observed so
+// far, because the operation must not see an older one.
 func (x *Checker) noteBegin(o *operation) {
 	x.operations = append(x.operations, o)
 	o.number, o.first = len(x.operations), o.shard
@@ -13,7 +14,8 @@ func (x *Checker) noteBegin(o *operation) {
 	o.floor, o.expired = k.shown, k.expired
 }
 
-// checkEnd checks the outcome of an operation.
+// checkEnd checks a finished client operation against the shard's history. For example, a refused operation must have
+// written nothing.
 func (x *Checker) checkEnd(o *operation) {
 	if c := o.call; c != nil {
 		c.ended, c.outcome = o.ended, o.outcome
@@ -36,12 +38,12 @@ func (x *Checker) checkEnd(o *operation) {
 			return
 		}
 		x.checkObserved(o, o.observed())
-	case pending, unknown: // any effect is allowed
+	case pending, unknown: // the operation may or may not have taken effect
 	}
 }
 
-// checkObserved checks that a response shows a state that is in the history and is no older
-// than any observed before the operation began.
+// checkObserved checks the state of a key that a response shows. The key must really have had that state, and no
+// client may have seen a newer one before the operation began.
 func (x *Checker) checkObserved(o *operation, s observation) {
 	h := x.history(o.shard)
 	k := h.key(o.key)
@@ -76,7 +78,9 @@ func (x *Checker) compare(o *operation, h *history, s observation, at uint64) {
 	}
 }
 
-// absence returns the first sequence number, at or above o.floor, at which the key was absent.
+// absence is for an operation that has found its key absent. It returns the earliest sequence number in the history
+// that can explain that result. The search starts at o.floor, the key's newest write that clients had seen before the
+// operation began. An earlier absence would be a stale read.
 func (x *Checker) absence(o *operation, h *history, k *keyHistory) uint64 {
 	if o.floor == 0 {
 		return 0
@@ -95,8 +99,9 @@ func (x *Checker) absence(o *operation, h *history, k *keyHistory) uint64 {
 	return o.floor
 }
 
-// claim matches a delete operation to its write in the history, which is the key's next change after the deleted
-// record.
+// claim matches an acknowledged delete operation with a deletion in the shard's history. The operation's response
+// says which record it has deleted, and "previous" is that record's sequence number. The key's next change must be
+// the deletion. claim returns that change's sequence number.
 func (x *Checker) claim(o *operation, h *history, k *keyHistory, previous uint64) uint64 {
 	for i, at := range k.changes {
 		if at != previous {
@@ -130,7 +135,9 @@ func (x *Checker) checkApplied(n *node, o *operation) {
 	}
 }
 
-// checkUnclaimed checks, at the end of a run, that a client's operation accounts for every delete in the history.
+// checkUnclaimed checks, at the end of a run, that no key was deleted without a request. A deletion is unclaimed if
+// it matches no acknowledged delete. For each such deletion, some client must have sent a delete whose outcome is
+// unknown.
 func (x *Checker) checkUnclaimed() {
 	open := map[*keyHistory]int{}
 	for _, o := range x.operations {

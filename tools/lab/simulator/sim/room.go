@@ -8,10 +8,12 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// smallDisk, if switched on, simulates a disk that can hold only one copy of each shard (R74).
+// A store that receives a snapshot normally keeps its old copy of the shard until the snapshot is installed.
+// smallDisk, if switched on, simulates a disk that has no room for both (R74).
 type smallDisk struct {
 	on bool
-	// freeBytes is nonzero while the store handles a part of a snapshot that does not fit.
+	// freeBytes, if not zero, is the free space that the disk reports. It is set only while the store handles an
+	// incoming snapshot for which the disk is too small.
 	freeBytes uint64
 }
 
@@ -25,8 +27,8 @@ func (d *smallDisk) configure(c *store.Config) {
 	}
 }
 
-// crowd leaves the receiver of a snapshot too little free space, if it has a small disk and already a copy of
-// the shard. The returned function frees the space again.
+// crowd makes the receiver's disk too full for this snapshot. It does so only if the receiver simulates a small disk,
+// and already holds the shard's data. The returned function frees the space again.
 func (s *snapshotStream) crowd() (undo func()) {
 	if h := s.source.Header(); s.to.smallDisk.on && s.to.reached(h.Shard).index > 0 {
 		s.to.smallDisk.freeBytes = h.Bytes

@@ -17,7 +17,7 @@ type Options struct {
 	Dir string
 	// Trace, if not nil, receives a log of all events.
 	Trace io.Writer
-	// PorcupineTimeout is porcupine's real time limit per key; 0 skips the check.
+	// PorcupineTimeout limits the wall-clock time of the linearizability check for each key. Zero skips the check.
 	PorcupineTimeout time.Duration
 }
 
@@ -26,14 +26,14 @@ type Result struct {
 	Seed     uint64
 	Scenario string
 	Failure  string // "" if nothing was wrong
-	Hash     uint64 // equal for two runs of one seed
+	Hash     uint64 // a hash of the run's events; equal for two runs of one seed
 
 	Answered, Unknown, Refused int // numbers of client operations, by outcome
 	LocalReads                 int
 	Effects, Crashes, Events   int
 	Snapshots, Failed          int  // snapshots installed and failed
-	Departed                   int  // stores dropped from a shard
-	Recovered                  int  // generations after the first
+	Departed                   int  // how often a store was removed from a shard
+	Recovered                  int  // recoveries of shards
 	Splits, VoidSplits         int  // splits that finished, and splits that were abandoned
 	Both                       int  // In a sum of results, Both counts the runs that had both moves and recoveries.
 	Length                     Time // the run's duration in virtual time
@@ -62,14 +62,15 @@ func Run(seed uint64, o Options) Result {
 	return r
 }
 
-// Durations and timeouts of the phases.
+// These are the durations and timeouts of the phases of a simulation run, in virtual time.
 const (
 	formTimeout      = 2 * second
 	faultDuration    = 2500 * millisecond
 	healedDuration   = 200 * millisecond
 	availableTimeout = 2 * second
 	settleTimeout    = 5 * second
-	recoveryTimeout  = 6 * second // allows for two recoveries of a shard
+	// recoveryTimeout limits the wait for a shard to recover. It is long enough for two recoveries in a row.
+	recoveryTimeout = 6 * second
 )
 
 // runPhases runs startup, the faults and the final checks.
@@ -206,7 +207,8 @@ func (w *World) behind() string {
 	return ""
 }
 
-// notRejoined describes a member that does not know the store's new replica ID, or returns "".
+// A store that has lost its Raft log rejoins its shards with new replica IDs. notRejoined returns a failure message
+// if some member does not see n's new replica as a voter yet. Otherwise it returns "".
 func (w *World) notRejoined(n *node) string {
 	for _, own := range n.reports() {
 		id := ident.ShardID(own.Shard)
@@ -236,7 +238,7 @@ func (w *World) leader(id ident.ShardID) *node {
 	return best
 }
 
-// shardIDs lists the shards that serve according to etcd.
+// shardIDs lists the shards that currently own keys, according to the simulated etcd.
 func (w *World) shardIDs() (ids []ident.ShardID) {
 	for _, r := range w.pd.records {
 		if r.Serves() {
@@ -263,7 +265,9 @@ func (w *World) result(scenario string) Result {
 	if x := w.collections; x != nil {
 		r.CollectionCounts = x.counts
 		for _, c := range x.calls {
-			if w.bank != nil { // without the bank workload, the call was already counted as an operation
+			// Count the call only in a run with the bank workload. In other runs, the loop over w.checker.operations
+			// has counted it.
+			if w.bank != nil {
 				r.count(c.outcome)
 			}
 		}

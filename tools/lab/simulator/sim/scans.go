@@ -6,9 +6,10 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A scan must show all keys of a shard at one point of its history.
+// This file checks scans. A scan must return all keys of its shard as they were at one moment.
 
-// floors returns the newest observed state of each key of a shard.
+// floors returns, for each key of a shard, the newest write and the newest expiry that clients have observed so far.
+// A scan that begins now must not show an older state.
 func (x *Checker) floors(id ident.ShardID) map[string]floors {
 	all := map[string]floors{}
 	for name := range x.history(id).keys {
@@ -20,8 +21,8 @@ func (x *Checker) floors(id ident.ShardID) map[string]floors {
 
 type floors struct{ shown, expired uint64 }
 
-// checkScan looks for the first sequence number at which the shard's state matches a scan's result. No key may be
-// older there than clients had observed before the scan began.
+// checkScan checks that a scan's result equals the shard's state at some point of its history. That state must
+// include every write that clients had observed before the scan began.
 func (x *Checker) checkScan(o *operation) {
 	h := x.history(o.shard)
 	page := o.answer.GetScanPage()
@@ -53,8 +54,8 @@ func (x *Checker) checkScan(o *operation) {
 	x.world.fail("%v shows %d records that the shard never had at one time, or no more when it began", o, len(shown))
 }
 
-// isAt reports whether a scan's result matches the shard's state at a sequence number. No key may be older there than
-// clients had observed before the scan began.
+// isAt reports whether a scan's result matches the shard's state at a sequence number. It returns false if that state
+// lacks a write that clients had observed before the scan began.
 func (x *Checker) isAt(o *operation, h *history, sequence uint64, shown map[string]observation, all map[string]floors) bool {
 	known := 0
 	for name, k := range h.keys {

@@ -10,11 +10,17 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// A merged scan reads its shard together with other shards. The store then confirms its leadership by asking the
-// voters for their terms, outside Raft (R12a). The checker sees only the records of the scan's own shard.
+// A merged scan is one request that reads several shards of a store. To confirm that it still leads those shards, the
+// store asks their voters for their current terms, in messages outside Raft (R12a).
+//
+// To test this, the simulator adds other shards to a client's scan of one shard. It checks only the records of the
+// original shard.
 
-// mergeWithOthers makes a scan read several shards, by adding the shards that descend from other initial shards. For
-// half of the scans, it addresses the request to one of the scanned shards that the store leads.
+// mergeWithOthers turns the scan of one shard into a request that scans several shards. It adds all shards that
+// descend from a different initial shard, and so hold different keys.
+//
+// The request is still addressed to one shard, r.Target. For half of the scans, mergeWithOthers readdresses it to a
+// scanned shard whose leader is on the store n.
 func (a *attempt) mergeWithOthers(n *node, r *kvpb.Request) {
 	w, o := a.client.world, a.operation
 	own, _ := w.keyIn(o.shard)
@@ -38,8 +44,10 @@ func (a *attempt) mergeWithOthers(n *node, r *kvpb.Request) {
 	r.GetScanPage().Others = others
 }
 
-// ownPart extracts the operation's own shard from the response to a merged scan. If the page does not cover that
-// shard, ownPart returns a refusal, and the retry scans the shard alone.
+// ownPart takes the response to a scan of several shards, and keeps only the records of the operation's own shard.
+//
+// A store leaves out any shard that it cannot serve in such a scan. If it has left out the operation's shard, ownPart
+// returns a refusal. The client then retries with a scan of that shard alone.
 func (a *attempt) ownPart(asked *kvpb.Request, r *kvpb.Response) *kvpb.Response {
 	o, page := a.operation, r.GetScanPage()
 	if !page.GetMerged() && asked.Target.Shard == uint64(o.shard) {
@@ -54,15 +62,20 @@ func (a *attempt) ownPart(asked *kvpb.Request, r *kvpb.Response) *kvpb.Response 
 	return r
 }
 
-// scanMerged begins a scan of several shards at a store, whether or not the store leads.
+// scanMerged sends the store n a merged scan, which is one request that reads several shards. It does so even if n
+// leads none of those shards.
 func (w *World) scanMerged(n *node) {
 	c := newClient(w, 1002)
 	c.pinnedStore = n.id
 	c.do(&operation{shard: targetShard, kind: scan, merged: true}, func(*operation) {})
 }
 
-// deposedScanner scans at a deposed leader that does not know of its successor. First, only its requests for the
-// voters' terms are delivered. Later it receives only delayed answers to such a request from before the election.
+// deposedScanner tests that a deposed leader serves no outdated data in a scan of several shards. For such a scan, a
+// store confirms its leadership with a TermCheck message, which asks the voters for their terms.
+//
+// The scenario lets the other stores elect a new leader, and then sends two scans to the old one. During the first
+// scan, the old leader can exchange only TermCheck messages. During the second, it receives only copies of old
+// answers, from the time when it still led.
 func deposedScanner(w *World) {
 	w.advance(w.between(100*millisecond, 200*millisecond))
 	leader, _ := w.roles()

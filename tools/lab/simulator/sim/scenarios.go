@@ -14,9 +14,9 @@ import (
 // those that need several rare events in a row.
 type scenario struct {
 	name  string
-	begin func(w *World) // runs before the shards are formed
-	act   func(w *World) // runs after the shards are formed
-	chaos bool           // random faults follow the scenario
+	begin func(w *World) // optional setup; runs before the shards' Raft groups start
+	act   func(w *World) // the script itself; runs once the Raft groups have started
+	chaos bool           // if set, the run goes on with random faults after the script
 }
 
 // scenario draws the scenario of a seed.
@@ -144,15 +144,16 @@ func (w *World) roles() (leader *node, followers []*node) {
 	return leader, followers
 }
 
-// awaitWrites waits until the shard's history has grown.
+// awaitWrites runs the simulation until targetShard has applied the given number of further writes, or the time limit
+// has passed.
 func (w *World) awaitWrites(by int, limit Time) {
 	h := w.checker.history(targetShard)
 	end := len(h.effects) + by
 	w.until(limit, func() bool { return len(h.effects) >= end })
 }
 
-// deposedReader isolates a leader with a slow ticker, writes at its successor, and reads at
-// the old leader.
+// deposedReader tests that a deposed leader serves no outdated value. It isolates the leader and slows its Raft
+// ticks, so that it steps down late. It then writes at the new leader, and reads at the old one.
 func deposedReader(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, _ := w.roles()
@@ -171,8 +172,9 @@ func deposedReader(w *World) {
 	deposedScanner(w)
 }
 
-// lateRound holds back the responses to a read round, and deposes the leader without its knowledge. It delivers the
-// old responses during that leader's next read.
+// lateRound tests that old heartbeat responses cannot confirm a new read. It holds back the responses of one read
+// round, and deposes the leader without its knowledge. It then sends that leader another read, and delivers the old
+// responses.
 func lateRound(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, _ := w.roles()
@@ -192,7 +194,8 @@ func lateRound(w *World) {
 	leader.slowTicks = w.between(5*millisecond, 40*millisecond)
 	if w.writeAtSuccessor(leader) {
 		w.read(leader)
-		// The held responses arrive either during their own read round, or after that round has timed out.
+		// Wait a random time before delivering the old heartbeat responses. In some runs the leader is then still
+		// waiting for them, and in others it has given up.
 		w.advance(w.between(5*millisecond, 150*millisecond))
 		late := slices.Clone(net.held)
 		for range 20 {
@@ -222,7 +225,8 @@ func (w *World) writeAtSuccessor(former *node) bool {
 	return acknowledged && former.claimsToLead()
 }
 
-// read begins a get and a merged scan at a store, whether it leads or not.
+// read sends two requests to the store n, even if n is not the leader. One is a get, and the other is a scan of
+// several shards. It does not wait for the responses.
 func (w *World) read(n *node) {
 	c := newClient(w, 1001)
 	c.pinnedStore = n.id
@@ -230,7 +234,7 @@ func (w *World) read(n *node) {
 	w.scanMerged(n)
 }
 
-// claimsToLead reports whether the node's replica of the shard leads in its own view.
+// claimsToLead reports whether the simulated store believes that it leads targetShard.
 func (n *node) claimsToLead() bool {
 	for _, r := range n.reports() {
 		if ident.ShardID(r.Shard) == targetShard {
@@ -261,8 +265,8 @@ func slowSuccessor(w *World) {
 	w.spreadClients()
 }
 
-// lostLog lets a follower acknowledge entries without applying them, deletes its log and
-// crashes the leader. The other follower lacks those entries.
+// lostLog tests that committed entries survive the loss of one Raft log. Only the leader and one follower have the
+// entries. That follower loses its log before applying them, and the leader crashes.
 func lostLog(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()
@@ -286,8 +290,9 @@ func lostLog(w *World) {
 	victim.start()
 }
 
-// lateRequest deletes a store's log twice. After the store has rejoined with its third replica ID, the join requests
-// for its second ID arrive again.
+// lateRequest tests that an outdated request to join a Raft group cannot bring back an old replica ID. It deletes a
+// store's log twice, so that the store rejoins twice, each time with a new ID. It then delivers up to ten of the
+// earliest join requests again.
 func lateRequest(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()
@@ -341,30 +346,36 @@ func crashAfterAck(w *World) {
 	w.spreadClients()
 }
 
-// awaitCandidates holds all vote requests, so that two members campaign in one term.
+// awaitCandidates makes the network hold back all vote requests of targetShard, so that two members campaign in the
+// same term.
 func awaitCandidates(w *World) {
 	_, _, voter := w.candidates()
 	w.network.filter = func(l link, m *transport.Envelope) verdict {
 		switch {
 		case m.Shard != targetShard:
 		case m.Message.Type == raftpb.MsgVote:
-			w.nodes[l.from-1].ticksPaused = true // the sender stays a candidate
+			// Stop the sender's ticks, so that it stays a candidate in this term. Otherwise it would time out and
+			// start another election.
+			w.nodes[l.from-1].ticksPaused = true
 			return hold
 		case m.Message.Reject && l.from != voter.id && l.to != voter.id:
-			return drop // otherwise one candidate would hear of the other's term
+			// Drop rejections between the two candidates. A rejection could tell one candidate the other's term. It
+			// would then campaign in a higher term, but the test needs both in the same term.
+			return drop
 		}
 		return deliver
 	}
 }
 
-// candidates returns two candidates and a voter. The shard's first member campaigns at once.
+// candidates assigns three members of targetShard their roles in a contested election: two candidates and a voter.
+// The shard's first member is a candidate, because it campaigns as soon as it starts.
 func (w *World) candidates() (first, second, voter *node) {
 	m := w.shape.members[targetShard-1]
 	return w.nodes[m[0]], w.nodes[m[1]], w.nodes[m[2]]
 }
 
-// secondVote lets the voter elect the first candidate, and then restarts the voter in a random way. The second
-// candidate then asks the voter for a vote in the same term.
+// secondVote tests that a replica does not vote twice in one term. The replica votes for one candidate, and then
+// restarts after a crash or a clean stop. A second candidate then asks it for a vote in the same term.
 func secondVote(w *World) {
 	first, second, voter := w.candidates()
 	net := w.network
@@ -373,14 +384,14 @@ func secondVote(w *World) {
 			return m.Type == raftpb.MsgVote && l == link{from.id, voter.id}
 		}
 	}
-	w.advance(2 * tick) // all are awake now
+	w.advance(2 * tick) // time for all replicas to become active
 	voter.ticksPaused = true
 	if !w.until(500*millisecond, func() bool { return net.isHolding(asks(first)) && net.isHolding(asks(second)) }) {
 		w.tracef("the members do not campaign in one term")
 	}
 	net.filter = func(l link, m *transport.Envelope) verdict {
 		if m.Shard == targetShard && (l.from == first.id || m.Message.Type != raftpb.MsgVoteResp) {
-			return drop // hide the result of the election
+			return drop // Keep the other members from learning that the first candidate has won the election.
 		}
 		return deliver
 	}

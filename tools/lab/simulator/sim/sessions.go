@@ -2,10 +2,12 @@ package sim
 
 import "github.com/miruvor/miruvor/proto/kvpb"
 
-// clientSession makes retried writes take effect once. A client has one write in flight.
+// clientSession numbers a simulated client's writes, so that a retried write takes effect only once. It assumes that
+// the client has at most one write in flight.
 type clientSession struct{ client, sequence uint64 }
 
-// stamp gives most writes the session of their client.
+// stamp adds the client's session and its next sequence number to a write, which makes retries safe. It leaves 30% of
+// the writes without a session.
 func (s *clientSession) stamp(w *World, o *operation) {
 	if o.kind == get || o.kind == scan || w.odds(0.3) {
 		return

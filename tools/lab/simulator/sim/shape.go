@@ -12,22 +12,22 @@ type shape struct {
 	loss, double float64
 	lateOdds     float64 // the probability that a message comes very late
 	latency      Time    // the longest ordinary delay of a message
-	// The longest scheduling delay of each loop.
+	// The simulator runs each of a store's loops after a random delay. These are the longest delays, by kind of loop.
 	workerDelay, applierDelay, recorderDelay, readerDelay Time
 
 	// largeValues causes frequent log truncation and segment rotation.
 	largeValues bool
 	fileBytes   int64
-	// retain bounds the size of a store's logs in memory. If the field tinyLog is set, a replica that misses a few
-	// writes needs a snapshot.
+	// retain limits the bytes of Raft log that a store keeps in memory. If tinyLog is set, the limit is so low that a
+	// replica which misses a few writes cannot catch up from that log.
 	retain  int64
 	tinyLog bool
 	// The size and the longest delay of a snapshot chunk.
 	chunkBytes int
 	chunkDelay Time
-	// moves adds spare stores and moves replicas between stores.
+	// moves is set if the run has spare stores, and its drivers move replicas between stores.
 	moves bool
-	// early lets the faults begin before the shards are formed.
+	// If early is set, the faults begin without waiting for the shards' Raft groups to start.
 	early bool
 
 	// quorumLoss lets any number of stores lose their logs.
@@ -37,22 +37,22 @@ type shape struct {
 	sync      store.SyncPolicy
 	syncDelay Time
 
-	spills bool // stores keep the entries that a member lacks on disk
+	spills bool // stores spill entries to disk for a replica that lags
 	leases bool // leaders serve reads under leases
-	// quiesceAfter is the number of idle ticks before a group quiesces; a negative value means never. If the field
-	// lazy is set, clients pause so that groups can quiesce.
+	// quiesceAfter is the number of idle ticks before a Raft group stops its heartbeats (quiesces); a negative value
+	// means never. If "lazy" is set, clients pause so that groups can quiesce.
 	quiesceAfter int
 	lazy         bool
 
 	faultDuration Time // how long the random faults last
 	keys          int  // the number of ordinary keys in each initial shard
 
-	// splits lets shards split. The copier reads copyStepBytes at a time.
+	// splits lets shards split. A store copies the parent's data to the children in steps of copyStepBytes.
 	splits        bool
 	copyStepBytes int
 	copierDelay   Time
 
-	// bank replaces the ordinary clients by the bank workload, which runs transactions over shards (txn.go).
+	// bank replaces the ordinary clients with the bank workload, which tests cross-shard transactions (txn.go).
 	bank bool
 }
 
@@ -80,15 +80,17 @@ func drawShape(w *World) shape {
 		fileBytes:   pick(w, 8<<10, 64<<10, int64(1<<20)),
 		early:       w.odds(0.2),
 	}
-	if w.seed%13 == 0 { // rarely, because idle workers only make a run slower
+	// Give the stores up to 16 workers in one run of 13. Doing so more often would just slow the simulator down with
+	// idle workers.
+	if w.seed%13 == 0 {
 		s.workers = 1 + int(w.seed/13%16)
 	}
 	s.retain, s.chunkBytes = 1<<20, pick(w, 64, 512, 4<<10)
 	s.chunkDelay = pick(w, 300*microsecond, 3*millisecond, 10*millisecond)
 	if s.tinyLog = w.odds(0.4); s.tinyLog {
 		s.retain = int64(s.workers) * pick[int64](w, 1<<10, 2<<10, 8<<10)
-		// Spilled entries make snapshots unnecessary, so only half of the runs spill. The scripted split scenarios
-		// never spill, because they wait for snapshots.
+		// A replica that catches up from spilled entries needs no snapshot. To test snapshots too, turn spilling on
+		// in only half of these runs. Never turn it on for the scripted split scenarios, which wait for snapshots.
 		s.spills = w.seed/7%2 == 0 && directedSplitOf(w.seed) == nil
 	}
 	s.replicas = 3

@@ -10,13 +10,13 @@ import (
 // maxSkew is the largest clock skew with which a store may lead. Only the scenario skewedClock exceeds it.
 const maxSkew = 450 * millisecond
 
-// yieldTimeout is how long a store with a skewed clock may still lead. In that time the store must detect the skew
-// from heartbeats, finish pending requests and perhaps retry the leadership transfer.
+// yieldTimeout is how long a store may go on leading after its clock has become wrong. In that time the store must
+// detect the clock's error from heartbeats, finish pending requests and perhaps retry the leadership transfer.
 const yieldTimeout = 1500 * millisecond
 
-// skewedClock sets a leader's clock far from the other stores' clocks. The leader must transfer leadership and not
-// take it back. If no other replica can campaign, the skewed store must lead anyway, without advancing the shard's
-// time beyond what the other clocks allow.
+// skewedClock sets a leader's clock far from the other stores' clocks. The leader must transfer its leadership, and
+// must not take it back. If no other replica can campaign, the store must lead despite its wrong clock. Even then,
+// the time recorded in the shard's state must not get more than maxSkew ahead of the correct clocks.
 func skewedClock(w *World) {
 	w.advance(w.between(50*millisecond, 200*millisecond))
 	leader, _ := w.roles()
@@ -44,7 +44,8 @@ func skewedClock(w *World) {
 	w.mustYield(leader, sane)
 }
 
-// mustYield fails unless the store soon loses leadership and does not regain it.
+// mustYield fails the run unless the store with the wrong clock soon stops leading targetShard, and does not lead it
+// again.
 func (w *World) mustYield(stray *node, sane int64) {
 	watched := func(holds func() bool) func() bool {
 		return func() bool { w.checkShardTime(sane); return holds() }
@@ -57,8 +58,8 @@ func (w *World) mustYield(stray *node, sane int64) {
 	}
 }
 
-// checkShardTime checks that no shard's time is more than maxSkew ahead of the fastest correct clock. The argument is
-// that clock's skew, in ms.
+// checkShardTime checks that the time recorded in each replica's state is at most maxSkew ahead of the correct
+// clocks. "sane" is the largest skew of any correct clock, in ms.
 func (w *World) checkShardTime(sane int64) {
 	most := uint64(int64(w.clock())+sane) + uint64(maxSkew/millisecond)
 	for _, n := range w.nodes {

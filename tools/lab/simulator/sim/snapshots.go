@@ -18,14 +18,15 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// carrier sends a store's snapshots over the simulated network, chunk by chunk. Reading,
-// staging and installing use the real code.
+// carrier sends a store's snapshots over the simulated network, chunk by chunk. Only the transport is simulated: the
+// real code reads, receives and installs each snapshot.
 type carrier struct{ node *node }
 
 // maxOutgoingSnapshots limits a store's concurrent outgoing snapshots.
 const maxOutgoingSnapshots = 2
 
-// Carry implements store.Carrier.
+// Carry starts a simulated snapshot transfer. It returns false if the store is already sending too many snapshots. It
+// implements store.Carrier.
 func (c carrier) Carry(j *snapshot.Job) bool {
 	n := c.node
 	if n.sending == maxOutgoingSnapshots {
@@ -45,8 +46,9 @@ type snapshotStream struct {
 	fromIncarnation, toIncarnation int
 	job                            *snapshot.Job
 	source                         *snapshot.Source
-	reception                      snapshot.Reception // nil once the receiver has finished or aborted
-	reported                       bool
+	// reception is the receiving store's end of the transfer. It is nil once the receiver has finished or aborted.
+	reception snapshot.Reception
+	reported  bool
 }
 
 var (
@@ -57,7 +59,7 @@ var (
 // Timeouts of a snapshot stream.
 const (
 	maxBreakDelay   = 50 * millisecond  // the longest time until a side notices a broken stream
-	responseTimeout = 300 * millisecond // how long the sender waits after the last chunk
+	responseTimeout = 300 * millisecond // how long the sender waits for a response after the last chunk
 )
 
 func (s *snapshotStream) senderUp() bool {
@@ -66,13 +68,14 @@ func (s *snapshotStream) senderUp() bool {
 
 func (s *snapshotStream) receiverUp() bool { return s.to.up() && s.to.incarnation == s.toIncarnation }
 
-// connected reports whether chunks get through.
+// connected reports whether the snapshot's sender and receiver can reach each other in both directions.
 func (s *snapshotStream) connected() bool {
 	cut := s.world.network.cut
 	return !cut[link{s.from.id, s.to.id}] && !cut[link{s.to.id, s.from.id}]
 }
 
-// next schedules a step. Either side may crash between steps.
+// next schedules the next step of the snapshot transfer, such as sending a chunk. While the network is faulty, it
+// sometimes crashes the sender or the receiver first, and the transfer fails.
 func (s *snapshotStream) next(step func()) {
 	w := s.world
 	w.after(w.between(50*microsecond, w.shape.chunkDelay), func() {
@@ -126,7 +129,7 @@ func (s *snapshotStream) chunk() {
 		return
 	}
 	if err == nil && s.cutShort() {
-		c, err = s.source.Next() // skip a chunk
+		c, err = s.source.Next() // simulate a lost chunk, which the receiver must detect
 		if errors.Is(err, io.EOF) {
 			s.finish()
 			return
@@ -143,17 +146,19 @@ func (s *snapshotStream) chunk() {
 	s.next(s.chunk)
 }
 
-// cutShort decides at random to drop a part of the stream.
+// cutShort reports whether the simulator should drop a part of the snapshot stream now. That happens at random while
+// the network is faulty.
 func (s *snapshotStream) cutShort() bool { return s.world.network.faulty && s.world.odds(0.01) }
 
-// damage flips a bit now and then.
+// damage sometimes flips a random bit of a snapshot chunk while the network is faulty.
 func (s *snapshotStream) damage(c *peerpb.SnapshotChunk) {
 	if w := s.world; w.network.faulty && len(c.Pairs) > 0 && w.odds(0.005) {
 		c.Pairs[w.rng.IntN(len(c.Pairs))] ^= 1 << w.rng.IntN(8)
 	}
 }
 
-// finish passes the snapshot to the receiver. The response may be lost.
+// finish tells the receiver that the snapshot is complete, so that it installs the snapshot. The receiver's response
+// to the sender may be lost.
 func (s *snapshotStream) finish() {
 	r, w := s.reception, s.world
 	s.reception = nil
@@ -211,10 +216,11 @@ func (s *snapshotStream) report(err error) {
 	}
 }
 
-// replicaPrefix is the key prefix of the replica catalog.
+// replicaPrefix is the key prefix of the metadata records that a store keeps, one for each of its replicas.
 var replicaPrefix = []byte("replica/")
 
-// recordRow records a written catalog row.
+// A row is the metadata record that a store keeps for a replica. If the given write stores a row, recordRow adds it
+// to b.rows. When the batch commits, the simulator learns from b.rows how the store's replicas have changed.
 func (b *tappedBatch) recordRow(key, value []byte) {
 	if !bytes.HasPrefix(key, replicaPrefix) {
 		return
@@ -225,7 +231,8 @@ func (b *tappedBatch) recordRow(key, value []byte) {
 	}
 }
 
-// recordDeletedRow records a deleted catalog row.
+// recordDeletedRow inspects a deleted key. If the key held the metadata record of a replica, it adds that replica's
+// shard to b.deletedRows.
 func (b *tappedBatch) recordDeletedRow(key []byte) {
 	if bytes.HasPrefix(key, replicaPrefix) {
 		b.deletedRows = append(b.deletedRows, ident.ShardID(binary.BigEndian.Uint64(key[len(replicaPrefix):])))
@@ -237,7 +244,7 @@ func (b *tappedBatch) recordDeletedRow(key []byte) {
 func (n *node) checkInstalled(row *localpb.Replica) {
 	w, id := n.world, ident.ShardID(row.Shard.Id)
 	if n.spaces[row.Space] != nil {
-		return // the row changed, its space did not
+		return // The space is not new, so only the replica's metadata has changed, and no snapshot was installed.
 	}
 	space := engine.Space(row.Space)
 	state, conf, err := n.load(space)
@@ -269,7 +276,8 @@ func (n *node) checkInstalled(row *localpb.Replica) {
 	w.checker.checkChild(n, id, p, row.Space)
 }
 
-// checkContents checks that a space has exactly what history says at its sequence.
+// checkContents checks that a space holds exactly the keys and values that result from the shard's history up to
+// state.Sequence.
 func (x *Checker) checkContents(n *node, id ident.ShardID, space engine.Space, state fsm.State) {
 	h := x.historyIn(id, state.Generation)
 	if state.Sequence > uint64(len(h.effects)) {
@@ -316,7 +324,8 @@ func (x *Checker) checkContents(n *node, id ident.ShardID, space engine.Space, s
 	}
 }
 
-// leftBehind keeps a follower away until the log is truncated, and injects a fault while the follower catches up.
+// leftBehind makes a follower need a snapshot, by keeping it down or cut off until the leader has truncated its log.
+// It then injects a fault while the follower catches up.
 func leftBehind(w *World) {
 	leader, followers := w.roles()
 	if leader == nil {
@@ -347,18 +356,18 @@ func (w *World) disturbSnapshot(leader, away *node) {
 	const soon = 400 * millisecond
 	staged, installed := w.staged, w.installed
 	switch w.rng.IntN(5) {
-	case 0: // while chunks travel
+	case 0: // crash the receiver while the snapshot is being sent
 		w.advance(w.between(10*millisecond, 250*millisecond))
 		away.crash()
 	case 1:
 		w.advance(w.between(10*millisecond, 250*millisecond))
 		leader.crash()
-	case 2: // after Raft has accepted the snapshot, and before the install
+	case 2: // crash the receiver after Raft has accepted the snapshot, but before it is installed
 		away.stall(applierLoop, soon)
 		w.until(soon, func() bool { return w.staged > staged })
 		w.advance(w.between(0, 20*millisecond))
 		away.crash()
-	case 3: // right after the install
+	case 3: // crash the receiver right after it has installed the snapshot
 		w.until(soon, func() bool { return w.installed > installed })
 		w.advance(w.between(0, 4*millisecond))
 		away.crash()

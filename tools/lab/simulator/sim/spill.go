@@ -27,7 +27,8 @@ func (n *node) configureSpill(c *store.Config) {
 	}
 }
 
-// stepSpiller runs a turn of the spiller. During random faults its files are sometimes damaged.
+// stepSpiller runs one iteration of the store's loop that spills entries to disk. During random faults it sometimes
+// corrupts or deletes the files of spilled entries.
 func (n *node) stepSpiller() bool {
 	worked := n.stepper.Spill()
 	if worked && n.world.network.faulty && n.world.odds(0.02) {

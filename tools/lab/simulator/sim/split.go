@@ -18,24 +18,26 @@ import (
 )
 
 // In runs with splits, the drivers use the real pd/cluster to split random shards, including the children of earlier
-// splits. Each initial shard is a key space of its own, with the whole hash range.
+// splits. Unlike in a real cluster, each initial shard has its own set of keys, and covers the whole hash range.
 //
 // Half of these runs have random faults, and half follow a scripted scenario (split_scene.go).
 
 // SplitSeeds is the lowest seed whose run splits shards. The runs of all higher seeds split shards too.
 const SplitSeeds = 1 << 50
 
-// splits is the state of a run with splits.
+// splits holds the hooks and settings with which a scenario controls shard splits. It also counts the finished and
+// the abandoned splits.
 type splits struct {
 	// random lets the drivers begin and cancel splits by themselves.
 	random bool
-	// onMoment, if set, is called when a split reaches one of the steps listed under type moment. It runs in the
-	// middle of an event, so it must schedule its actions instead of running them.
+	// onMoment, if set, is called when a split reaches one of its milestones, such as splitBegun. It runs in the
+	// middle of a simulated event, so it must schedule its actions instead of running them.
 	onMoment func(m moment, n *node)
 	// withholds, if set, sees each instruction before the store does. If it returns true, the instruction is not
 	// delivered.
 	withholds func(*pdpb.Order) bool
-	// damaged is set while a scenario has made the replicas differ.
+	// damaged says that a scenario has corrupted one replica on purpose, so a split is allowed to report that the
+	// replicas differ.
 	damaged bool
 
 	ended, void int
@@ -45,18 +47,20 @@ type splits struct {
 type moment int
 
 const (
-	splitBegun  moment = iota // happens in etcd, so onMoment gets no node
-	splitReady                // happens in etcd, so onMoment gets no node
-	endApplied                // a node has applied the entry that ends the parent shard
+	splitBegun  moment = iota // etcd has recorded the split's start; no node is involved
+	splitReady                // etcd has recorded that the child shards may take over; no node is involved
+	endApplied                // a store has applied the log entry that hands the parent's keys to the children
 	childBegun                // a child shard has started on a node
-	endRecorded               // etcd has recorded the end of the parent shard
+	endRecorded               // etcd has recorded that the children have replaced the parent
 )
 
 const (
 	// maxSplits bounds the splits that finish in a run. maxSplitAttempts bounds the splits that begin.
 	maxSplits        = 3
 	maxSplitAttempts = 8
-	// copyHold is the stores' Config.CopyHold.
+	// During a split, a store copies the parent shard's data for the child shards. copyHold is how long the store
+	// holds on to that copy if its replica of the parent is stuck. After that time it discards the copy, and gets the
+	// children's data from snapshots.
 	copyHold = 300 * millisecond
 )
 
@@ -78,7 +82,7 @@ func (s *shape) drawSplits(w *World) {
 	}
 }
 
-// splitScenarios lists the scenarios with random faults for the runs with splits.
+// splitScenarios lists the scenarios that split shards under random faults.
 func splitScenarios() []scenario {
 	return []scenario{
 		{name: "splits in chaos", act: splitAtRandom, chaos: true},
@@ -142,8 +146,8 @@ func (p *injector) injectAt(n *node) {
 	}
 }
 
-// strikeOthers keeps one node unavailable for a long time, and crashes the other nodes. They also lose their logs if
-// the run allows that.
+// strikeOthers crashes all nodes except the given one, and also destroys their Raft logs if the run allows that. In
+// 70% of the calls the given node crashes too, but keeps its log and stays down for a long time.
 func (p *injector) strikeOthers(away *node) {
 	w := p.world
 	if w.odds(0.7) {
@@ -170,7 +174,8 @@ func (w *World) reach(m moment, n *node) {
 	}
 }
 
-// split writes to etcd the steps of splits that are due. Now and then it also begins or cancels a split.
+// split advances the running splits, by writing their next steps to the simulated etcd. Now and then it also begins
+// or cancels a split.
 func (d *driver) split() {
 	w, now := d.pd.world, d.pd.world.wallTime()
 	for _, step := range d.view.SplitSteps(now) {
@@ -204,9 +209,9 @@ func (d *driver) beginSplit(id ident.ShardID) bool {
 	return d.write(step.Parent, step.Children...)
 }
 
-// drawCut returns the hash at which to split a shard: the middle in half of the attempts, and otherwise an uneven
-// point. With random splits, a child may get the smallest allowed range. drawCut has its own random source, so that
-// it does not change the run's other choices.
+// drawCut returns the hash at which to split a shard. Half of the time that is the middle of the shard's range, and
+// otherwise the children differ in size. Outside scripted scenarios, one child may get the smallest allowed range.
+// drawCut has its own random source, so that it does not change the run's other choices.
 func (d *driver) drawCut(id ident.ShardID) partition.Hash {
 	w := d.pd.world
 	r := cluster.RangeOf(w.pd.records[id-1].Range)
@@ -225,17 +230,20 @@ func (d *driver) drawCut(id ident.ShardID) partition.Hash {
 	return r.Last - partition.Hash(narrower)
 }
 
-// beginSplit has the leading driver split a shard as soon as it can, and reports whether it did.
+// beginSplit asks the leading driver to start splitting a shard, and retries until the driver does so. It returns
+// false after a timeout.
 func (w *World) beginSplit(id ident.ShardID) bool {
 	return w.poll(settleTimeout, func() bool { return w.pd.newest().beginSplit(id) })
 }
 
-// awaitSplit reports whether a shard's split gets to a state in etcd.
+// awaitSplit runs the simulation until etcd shows a shard's split in the given state. It returns false after the time
+// limit.
 func (w *World) awaitSplit(id ident.ShardID, state metapb.SplitState, limit Time) bool {
 	return w.until(limit, func() bool { return w.pd.records[id-1].GetSplit().GetState() == state })
 }
 
-// storeChildren writes the records of children together with that of their parent.
+// storeChildren writes the records of a split's child shards to the simulated etcd, as part of the write of the
+// parent's record.
 func (p *pd) storeChildren(parent *metapb.Shard, children []*metapb.Shard) {
 	w := p.world
 	for _, c := range children {
@@ -275,7 +283,8 @@ func (p *pd) noteSplit(was, is *metapb.Shard) {
 	}
 }
 
-// unfinishedSplit describes a split that is under way or has left something behind, or returns "".
+// unfinishedSplit returns a failure message if a split is still under way. It also returns one if a store has not
+// cleaned up, and still has an obsolete replica or an unused space. Otherwise it returns "".
 func (w *World) unfinishedSplit() string {
 	for _, r := range w.pd.records {
 		if r.GetSplit().Pending() || r.GetSplit().GetState() == metapb.SplitState_SPLIT_STATE_ENDED {
@@ -297,7 +306,8 @@ func (w *World) unfinishedSplit() string {
 	return ""
 }
 
-// wholeRange returns the whole hash range, which each initial shard has.
+// wholeRange returns the range of all hashes. Unlike in a real cluster, each of the simulator's initial shards gets
+// this whole range.
 func wholeRange() *metapb.HashRange { return &metapb.HashRange{Last: math.MaxUint32} }
 
 func (t Time) duration() time.Duration { return time.Duration(t) * time.Microsecond }

@@ -14,8 +14,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A batch, a scan and a range deletion run on the real router/routing/parts and router/routing/routes (S19, S20).
-// Each loses a response of the parent, and finishes with the shards that then have the keys.
+// These scenarios run a batch, a scan and a range deletion during a split, using the real router/routing/parts and
+// router/routing/routes (S19, S20). For each call, a response from the parent shard is dropped. The call must then
+// finish on whichever shards own the keys afterwards.
 
 // callsAcrossASplit begins a batch, a scan and a range deletion on a shard, and splits the shard. Its children must
 // finish these calls.
@@ -25,8 +26,9 @@ func callsAcrossASplit(s *scene) {
 	s.finishCalls(calls, s.children...)
 }
 
-// callsAcrossASplitAndBack routes a batch, a scan and a range deletion to the children of a split, which never serve.
-// The parent shard is then recovered, and must finish these calls.
+// callsAcrossASplitAndBack tests calls across a split that is undone. A batch, a scan and a range deletion are
+// redirected to the split's children, but the children never serve. A recovery brings the parent shard back, and the
+// calls must finish there.
 func callsAcrossASplitAndBack(s *scene) {
 	calls := s.startCalls()
 	s.quiet()
@@ -40,12 +42,13 @@ func callsAcrossASplitAndBack(s *scene) {
 	away.start()
 }
 
-// callKeys is the number of keys of each call. callPage is the number of keys in one page of a scan or range
-// deletion.
+// callKeys is the number of keys in each test batch, scan or range deletion. callPage is the number of keys in one
+// page of a scan or range deletion.
 const callKeys, callPage = 8, 2
 
-// startCalls brings a split to the point just before its end. It then runs each call until one of the call's
-// responses is lost.
+// startCalls brings a split to the point just before the children take over. It then starts a batch, a scan and a
+// range deletion. It keeps these calls from finishing by dropping their responses, and returns once each call has
+// lost a response.
 func (s *scene) startCalls() []*call {
 	s.makeReady()
 	scanned, deleted := s.keysOfBothChildren("1/scan/"), s.keysOfBothChildren("1/wipe/")
@@ -61,7 +64,8 @@ func (s *scene) startCalls() []*call {
 	return calls
 }
 
-// keysOfBothChildren returns sorted keys, half of them in each child.
+// keysOfBothChildren returns sorted keys with the given prefix. Each of the split's two child shards owns half of
+// them.
 func (s *scene) keysOfBothChildren(prefix string) (keys []string) {
 	for i := range callKeys {
 		key := fmt.Sprint(prefix, i, "-", s.rng.IntN(100))
@@ -79,7 +83,9 @@ func (s *scene) awaitRoutes(calls []*call, shards ...ident.ShardID) {
 	})
 }
 
-// finishCalls waits until the calls are routed to the given shards, and then stops dropping their responses.
+// finishCalls lets the calls from startCalls finish. Until now their responses have been dropped. It first waits
+// until the calls are routed to the given shards. It then lets the responses through, and waits until the calls are
+// done.
 func (s *scene) finishCalls(calls []*call, shards ...ident.ShardID) {
 	s.awaitRoutes(calls, shards...)
 	for _, c := range calls {
@@ -91,13 +97,13 @@ func (s *scene) finishCalls(calls []*call, shards ...ident.ShardID) {
 	s.await("the deleted range is scanned", func() bool { return rest.done })
 }
 
-// call stands in for a router with one call in flight.
+// call simulates a router that runs one batch, scan or range deletion.
 type call struct {
 	world   *World
 	cache   routes.Cache
 	session clientSession
-	// responses is how many more responses are delivered. Later responses are dropped, and the field lost counts
-	// them.
+	// responses is the number of responses that the call may still receive. All further responses are dropped, and
+	// counted in "lost".
 	responses, lost int
 	done            bool
 }
@@ -109,8 +115,9 @@ func (w *World) newCall(responses int) *call {
 	return c
 }
 
-// watchRoutes periodically applies the driver's full routing table. That table may be older than what the call has
-// learned from a store's refusal.
+// watchRoutes periodically applies the driver's routing table to the call's cache of routes. The table can be older
+// than the cache, because the call also learns of splits from the stores' errors. The run fails if the cache cannot
+// cope with that.
 func (c *call) watchRoutes() {
 	w := c.world
 	if c.done {
@@ -127,8 +134,8 @@ func (c *call) nextSession() *kvpb.Session {
 	return &kvpb.Session{Client: c.session.client, Sequence: c.session.sequence, AnsweredBelow: c.session.sequence, FirstSentMs: c.world.clock()}
 }
 
-// send sends a request for the pinned shard to random stores until one responds. The callback gets the response, or
-// nil if other shards have replaced the pinned shard.
+// send sends a request for the shard pin.Shard to random stores until one responds. The callback gets the response,
+// or nil if other shards have replaced that shard in the routing table.
 func (c *call) send(pin parts.Pin, request *kvpb.Request, then func(*kvpb.Response)) {
 	w, route := c.world, pin.Route(c.cache.Table())
 	if route == nil {
@@ -161,7 +168,7 @@ func (c *call) send(pin parts.Pin, request *kvpb.Request, then func(*kvpb.Respon
 }
 
 // accept reports whether a response is final, so that the request is not sent again. A nil response stands for a
-// timeout. accept updates the routes from refusals.
+// timeout. If the response says that the shard has split, accept adds the new shards to the routing table.
 func (c *call) accept(from ident.ShardID, r *kvpb.Response) bool {
 	switch d := r.GetError(); {
 	case d.GetSuccessors() != nil:
@@ -178,7 +185,7 @@ func (c *call) accept(from ident.ShardID, r *kvpb.Response) bool {
 	return false
 }
 
-// begin shows the checker an operation that the call does on a key.
+// begin creates an operation on a key, and tells the checker that the operation starts now.
 func (c *call) begin(kind operationKind, key string) *operation {
 	o := &operation{shard: targetShard, kind: kind, key: key, began: c.world.now}
 	c.world.checker.noteBegin(o)
@@ -229,7 +236,8 @@ func (c *call) endBatch(operations []*operation, answers []*kvpb.WriteAnswer) {
 	}
 }
 
-// scan expects exactly the wanted keys under a prefix, each once.
+// scan reads the keys with a prefix page by page. It fails the run unless it gets exactly the keys in "want", each
+// once.
 func (c *call) scan(prefix string, want []string) {
 	var got []string
 	var read func(hashes partition.Range, start []byte)
@@ -260,10 +268,12 @@ func (c *call) scan(prefix string, want []string) {
 	read(partition.Whole, []byte(prefix))
 }
 
-// prefixEnd is the first key after those with a prefix that ends in a slash.
+// prefixEnd returns the exclusive upper bound of the keys with a prefix. The prefix must end in '/', which is the
+// byte before '0'.
 func prefixEnd(prefix string) []byte { return []byte(prefix[:len(prefix)-1] + "0") }
 
-// deleteRange deletes the keys under a prefix, and expects each to be counted once.
+// deleteRange deletes the keys with a prefix, page by page. It fails the run unless the reported number of deletions
+// is len(keys).
 func (c *call) deleteRange(prefix string, keys []string) {
 	for _, key := range keys {
 		c.begin(remove, key).outcome = unknown // no response shows which records were deleted

@@ -14,22 +14,24 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A child's history is a copy of its parent's. Writes to the sibling's keys stay in it as placeholders, so that a
-// sequence number means the same in parent and child.
+// After a split, the checker's history of each child starts as a copy of the parent's history. Writes to the other
+// child's keys stay in it as placeholders, so that a sequence number means the same in parent and child.
 //
-// The copy is made when a replica first applies the entry that ends the parent. A recovery may still undo the split
-// then. The keys move to the children once the split is final: when a child commits an entry, or etcd records the
-// parent's end. From then on every operation on a key is checked against the child, whichever shard answers it.
+// The copy is made when the first replica applies EndShard, the log entry that hands the parent's keys to the
+// children. At that point a recovery can still undo the split. The split is final once a child commits an entry, or
+// etcd records the handover. From then on every operation on a key is checked against the child's history, whichever
+// shard answers it.
 
-// splitLineage is what the checker knows of splits.
+// splitLineage records for the checker which shards have split, and into which children.
 type splitLineage struct {
-	// origins maps each child to its origin, as soon as any replica has applied the end of the parent.
+	// origins says, for each child of a split, which history it inherits. A child is added as soon as any replica
+	// applies the log entry that hands the parent's keys to the children.
 	origins map[ident.ShardID]*origin
-	// children maps each parent to its children, once they have taken over its keys.
+	// children maps each shard that has split to the new shards, once they have taken over its keys.
 	children map[ident.ShardID][]ident.ShardID
 }
 
-// origin says from which parent history a split's child shard comes.
+// origin links a split's child shard to the history of its parent, which the child inherits.
 type origin struct {
 	record   *metapb.Shard
 	siblings []uint64 // the shard IDs of both children of the split
@@ -52,8 +54,8 @@ func (x *Checker) home(id ident.ShardID, key string) ident.ShardID {
 	return id
 }
 
-// checkEnded checks the state of a replica whose shard has ended in a split. For the first such replica, it also
-// begins the histories of the children (S12).
+// checkEnded checks a replica of a shard that has split. Its state must not have changed since it handed its keys to
+// the child shards. The first call for a split also creates the checker's histories of the children (S12).
 func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fsm.End) {
 	h := x.historyIn(id, state.Generation)
 	if at := h.marks[end.At.Index]; at.sequence != state.Sequence || at.time != state.Time || at.level != state.Level {
@@ -87,7 +89,8 @@ func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fs
 	}
 }
 
-// inherit copies what the parent's history says about the child's keys.
+// inherit fills the history of a split's child shard with the parent's writes. A write to a key outside the child's
+// hash range becomes an empty placeholder, so that the other writes keep their sequence numbers.
 func (h *history) inherit(o *origin) {
 	h.effects = slices.Clone(o.from.effects)
 	for i := range h.effects {
@@ -105,14 +108,17 @@ func (h *history) inherit(o *origin) {
 	}
 }
 
-// childApplied hands the parent's keys to its children once a child has committed an entry of its own.
+// childApplied tells the checker that a shard has applied a log entry. If the shard is a split's child, its first
+// entry after the base index makes the split final. From then on, the checker looks up the parent's keys in the
+// children's histories.
 func (x *Checker) childApplied(id ident.ShardID, index uint64) {
 	if o := x.splitLineage.origins[id]; o != nil && index > o.record.Formation.BaseIndex {
 		x.moveKeys(ident.ShardID(o.record.Parent), o.siblings)
 	}
 }
 
-// moveKeys makes the children responsible for their parent's keys.
+// moveKeys records that a split is final. From now on, operations on the parent's keys are checked against the
+// histories of the child shards.
 func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 	if known := x.splitLineage.children[parent]; known != nil {
 		if uint64(known[0]) != children[0] {
@@ -127,7 +133,9 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 			x.world.fail("shard %v takes over from shard %v, which has not ended in its newest generation", child, parent)
 			return
 		}
-		x.history(child).inherit(o) // copy again: clients have got responses since the first copy
+		// A history also records which writes clients have seen. Clients may have seen more of the parent's writes
+		// since the child's history was copied from it, so copy it again.
+		x.history(child).inherit(o)
 		x.splitLineage.children[parent] = append(x.splitLineage.children[parent], child)
 	}
 	for _, o := range x.operations {
@@ -137,8 +145,10 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 	}
 }
 
-// checkVoid checks a split that is abandoned. Its children must never have served. If any store may have started the
-// children, the parent's new record must have a higher generation and version than the children's records (S18).
+// checkVoid checks an abandoned (void) split. Its child shards must never have served a request.
+//
+// Some store may nevertheless have started replicas of the children. In that case the parent must continue with a
+// higher generation and range version than theirs, so that it supersedes them (S18).
 func (x *Checker) checkVoid(was, is *metapb.Shard) {
 	begun := x.splitLineage.origins[ident.ShardID(is.Split.Children[0].Shard)]
 	switch {
@@ -167,8 +177,8 @@ func (x *Checker) checkParentDropped(parent *metapb.Shard) {
 	}
 }
 
-// checkChild checks that a split's child begins with a count of expiring keys that matches its expiry index.
-// checkInstalled checks the rest of the child's data.
+// checkChild checks a split's child shard when it starts. The child's stored count of expiring keys must equal the
+// number of entries in its expiry index. checkInstalled checks the rest of the child's data.
 func (x *Checker) checkChild(n *node, id ident.ShardID, p *progress, space uint32) {
 	o := x.splitLineage.origins[id]
 	if o == nil || p.index != o.record.Formation.BaseIndex {
@@ -180,7 +190,9 @@ func (x *Checker) checkChild(n *node, id ident.ShardID, p *progress, space uint3
 	x.world.reach(childBegun, n)
 }
 
-// startsWithCopy reports whether a space that no replica has run on is being filled by a split.
+// startsWithCopy reports whether a split is copying the parent shard's data into the space s, for a child shard. It
+// assumes so if no replica owns the space, or if the owner is sealed. That test is valid only for a new space, in
+// which no log entry has been applied yet.
 func (n *node) startsWithCopy(s engine.Space) bool {
 	row := n.rows[n.shardIn(s)]
 	return row == nil || row.State == localpb.ReplicaState_REPLICA_STATE_SEALED

@@ -9,14 +9,15 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// These scenarios disturb a split before its parent ends.
+// These scenarios disturb a split before the parent shard hands its keys to the children.
 
 func firstLevel(w *World, _ *shape) { w.releases.level = level.First }
 
 func delayRaise(w *World) { w.pd.newest().view.SetRaiseAfter(time.Hour) }
 
-// splitFromFirstLevel splits a shard that was created at the first feature level, and so has no VersionBase. The
-// children must continue its versions without a jump (S5).
+// splitFromFirstLevel splits a shard that was created at the first feature level. Such a shard derives its record
+// versions from its generation. The children have a new generation, but must continue the parent's versions without a
+// jump (S5).
 func splitFromFirstLevel(s *scene) {
 	c := newClient(s.World, 1000)
 	s.write(c, &operation{key: "1/old"})
@@ -31,8 +32,8 @@ func splitFromFirstLevel(s *scene) {
 	s.expect("versions grow by one for each write", before < after && after-before < uint64(writes))
 }
 
-// crashWhileCopying kills a store before it has recorded its copy of the children's data. That attempt at the split
-// must be abandoned, and the next attempt must succeed (S8).
+// crashWhileCopying kills a store during a split, while the store is still copying the parent's data to the children.
+// That attempt at the split must be abandoned, and the next attempt must succeed (S8).
 func crashWhileCopying(s *scene) {
 	s.castRoles()
 	victim := pick(s.World, s.nodes...)
@@ -46,12 +47,16 @@ func crashWhileCopying(s *scene) {
 	s.awaitEnded()
 }
 
-// crashWhileFollowing kills a store that has copied the children's data, but has not yet replayed the parent's later
-// writes to them. Some of these writes have an expiry. After its restart, the store must resume the replay in the
-// same attempt at the split (S10).
+// In a split, a store first copies the parent's data to the children. It then follows the parent, that is, replays
+// the parent's newer writes to the children.
+//
+// crashWhileFollowing kills a store that still has writes to replay. After its restart the store must resume the
+// replay, so that the split need not start over (S10).
 func crashWhileFollowing(s *scene) {
 	s.castRoles()
-	// The victim is the leader, because a follower replays a write in the turn in which it applies the write.
+	// The store to crash must have writes that are in the parent shard, but not yet copied to the child shards.
+	// Choose the leader. A follower applies and copies a write in the same turn, so the scenario could not catch it
+	// in between.
 	victim, slow := s.leader, s.followers[0]
 	slow.pause(copierLoop)
 	s.begin()
@@ -69,8 +74,8 @@ func crashWhileFollowing(s *scene) {
 	s.awaitReported("all stores run the children", func() bool { return s.runsChildren(s.nodes...) })
 }
 
-// copiesThatDiffer gives one replica a record that the others lack. The split must not spread the
-// damage (S9).
+// copiesThatDiffer gives one replica a record that the others lack. A split of the shard must then detect the
+// difference and be abandoned (S9).
 func copiesThatDiffer(s *scene) {
 	s.castRoles()
 	s.quiet()
@@ -96,8 +101,9 @@ func (n *node) tamper(fill func(engine.Batch)) {
 	}
 }
 
-// rejoinBeforeTheEnd changes a replica ID of a split's parent after the instruction EndShard was sent. That
-// instruction must have no effect, and the next EndShard must end the shard (S12).
+// rejoinBeforeTheEnd delays EndShard, the instruction that makes a split's parent hand its keys to the children.
+// Meanwhile a follower rejoins with a new replica ID. The delayed instruction was meant for the former members, so it
+// must have no effect. The next EndShard must succeed (S12).
 func rejoinBeforeTheEnd(s *scene) {
 	s.makeReady()
 	victim := s.followers[0]

@@ -7,12 +7,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// These scenarios disturb a split while its parent ends and its children begin.
+// These scenarios disturb a split while the parent shard stops serving and its children take over.
 
 func logOnDisk(_ *World, s *shape) { s.disk = true }
 
-// splitWithPowerFailure cuts the power of all machines at one of the steps that end the parent. The children must
-// start, and keep the writes that they have acknowledged (S14).
+// splitWithPowerFailure cuts the power of all machines while a split's children take over from their parent, or just
+// afterwards. The children must start, and keep the writes that they have acknowledged (S14).
 func splitWithPowerFailure(s *scene) {
 	s.makeReady()
 	s.holding = false
@@ -33,8 +33,8 @@ func splitWithPowerFailure(s *scene) {
 	s.awaitState(stateDone)
 }
 
-// retryAtAChild loses the response to a write that the parent applies. The child must answer the
-// retry from the parent's sessions (S14).
+// retryAtAChild drops the response to a write that a shard applies just before it splits. The retry reaches a child
+// shard, which must answer it from the client sessions that it has inherited (S14).
 func retryAtAChild(s *scene) {
 	s.makeReady()
 	c := newClient(s.World, 1000)
@@ -46,7 +46,7 @@ func retryAtAChild(s *scene) {
 	s.awaitReported("the parent applies the write", func() bool {
 		if o.effect == 0 {
 			a.send()
-			a.tries++ // this makes the client ignore the response
+			a.tries++ // Simulate a lost response. The client accepts only the response to its latest try, so count one more try.
 		}
 		return o.effect != 0
 	})
@@ -58,9 +58,11 @@ func retryAtAChild(s *scene) {
 	s.expect("a child answers the retry", o.outcome == answered && a.to != targetShard)
 }
 
-// lateEndShard delivers the instruction EndShard right after a split is abandoned, while the stores still have their
-// copies. It delivers the same instruction again during the next attempt at the split, and once more after that
-// attempt.
+// lateEndShard tests that an outdated EndShard has no effect. EndShard is the instruction that makes a split's parent
+// hand its keys to the children. The scenario holds it back, abandons the split, and then delivers it three times:
+//   - at once, while the stores still hold the children's data
+//   - during the next attempt at the split
+//   - after that attempt
 func lateEndShard(s *scene) {
 	s.makeReady()
 	s.splits.withholds = func(o *pdpb.Order) bool { return o.GetEndShard() != nil }
@@ -83,16 +85,18 @@ func lateEndShard(s *scene) {
 	s.end()
 }
 
-// fastWithLeases turns leases on and shortens delays, so that a split's child can start, elect a leader and commit
-// before one lease expires.
+// fastWithLeases turns leases on, and shortens the simulated delays. A split's child can then elect a leader and
+// commit a write while the parent's leader still has its lease. That is when the parent could wrongly serve an
+// outdated value.
 func fastWithLeases(_ *World, s *shape) {
 	s.leases, s.latency = true, millisecond
 	s.workerDelay, s.applierDelay, s.syncDelay, s.recorderDelay = 100*microsecond, 100*microsecond, 200*microsecond, 200*microsecond
 }
 
-// slowLeaderWithALease keeps the leader from applying the entry that ends the parent, while the followers' stores
-// already serve the children. The old leader then gets writes, and reads of a key that a child has overwritten (S12,
-// S13).
+// slowLeaderWithALease tests that the leader of a split's parent serves no outdated value under its lease (S12, S13).
+// It keeps that leader from applying the entry that hands the keys to the children. Meanwhile the other stores start
+// the children, and a client overwrites a key there. Clients then read that key at the parent's leader, and also send
+// writes to that leader.
 func slowLeaderWithALease(s *scene) {
 	s.makeReady()
 	s.renewLease(s.leader, 50*millisecond)
@@ -115,8 +119,9 @@ func slowLeaderWithALease(s *scene) {
 	s.awaitEnded()
 }
 
-// endWithoutADriver kills the driver once it has sent EndShard. The children must serve, and
-// clients must find them from refusals.
+// endWithoutADriver kills the driver right after the driver has told a split's parent to hand its keys to the
+// children. The children must serve anyway. Clients must learn of them from the errors with which the parent refuses
+// requests.
 func endWithoutADriver(s *scene) {
 	s.makeReady()
 	s.pd.newest().dead = true
@@ -127,9 +132,9 @@ func endWithoutADriver(s *scene) {
 	s.awaitEnded()
 }
 
-// slowFollowers tells both followers to start the children before they have applied the parent's end. They must keep
-// their copies of the children's data, because fetching snapshots instead would make the keys unavailable for a long
-// time (S17).
+// slowFollowers delays both followers in applying the entry that hands a split's keys to the children. The driver's
+// instruction to start the children therefore reaches them too early. They must still keep the data that they have
+// copied for the children, because fetching snapshots instead would make the keys unavailable for a long time (S17).
 func slowFollowers(s *scene) {
 	s.makeReady()
 	told := 0
@@ -149,8 +154,9 @@ func slowFollowers(s *scene) {
 	s.expect("no store needs a snapshot", s.staged == snapshots)
 }
 
-// stuckFollower keeps a follower from applying the parent's end until it has dropped its copy of the children's data.
-// The follower must then get the children by snapshots (S17).
+// stuckFollower keeps a follower from applying the entry that hands a split's keys to the children. After a timeout,
+// the follower's store drops the data that it has copied for the children. It must then get that data from snapshots
+// (S17).
 func stuckFollower(s *scene) {
 	s.makeReady()
 	stuck, snapshots := s.followers[0], s.staged

@@ -11,11 +11,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// In these scenarios a split loses the stores, the copies or the records that it relies on (S16 to
-// S18).
+// In these scenarios a split loses something that it relies on: stores, the data copied for the children, or records
+// in etcd (S16 to S18).
 
-// proofOnAFollower lets only one follower apply the end of the parent. It then takes that store down, and deletes the
-// logs of the other stores. The parent must go on unsplit, and the children must disappear when the follower returns.
+// A split takes effect through a log entry that hands the parent's keys to the children. A store that has applied
+// this entry has proof of the split.
+//
+// In proofOnAFollower, only one follower has the proof. That follower goes down, and the other stores lose their
+// logs. The parent must be recovered unsplit, and the follower must drop the children when it returns.
 func proofOnAFollower(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -27,7 +30,8 @@ func proofOnAFollower(s *scene) {
 	away.start()
 }
 
-// endUnreported lets one store apply the parent's end and start the children, without reporting that to the driver.
+// A split's parent ends when it hands its keys to the children. endUnreported lets the parent end only on the store
+// n, and keeps n from reporting that to the driver.
 func (s *scene) endUnreported(n *node) {
 	n.mute = true
 	s.advance(2 * reportEvery)
@@ -41,16 +45,21 @@ func (s *scene) loseAllBut(away *node) {
 	s.restartWithoutLogs(s.others(away)...)
 }
 
-// proofOnTheLeader is like proofOnAFollower, but the only store that has applied the parent's end is the last leader.
-// No recovery completes by itself without that store (R22). Either the store returns and shows that the parent has
-// ended, or an administrator gives the store up.
+// A split takes effect through a log entry that hands the parent's keys to the children. A store that has applied
+// this entry has proof of the split.
+//
+// In proofOnTheLeader, only the leader has the proof. The leader goes down, and the other stores lose their logs. The
+// parent's recovery must wait until the leader returns and reports the split, or until an administrator forces the
+// recovery (R22).
 func proofOnTheLeader(s *scene) {
 	s.makeReady()
 	s.quiet()
 	s.endUnreported(s.leader)
 	s.loseAllBut(s.leader)
 	s.await("the parent is being sealed", func() bool { return s.parent().sealing() })
-	s.advance(600 * millisecond) // longer than the recovery's grace period
+	// A recovery normally waits only a short time for a missing store (driverTiming.Grace). Wait longer than that, to
+	// show that this recovery does not go ahead without the leader.
+	s.advance(600 * millisecond)
 	s.expect("the recovery waits", s.state() == stateReady)
 	if s.odds(0.3) {
 		s.forceRecovery(targetShard)
@@ -64,7 +73,8 @@ func proofOnTheLeader(s *scene) {
 	s.resumeClients()
 }
 
-// forceRecovery does what miructl shard recover does, and waits for the next generation.
+// forceRecovery forces the recovery of a shard, like "miructl shard recover". It waits until the shard has a new
+// generation.
 func (s *scene) forceRecovery(id ident.ShardID) {
 	d, before := s.pd.newest(), s.pd.generation(id)
 	s.awaitReported(fmt.Sprintf("shard %v may be recovered", id), func() bool { return d.view.Recovery(id, nil, s.wallTime()).Obstacle == "" })
@@ -75,9 +85,10 @@ func (s *scene) forceRecovery(id ident.ShardID) {
 
 func shortLog(_ *World, s *shape) { s.tinyLog, s.retain = true, int64(s.workers)*(8<<10) }
 
-// loseCopy makes a follower install a snapshot of the parent, which discards its copy of the children's data (S8).
-// The follower may have to miss writes several times, because the leader keeps its log for a while after an earlier
-// snapshot.
+// loseCopy makes a follower lose the data that it has copied for a split's children. A store discards that data when
+// it installs a snapshot of the parent (S8). So loseCopy lets the follower miss writes until it needs a snapshot.
+//
+// If the leader still has the missed entries, the follower catches up without a snapshot, and loseCopy tries again.
 func (s *scene) loseCopy(n *node) {
 	space := n.rows[targetShard].Space
 	s.awaitReported("the follower installs a snapshot", func() bool {
@@ -86,7 +97,8 @@ func (s *scene) loseCopy(n *node) {
 	})
 }
 
-// missWrites keeps a follower away for more writes than the log holds, and lets it catch up.
+// missWrites isolates a follower while the leader takes more writes than its log can hold. It then lets the follower
+// catch up.
 func (s *scene) missWrites(n *node) {
 	c := newClient(s.World, 1000)
 	c.pinnedStore = s.leader.id
@@ -103,8 +115,10 @@ func (s *scene) missWrites(n *node) {
 	s.quiet()
 }
 
-// proofWithoutAnyCopy makes both followers lose their copies of the children's data, and then takes the leader down.
-// The followers must copy the children again from their ended replicas of the parent (S17).
+// proofWithoutAnyCopy tests followers that have proof that a split took effect, but have no data for the child
+// shards. Both followers first lose the data that they have copied for the children. They then apply the parent's
+// final entry, and the leader goes down. The followers must copy the data again from their own replicas of the parent
+// (S17).
 func proofWithoutAnyCopy(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -120,8 +134,9 @@ func proofWithoutAnyCopy(s *scene) {
 	s.leader.start()
 }
 
-// childSealedEarly seals a split's child on all stores before any store has started that child. A seal may come at
-// any time (R18), and the child must not be recovered from an empty state.
+// childSealedEarly starts the recovery of a split's child before any store has started that child. This is allowed,
+// because a seal may come at any time (R18). All stores then report a sealed replica without data. The driver must
+// not recover the child from such a replica, which would lose the child's keys.
 func childSealedEarly(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -150,14 +165,16 @@ func (n *node) sealedEmpty(id ident.ShardID) bool {
 	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_SEALED && r.Applied == 0
 }
 
-// childWithoutState takes down the only store that has applied the parent's end, after that store has sent snapshots
-// of one child. The other child must wait for that store, or for a forced recovery from its parent (S18).
+// childWithoutState lets only one store switch from a split's parent to the children. That store sends snapshots of
+// one child to the other stores, and then goes down. The second child now has no data on any running store. It must
+// wait for that store, or for a forced recovery from the parent's data (S18).
 func childWithoutState(s *scene) {
 	s.makeReady()
 	s.quiet()
 	s.endOnlyOn(s.leader)
 	s.awaitEnded()
-	// With this journal, the followers would fetch the entry that ends the parent, and start both children.
+	// Delete the leader's journal. Otherwise the followers would fetch the parent's missing entries from it, and
+	// start both children without snapshots.
 	s.leader.engine.LoseJournal()
 	i := s.rng.IntN(len(s.children))
 	sent, missing := s.children[i], s.children[1-i]
@@ -183,8 +200,8 @@ func childWithoutState(s *scene) {
 	s.resumeClients()
 }
 
-// etcdOlderThanTheSplit gives a new driver the records from before a split that has ended. The driver must change no
-// record, drop no replica and begin no split (S5, S22).
+// etcdOlderThanTheSplit splits a shard, and then starts a new driver with etcd's records from before the split. The
+// driver must change no record, drop no replica and begin no split (S5, S22).
 func etcdOlderThanTheSplit(s *scene) {
 	s.castRoles()
 	old := shardRecord{Shard: proto.CloneOf(s.parent().Shard)}
@@ -203,7 +220,8 @@ func etcdOlderThanTheSplit(s *scene) {
 	d := s.pd.newest()
 	d.frozen = true
 	s.awaitReported("all stores have reported", func() bool { return len(d.heard) == len(s.nodes) })
-	s.advance(700 * millisecond) // longer than a shard may be without a leader
+	// Wait longer than driverTiming.Leaderless, so that the driver would act on a shard that seems to have no leader.
+	s.advance(700 * millisecond)
 	now := s.wallTime()
 	s.expect("the driver changes no record", len(d.view.Due(now))+len(d.view.Resolutions(now))+len(d.view.SplitSteps(now)) == 0)
 	s.expect("the driver begins no split", d.view.MaySplit(targetShard, now) != nil)

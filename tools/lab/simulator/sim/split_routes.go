@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Clients stand in for routers: they learn of a split from a refusal or, late, from etcd.
+// The simulated clients do their own routing, as routers would. They learn of a split when a store refuses a request
+// for the old shard, or later from etcd.
 
 // route returns where the client sends an operation. A scan stays with the shard that it began on.
 func (c *client) route(o *operation) *kvpb.Target {
@@ -51,7 +52,10 @@ func (c *client) successorsOf(id ident.ShardID) []*kvpb.Successor {
 	return c.successors[id]
 }
 
-// learn remembers the children of a split that a refusal names, unless the parent's record has superseded them since.
+// learn remembers a shard's children if a store's error says that the shard has split.
+//
+// The split may have been abandoned since, and learn then ignores the error. It can tell because the parent's range
+// version in etcd is then at least as high as the children's.
 func (c *client) learn(d *kvpb.ErrorDetail) {
 	if s := d.GetSuccessors(); s != nil && s[0].Epoch.Version > c.world.pd.records[d.Shard-1].Version {
 		c.successors[ident.ShardID(d.Shard)] = s
@@ -69,7 +73,8 @@ func (c *client) scanned(id ident.ShardID) ident.ShardID {
 	}
 }
 
-// keyIn returns the initial shard from which a shard descends, and a key that the given shard owns.
+// keyIn returns a key that the given shard owns. It also returns the shard's oldest ancestor through splits, or the
+// shard itself if no split created it.
 func (w *World) keyIn(id ident.ShardID) (initial ident.ShardID, key string) {
 	initial = id
 	for parent := w.pd.records[id-1].Parent; parent != 0; parent = w.pd.records[parent-1].Parent {

@@ -11,14 +11,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// directedSplit is a scenario that leads the split of targetShard into one situation.
+// directedSplit is a scripted scenario that steers a split of targetShard into one particular situation, such as a
+// crash during the copy.
 //
-// It runs on three stores, and no random fault disturbs it. It must therefore reach its situation
-// with every seed, and fails the run otherwise. The seed still decides the timing and the settings.
+// It runs on three stores, and no random fault disturbs it. It must therefore reach its situation with every seed,
+// and fails the run otherwise. The seed still decides the timing and the settings.
 type directedSplit struct {
 	name  string
 	shape func(w *World, s *shape) // shape, if set, adjusts the run's parameters before the cluster is created.
-	begin func(w *World)           // runs before the shards are formed; optional
+	begin func(w *World)           // optional setup; runs before the shards' Raft groups start
 	act   func(s *scene)
 }
 
@@ -47,8 +48,11 @@ func directedSplits() []directedSplit {
 	}
 }
 
-// directedSplitOf returns a scripted scenario for every second seed with splits, and nil for all other seeds. The
-// scenarios repeat after an odd number of seeds, so that a campaign that takes every fourth seed still runs them all.
+// directedSplitOf returns the scripted split scenario for a seed, or nil if the seed has none. From SplitSeeds on,
+// every second seed has one.
+//
+// The scenarios repeat after an odd number of seeds. A sample of the seeds, such as every fourth, therefore still
+// covers all scenarios.
 func directedSplitOf(seed uint64) *directedSplit {
 	all := directedSplits()
 	slot := (seed - SplitSeeds) % uint64(2*len(all)+1)
@@ -58,7 +62,8 @@ func directedSplitOf(seed uint64) *directedSplit {
 	return &all[slot/2]
 }
 
-// reshape turns off all parameters of a run that could keep the scenario from reaching its intended situation.
+// reshape adjusts the run's parameters (its shape) for a scripted split. It turns off everything that could disturb
+// the script, such as replica moves.
 func (d *directedSplit) reshape(w *World, s *shape) {
 	s.stores, s.replicas, s.shards, s.members = 3, 3, 1, [][]int{w.rng.Perm(3)}
 	s.moves, s.quorumLoss, s.largeValues, s.lazy = false, false, false, false
@@ -88,10 +93,13 @@ type scene struct {
 	followers []*node
 	children  []ident.ShardID
 
-	// holding is set while the instructions that end the parent or raise its fence are not delivered.
-	holding  bool
-	endShard *pdpb.Order // the first EndShard instruction that was held back
-	keys     int         // the number of keys that newKey has returned
+	// holding is set while the scenario keeps a split from finishing. Two instructions of the driver are then not
+	// delivered: RaiseFence, and EndShard, which would hand the parent shard's keys to the children.
+	holding bool
+	// An EndShard instruction tells a split's parent to hand its keys to the children. endShard is the first such
+	// instruction that the scenario has held back.
+	endShard *pdpb.Order
+	keys     int // a counter that makes the keys from newKey unique
 }
 
 // sceneTimeout bounds each wait of a scenario.
@@ -122,7 +130,8 @@ func (s *scene) parent() shardRecord { return s.pd.records[targetShard-1] }
 
 func (s *scene) state() metapb.SplitState { return s.parent().GetSplit().GetState() }
 
-// The states of a split.
+// These are short names for states of a split. A split is ready when all data is copied, done when the parent's
+// replicas are discarded, and void if it was abandoned.
 const (
 	stateReady = metapb.SplitState_SPLIT_STATE_READY
 	stateDone  = metapb.SplitState_SPLIT_STATE_DONE
@@ -137,7 +146,7 @@ func (s *scene) awaitEnded() {
 	s.await("etcd has the end", func() bool { return s.parent().GetSplit().Ended() })
 }
 
-// castRoles waits until the shard has a leader and may split, and then records its leader and followers.
+// castRoles waits until the driver would allow targetShard to split. It then sets s.leader and s.followers.
 func (s *scene) castRoles() {
 	s.advance(s.between(20*millisecond, 80*millisecond))
 	s.awaitReported("the shard may split", func() bool {
@@ -155,8 +164,8 @@ func (s *scene) begin() {
 	}
 }
 
-// makeReady takes a split to the point where its leader is about to get EndShard. The instruction is held back until
-// the scenario calls s.end.
+// makeReady runs a split until the driver sends EndShard, the instruction that makes the parent hand its keys to the
+// children. The instruction is held back until the scenario calls s.end.
 func (s *scene) makeReady() {
 	s.castRoles()
 	s.holding = true
@@ -174,18 +183,21 @@ func (s *scene) withholds(o *pdpb.Order) bool {
 	return o.GetEndShard() != nil || o.GetRaiseFence() != nil
 }
 
-// end gives the leader the EndShard instruction that was held back.
+// end lets the split finish, by delivering the EndShard instruction that the scenario has held back. That instruction
+// makes the parent shard hand its keys to the children.
 func (s *scene) end() {
 	s.leader.store.Execute(s.endShard)
 	s.leader.kick()
 }
 
-// endOnlyOn commits the entry that ends the parent, but lets only the store n apply it and start the children.
+// endOnlyOn commits the entry that hands the parent's keys to the split's children, but lets only the store n apply
+// it and start the children.
 func (s *scene) endOnlyOn(n *node) {
 	for _, other := range s.others(n) {
 		other.pause(applierLoop)
 	}
-	s.advance(s.shape.applierDelay) // an applier's turn may be scheduled already
+	// A pause does not cancel a run of the applier loop that is already scheduled, so let those runs pass.
+	s.advance(s.shape.applierDelay)
 	s.end()
 	s.awaitReported("one store runs the children", func() bool { return s.runsChildren(n) })
 	for _, other := range s.others(n) {
@@ -226,7 +238,7 @@ func (s *scene) newKey(id ident.ShardID) string {
 	}
 }
 
-// write runs a put of a client until it is acknowledged.
+// write sends a put through the client c, and retries until the put is acknowledged.
 func (s *scene) write(c *client, o *operation) {
 	o.shard, o.kind = targetShard, put
 	c.do(o, func(*operation) {})
@@ -236,7 +248,8 @@ func (s *scene) write(c *client, o *operation) {
 	}
 }
 
-// writeToChildren writes a new key of each child, as a client that does not know of the split.
+// writeToChildren writes one new key to each child shard of the split. It uses a client that does not know of the
+// split yet.
 func (s *scene) writeToChildren() {
 	for _, id := range s.children {
 		s.awaitLeader(id)
@@ -248,7 +261,8 @@ func (s *scene) awaitLeader(id ident.ShardID) {
 	s.awaitReported(fmt.Sprintf("shard %v has a leader", id), func() bool { return s.World.leader(id) != nil })
 }
 
-// successors returns the split's children in the form in which a store reports them after the parent has ended.
+// successors describes the split's child shards. A store sends the same list when it refuses a request because the
+// shard has split.
 func (s *scene) successors() (all []*kvpb.Successor) {
 	p := s.parent()
 	for _, c := range p.Split.Children {

@@ -21,7 +21,8 @@ type stream struct {
 	// The store first sends its identity. It sends reports only after the driver has accepted the identity.
 	identitySent, accepted bool
 	broken                 bool
-	// These are the arrival times of the last report and of the last answer. They keep the messages in order.
+	// These are the scheduled arrival times of the latest report and the latest answer. A new message never gets an
+	// earlier time than the previous one, so messages arrive in order.
 	report, answer Time
 }
 
@@ -76,13 +77,15 @@ func (s *stream) disconnect() {
 	}
 }
 
-// fragile reports whether streams may break or be delayed.
+// fragile reports whether the simulator may currently break or delay the heartbeat streams between stores and
+// drivers.
 func (s *stream) fragile() bool {
 	w := s.node.world
 	return w.network.faulty && !w.pd.settling
 }
 
-// send sends the store's identity or, once that is accepted, its report.
+// send sends the simulated store's next message to the driver. If the driver has not accepted the store yet, the
+// message identifies the store. Otherwise it is a report on the store's replicas.
 func (s *stream) send() {
 	w, d := s.node.world, s.driver
 	if !s.accepted {
@@ -121,7 +124,8 @@ func (s *stream) sendIdentity() {
 	})
 }
 
-// handleConnect accepts a store's identity and replies with the term.
+// handleConnect handles the start of a store's heartbeat stream. It checks the store's identity, and replies with the
+// driver's term.
 func (d *driver) handleConnect(s *stream) {
 	session, err := d.view.Connect(s.identity)
 	if err != nil {
@@ -135,7 +139,8 @@ func (d *driver) handleConnect(s *stream) {
 	s.reply(&pdpb.Orders{Term: d.number})
 }
 
-// handleReport passes a report to the view and replies with instructions.
+// handleReport updates the driver's state of the cluster from a store's report, and replies with instructions for
+// that store.
 func (d *driver) handleReport(s *stream, report *pdpb.StoreReport) {
 	if err := d.view.ApplyReport(s.session, report, d.pd.world.wallTime()); err != nil {
 		s.disconnect() // a newer stream has replaced this one
@@ -148,7 +153,8 @@ func (d *driver) handleReport(s *stream, report *pdpb.StoreReport) {
 	s.reply(&pdpb.Orders{Term: d.number, Orders: instructions, Level: uint32(d.view.Level()), Durability: d.view.Durability().Stored()})
 }
 
-// reply sends instructions, and sometimes a delayed duplicate.
+// reply sends the driver's instructions to the store. While the network is faulty, they sometimes arrive late or
+// twice.
 func (s *stream) reply(o *pdpb.Orders) {
 	w := s.node.world
 	o = proto.CloneOf(o)

@@ -17,25 +17,28 @@ type tap struct {
 	node *node
 }
 
-// progress is the applied state of an engine space.
+// progress records how far the replica in one engine space has applied its log.
 type progress struct {
-	shard    ident.ShardID // 0: not yet known
+	shard    ident.ShardID // the replica's shard; 0 if no replica is known to own the space
 	sequence uint64
 	index    uint64
-	durable  uint64 // the last synced sequence
+	durable  uint64 // the sequence number of the last synced write
 
 	conf, durableConf fsm.Configuration
 	generation        uint32
-	since             uint64 // the index of the snapshot with which the replica entered its generation
+	// since is the log index of the snapshot with which the replica began its generation, or 0 if it needed no
+	// snapshot.
+	since uint64
 }
 
-// touched is what a batch does to one space.
+// touched holds the writes that one engine batch makes to one space.
 type touched struct {
 	space   engine.Space
 	effects []effect
 }
 
-// effect is a mutation of one key, in the order of versions.
+// effect is one write or deletion of a key. The checker's history of a shard lists the effects in the order of their
+// versions.
 type effect struct {
 	key, value string
 	deleted    bool
@@ -45,19 +48,26 @@ type effect struct {
 	// operation is the client operation that caused the write. It is nil for a delete that has not been matched to an
 	// operation yet.
 	operation *operation
-	foreign   bool // foreign marks a placeholder for a write whose key went to the other child of a split.
-	reaped    bool // the key may have expired, so no client operation need explain the delete
+	// foreign marks a placeholder in the history of a split's child. It stands for a write of the parent to a key
+	// that the other child now owns.
+	foreign bool
+	// reaped is set if the shard may have deleted the key by itself, because the key had expired. For any other
+	// deletion, the checker demands that some client has requested it.
+	reaped bool
 
-	// These fields are set only for the keys of collections. The field value may then hold a collection's head.
+	// These fields describe a write to a collection's key: the value's type, the op that made the write, and the
+	// resulting contents. For such a key, effect.value may hold the encoded root of the collection's B+tree instead
+	// of a string.
 	typ      collection.Type
 	source   *opSource
 	contents *contents
 }
 
-// NewBatch returns a batch that remembers what is written to shards.
+// NewBatch returns an engine batch that also records its writes, so that the checker can inspect them at the commit.
 func (t tap) NewBatch() engine.Batch { return &tappedBatch{Batch: t.Engine.NewBatch()} }
 
-// Commit reports the batch to the checker before any client gets a response.
+// Commit commits the batch to the engine, and reports its writes to the checker. The checker thus sees each write
+// before any client gets a response.
 func (t tap) Commit(b engine.Batch, sync bool) error {
 	h := b.(*tappedBatch)
 	staged := t.node.fault
@@ -96,8 +106,8 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 type tappedBatch struct {
 	engine.Batch
 	touched []touched
-	rows    []*localpb.Replica // the catalog rows that the batch writes
-	// deletedRows lists the shards deleted from the catalog.
+	rows    []*localpb.Replica // the replicas' metadata records that the batch writes
+	// deletedRows lists the shards that the batch removes from the store's list of its replicas.
 	deletedRows []ident.ShardID
 	kept        *localpb.Kept
 }
@@ -105,8 +115,9 @@ type tappedBatch struct {
 // dataPrefix is the prefix of user keys in the engine.
 const dataPrefix = 'd'
 
-// isTapped reports whether the checker takes the writes of an engine key from the batch. Writes to collections reach
-// the checker through addObserved instead.
+// isTapped reports whether the simulator takes this key's writes from the engine's batches, to pass them to the
+// checker. It does so for all user keys except collections. Writes to collections are taken from the state machine
+// instead.
 func isTapped(key []byte) bool {
 	return key[0] == dataPrefix && !isCollectionKey(string(keys.UserKey(key)))
 }
@@ -150,7 +161,7 @@ func (b *tappedBatch) touch(s engine.Space) *touched {
 	return &b.touched[len(b.touched)-1]
 }
 
-// load reads the state and configuration stored in a space.
+// load reads a replica's applied state and Raft configuration from its space in the engine.
 func (n *node) load(s engine.Space) (fsm.State, fsm.Configuration, error) {
 	view, err := n.engine.View(s)
 	if err != nil {
@@ -175,7 +186,7 @@ func (n *node) loadProgress() {
 		}
 		id := n.shardIn(s)
 		if id == 0 {
-			continue // the space is not in the catalog
+			continue // none of the store's replicas uses this space
 		}
 		n.spaces[uint32(s)] = &progress{
 			shard: id, sequence: state.Sequence, index: state.Applied.Index, durable: state.Sequence, conf: conf, durableConf: conf, generation: state.Generation,
@@ -184,7 +195,7 @@ func (n *node) loadProgress() {
 	}
 }
 
-// reached returns the node's applied state of a shard.
+// reached returns how far the simulated store has applied a shard's log.
 func (n *node) reached(id ident.ShardID) *progress {
 	for _, p := range n.spaces {
 		if p.shard == id {
@@ -194,8 +205,10 @@ func (n *node) reached(id ident.ShardID) *progress {
 	return &progress{}
 }
 
-// respondsFrom returns the applied state against which the node's responses for a shard are checked. That may be the
-// last state of a discarded replica: a move or a split can discard a replica while a response waits for a sync.
+// respondsFrom returns how far the store has applied a shard's log, for checking a response of that store.
+//
+// A move or a split can discard a replica while one of its responses still waits for a sync. In that case
+// respondsFrom returns how far the discarded replica had got.
 func (n *node) respondsFrom(id ident.ShardID) *progress {
 	p := n.reached(id)
 	if last := n.discarded[id]; p.index == 0 && last != nil {
@@ -204,7 +217,7 @@ func (n *node) respondsFrom(id ident.ShardID) *progress {
 	return p
 }
 
-// learn records the shard of each reported replica ID.
+// learn takes a store's reports on its replicas, and notes in p.shards which shard each replica ID belongs to.
 func (p *pd) learn(reports []*pdpb.ReplicaReport) {
 	for _, r := range reports {
 		p.shards[ident.PeerID(r.Peer)] = ident.ShardID(r.Shard)

@@ -11,18 +11,20 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A transfer is a transaction over two accounts with the same hash tag. If the first account is unchanged, the
-// transfer credits it and debits the second account. Otherwise the transfer writes a note. Both branches read both
-// accounts.
+// A transfer is a transaction over two keys with the same hash tag, which stand for bank accounts. If the first
+// account is unchanged since the client last saw it, the transfer credits it and debits the second account. Otherwise
+// the transfer writes a third key, to record that it was declined. Both branches read both accounts.
 //
-// For the first account, a transfer is a conditional put, and is checked like any other put. A transfer that ends
-// with a failing write is rolled back, and is checked as a get. This file checks the other keys.
+// The checker treats a transfer as a conditional put of the first account. Some transfers end with a write that fails
+// and rolls them back, and the checker treats those as gets. This file checks the transfer's other keys.
 type transfer struct {
 	unchanged *kvpb.Condition
-	balance   int64 // the first account's balance after the transfer; the two balances add up to zero
+	// A transfer writes two accounts. It sets the first to this balance, and the second to the negative of it.
+	balance int64
 }
 
-// These suffixes follow a hash tag, and name the keys that a transfer uses.
+// These are the suffixes of the keys that a money transfer uses. Each begins with the brace that closes the keys'
+// common hash tag.
 const (
 	firstAccount  = "}first"
 	secondAccount = "}second"
@@ -53,7 +55,8 @@ func balance(value string) int64 {
 	return integer(n)
 }
 
-// counterpart returns the value that the second account must have when the first account has the given value.
+// counterpart takes the value of a transfer's first account, and returns the value that the second account must have.
+// The two balances add up to zero.
 func counterpart(first string) string {
 	if first == "" {
 		return ""
@@ -102,7 +105,8 @@ func observedTransfer(r *kvpb.TxnResponse) observation {
 	return observation{absent: !first.Found, version: first.Version, value: string(first.Value), effect: r.Succeeded && r.Applied}
 }
 
-// checkTransfer checks that a response shows both accounts at the same moment, after the transfer's own writes.
+// checkTransfer checks the two account balances in the response to a money transfer. They must be from the same
+// moment, and must include the transfer's own writes.
 func (x *Checker) checkTransfer(o *operation, r *kvpb.TxnResponse) {
 	switch first, second := accountsRead(r); {
 	case r.Applied != (o.kind == put):
@@ -114,8 +118,9 @@ func (x *Checker) checkTransfer(o *operation, r *kvpb.TxnResponse) {
 	}
 }
 
-// attributeInTag reports whether an effect is a transfer's write to a key other than the first account. If so, it
-// checks the write.
+// A money transfer writes several keys with the same hash tag. One of them, the first account, is checked like an
+// ordinary key. attributeInTag checks the writes to the other keys with that tag. It reports whether e is such a
+// write. If not, the caller must check e itself.
 func (x *Checker) attributeInTag(h *history, e *effect) bool {
 	if !strings.HasPrefix(e.key, "{") || strings.HasSuffix(e.key, firstAccount) {
 		return false
@@ -131,8 +136,10 @@ func (x *Checker) attributeInTag(h *history, e *effect) bool {
 	return true
 }
 
-// checkTransferBatch checks that a batch holds only whole transfers, and that rollbacks left the
-// count of expiries right.
+// checkTransferBatch checks that an engine batch leaves no partial money transfer behind:
+//   - If the batch writes a transfer's first account, it must also write the second.
+//   - The stored count of expiring keys must match the expiry index. They could differ if the rollback of a transfer
+//     restored only one of them.
 func (x *Checker) checkTransferBatch(n *node, t *touched) {
 	for i, e := range t.effects {
 		if strings.HasSuffix(e.key, firstAccount) && (i+1 == len(t.effects) || t.effects[i+1].key != inTag(e.key, secondAccount)) {

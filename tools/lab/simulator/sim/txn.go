@@ -20,17 +20,17 @@ import (
 // before SplitSeeds.
 const TransactionSeeds = 1 << 49
 
-// bank is the workload of a run with transactions over shards.
+// bank is the workload that tests transactions over several shards.
 //
-// The initial shards divide one hash space, and the bank's keys have no tags. The balances of its
-// accounts always add up to zero; an absent account has none. Its notes are also written blindly,
-// expire and are deleted by range.
+// Its keys have no hash tags, and are spread over all shards. There are two kinds of keys:
+//   - Accounts hold balances, which always add up to zero. An absent account counts as zero.
+//   - Notes hold no money, so they can also be written without a condition, expire, and be deleted by range.
 //
-//	tellers (txn_client.go) draw calls (txn_calls.go) and send them to
-//	routers (txn_router.go), whose flights (txn_flight.go) reach the stores
+// Simulated clients (txn_client.go) draw random calls from txn_calls.go. They send the calls to simulated routers
+// (txn_router.go). The routers send requests to the stores (txn_flight.go).
 //
-// The checks of all runs cover the replicas and the watchers. The calls are checked at the end
-// (txn_checker.go), when no recovery can shorten a history any more.
+// Replicas and watches are checked as in any other run. The calls are checked only at the end of the run, when no
+// recovery can undo a write any more (txn_checker.go).
 type bank struct {
 	*World
 	accounts, notes []string
@@ -40,14 +40,15 @@ type bank struct {
 	calls           []*bankCall
 	closed          bool // no further call begins
 
-	pause       Time    // the longest pause between two calls of a teller
+	pause       Time    // the longest pause between two calls of one client
 	limit       Time    // the time limit of one attempt at a transaction
 	routerSkews []int64 // each router's clock skew is drawn from these values, in ms
 	faults      routerFaults
-	// unsynced turns txn.sync off on all stores.
+	// unsynced turns the setting txn.sync off, so that stores answer the steps of a transaction without syncing
+	// first.
 	unsynced bool
-	// onStep, if set, is called when a store answers a transaction's step that needs a sync. It runs in the middle of
-	// an event, so it must schedule its actions instead of running them.
+	// onStep, if set, is called when a store answers a request to prepare, decide, abort or finish a transaction. It
+	// runs in the middle of a simulated event, so it must schedule its actions instead of running them.
 	onStep func(kind request.Kind, n *node)
 	gates  []*gate // the filters with which a scripted scenario holds requests back
 
@@ -56,23 +57,31 @@ type bank struct {
 
 // routerFaults holds the probabilities of the faults of routers and their messages.
 type routerFaults struct {
-	death, freeze float64 // a router dies or freezes before it sends a step
-	loss          float64 // a response is lost
-	late          float64 // a request is delayed, and may arrive after its retry
+	death, freeze float64 // the chances that a router crashes or pauses just before it sends a request
+	loss          float64 // the chance that a response is lost
+	late          float64 // the chance that a request is delayed, perhaps until after its retry
 }
 
-// TransactionCounts show how much of the protocol a run has used.
+// TransactionCounts show how often a run has exercised each part of the transaction and backup protocols.
 type TransactionCounts struct {
-	Decided  int // answers to TxnDecide
-	Resolved int // old locks that a request met
-	Adopted  int // abandoned transactions that a store listed
+	Decided  int // how many commit requests (TxnDecide) the stores have answered
+	Resolved int // how often a router tried to end a transaction whose lock had blocked a request for too long
+	Adopted  int // abandoned transactions that a router took over at a store's request
 	Cuts     int // consistent backups that succeeded
-	Deltas   int // backup deltas that were checked against their snapshot
-	Edits    int // edits of collections in backup deltas
-	Chains   int // chains of backup deltas that have ended
+	Deltas   int // how many deltas (incremental backups) were checked against a full snapshot
+	// Edits counts how often an incremental backup stored a collection's changed elements instead of the whole
+	// collection.
+	Edits int
+	// Chains counts how often a continuous backup had to begin a new chain, that is, start over with a full backup.
+	Chains int
 }
 
-// The stores' timing of transactions, which fits elections of 100 to 200 ms.
+// These are the simulated stores' times for transactions. They are scaled to the simulator's elections of 100 to 200
+// ms.
+//   - lockWait is how long a request waits for a lock.
+//   - abandonAfter is how long a transaction may stay open before the leader asks a router to end it.
+//   - announceEvery is how often the leader repeats that request.
+//   - drainLimit is how long a shard may refuse new transactions before a split or a backup.
 const (
 	lockWait      = 50 * millisecond
 	abandonAfter  = 200 * millisecond
@@ -80,16 +89,16 @@ const (
 	drainLimit    = 100 * millisecond
 )
 
-// drawBank draws the parameters of a run with transactions over shards. It keeps the run small, because many such
-// runs are needed.
+// drawBank draws the parameters of a run with the bank workload, which tests cross-shard transactions. It keeps the
+// run small, because many such runs are needed.
 func (s *shape) drawBank(w *World, p *bankScenario) {
 	if p.splits {
 		s.drawSplits(w)
 	}
 	s.bank, s.early, s.largeValues, s.clients = true, false, false, 0
 	s.moves = s.moves && p.chaos
-	// In this mode the steps of transactions are durable only through the log on disk, so a majority must keep its
-	// logs (X22).
+	// Do not let the run destroy a majority's Raft logs if the logs are on disk and wal.sync is not "always". With
+	// those settings, only the logs make the steps of a transaction durable (X22).
 	if s.disk && s.sync != store.SyncAlways {
 		s.quorumLoss = false
 	}
@@ -147,7 +156,7 @@ func newBank(w *World) *bank {
 	return b
 }
 
-// evenRange returns the hash range of a bank's initial shard i.
+// evenRange returns the hash range of shard i when all hashes are divided evenly among the given number of shards.
 func evenRange(i, shards int) *metapb.HashRange {
 	r := partition.Even(shards)[i]
 	return &metapb.HashRange{First: uint32(r.First), Last: uint32(r.Last)}
@@ -201,7 +210,10 @@ func (b *bank) newTeller() *teller {
 	return &teller{bank: b, session: clientSession{client: b.sessions}}
 }
 
-// served notes a successful response at the moment a store sends it.
+// served is called when a simulated store sends a successful response to a router. It counts the commit requests.
+//
+// Some responses are sent without waiting for a sync, so a power failure may lose the data that they show. served
+// records those responses, so that the checker can allow for such a loss.
 func (b *bank) served(f *flight, n *node, sent *kvpb.Request) {
 	id, kind := ident.ShardID(sent.Target.Shard), request.KindOf(sent)
 	if kind == request.TxnDecide {
@@ -249,8 +261,9 @@ func (b *bank) unsettled() string {
 	return ""
 }
 
-// openTransaction describes a transaction's part or decision that a replica still stores but should have removed. It
-// returns "" if there is none. shard/fsm/txn_format.go describes the records that it reads.
+// openTransaction looks for a leftover of a transaction that a replica should have removed: prepared writes, or the
+// record of a decision to commit or abort. It describes the first leftover, or returns "". The format of these
+// records is in shard/fsm/txn_format.go.
 func (n *node) openTransaction(id ident.ShardID) string {
 	space := engine.Space(n.rows[id].GetSpace())
 	state, _, err := n.load(space)

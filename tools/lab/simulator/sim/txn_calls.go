@@ -12,15 +12,16 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// bankCall is one call of a bank's client, with all its retries.
+// bankCall is one client call in the bank workload, with all its retries.
 //
-// The checker sees every call as a transaction: a plain write has one operation, and a scan reads each key. Every
-// written value contains the number of its call, and shows which branch wrote it.
+// The checker treats every call as a transaction: a plain write has one operation, and a scan has a read for each
+// key. Every written value contains the number of its call, and shows whether it comes from ThenOps or from ElseOps.
 type bankCall struct {
-	number  int
-	kind    callKind
-	txn     *kvpb.TxnRequest
-	session *kvpb.Session // if nil, the router's own session covers the router's retries
+	number int
+	kind   callKind
+	txn    *kvpb.TxnRequest
+	// session is the client's session. If it is nil, the router uses a session of its own to make its retries safe.
+	session *kvpb.Session
 	options transact.Options
 	// expected holds the value that each of the call's conditions demands, or "" for an absent key.
 	expected map[*kvpb.Condition]string
@@ -30,13 +31,15 @@ type bankCall struct {
 	answer        *kvpb.TxnResponse
 	answersDiffer bool // a retry got a different result
 
-	// unsynced lists the responses to the call that a power failure may undo. If such a response is undone, the field
-	// excused is set, and the call is checked as if its outcome were unknown.
+	// unsynced lists the call's responses that did not wait for a sync. A power failure may lose the data that they
+	// showed. If that happens, "excused" is set, and the checker treats the call's outcome as unknown.
 	unsynced []unsyncedResponse
 	excused  bool
 
-	// collections marks a call on collections. The field adds says which of the call's operations add elements. The
-	// field nodes holds the collection nodes that the call has fetched.
+	// These fields are for calls on collections:
+	//   - "collections" marks such a call.
+	//   - adds[i] is true if the call's operation i adds elements.
+	//   - "nodes" holds the B+tree nodes that the call has fetched.
 	collections bool
 	adds        [maxOperations]bool
 	nodes       []*kvpb.CollectionNode
@@ -48,10 +51,12 @@ const (
 	transaction callKind = iota
 	plainCall            // a get, put or delete
 	staleRead
-	keyScan // each key is read at its own moment
+	keyScan // a scan, which need not read all keys at the same moment
 	rangeDeletion
 	backupCut
-	nodeFetch // fetches the collection nodes that the call's op reads
+	// A nodeFetch call names an op on a collection. The store returns the B+tree nodes that are needed to run that
+	// op.
+	nodeFetch
 )
 
 // staleAge is the maximum age of the state that a stale read accepts.
@@ -126,8 +131,10 @@ func (b *bank) some(keys []string, count int) []string {
 	return keys[:count]
 }
 
-// reading returns a call that the checker treats as a read of the keys. A range deletion counts as a read that
-// finds them absent.
+// reading returns a call of the given kind, which the checker treats as a read of the keys.
+//
+// It is also used for range deletions. A range deletion leaves its keys absent, so the checker treats it like a read
+// that has found them absent.
 func (b *bank) reading(kind callKind, keys []string) *bankCall {
 	c := b.newCall(kind)
 	for _, key := range keys {
@@ -136,8 +143,8 @@ func (b *bank) reading(kind callKind, keys []string) *bankCall {
 	return c
 }
 
-// readSome returns a transaction that reads all given keys but the first. Sometimes it does so only on condition that
-// the first key is unchanged.
+// readSome returns a transaction that reads keys[1:]. Sometimes the transaction has the condition that keys[0] still
+// has its present value.
 func (b *bank) readSome(keys []string) *bankCall {
 	c := b.reading(transaction, keys[1:])
 	if b.odds(0.4) {
@@ -146,9 +153,11 @@ func (b *bank) readSome(keys []string) *bankCall {
 	return c
 }
 
-// transfer returns a transaction that moves money between accounts, if they are unchanged. It creates absent
-// accounts, and may delete the first account. If an account has changed, the transaction reads the accounts and may
-// write a note.
+// transfer returns a transaction that moves money between accounts, on condition that they still have their present
+// values. It creates absent accounts, and may delete the first account.
+//
+// If the condition fails, the transaction runs its ElseOps, which read the accounts. To test writes in that branch
+// too, it sometimes writes a note, a key that holds no money.
 func (b *bank) transfer(accounts []string) *bankCall {
 	c := b.newCall(transaction)
 	moved := int64(0)
@@ -169,7 +178,7 @@ func (b *bank) transfer(accounts []string) *bankCall {
 	switch note := pick(b.World, b.notes...); b.rng.IntN(8) {
 	case 0:
 		c.txn.ElseOps = append(c.txn.ElseOps, b.putOp(note, fmt.Sprint("else", c.number)))
-	case 1: // this conditional put may fail and roll the transfer back
+	case 1: // add a conditional put, which may fail and roll the transfer back
 		c.txn.ThenOps = append(c.txn.ThenOps, c.guarded(b, b.putOp(note, fmt.Sprint("v", c.number))))
 	case 2:
 		c.compare(b, note)
@@ -177,7 +186,8 @@ func (b *bank) transfer(accounts []string) *bankCall {
 	return c
 }
 
-// changeNotes compares, reads, writes and deletes notes, with and without conditions.
+// changeNotes returns a transaction on notes, the workload's keys that hold no money. It compares, reads, writes and
+// deletes them at random, with and without conditions.
 func (b *bank) changeNotes(notes []string) *bankCall {
 	c := b.newCall(transaction)
 	c.txn.NonAtomic = b.odds(0.5)
@@ -195,7 +205,8 @@ func (b *bank) changeNotes(notes []string) *bankCall {
 	return c
 }
 
-// plainWrite changes a note, or rewrites an account with the balance that it has.
+// plainWrite returns a call that writes one key without a transaction. An account is rewritten with the same balance,
+// so that the sum stays zero. Any other key gets a random change.
 func (b *bank) plainWrite(key string) *bankCall {
 	c := b.newCall(plainCall)
 	if !isAccount(key) {
@@ -223,8 +234,9 @@ func (c *bankCall) noteOp(b *bank, key string) *kvpb.TxnOp {
 	return op
 }
 
-// compare adds the comparison that a key is unchanged, and returns the value that the comparison demands. It also
-// adds a read of the key to the else branch, so that the checker can tell whether the comparison had to fail.
+// compare makes the transaction conditional on the key keeping its present value, and returns that value. It also
+// adds a read of the key to ElseOps. If the condition fails, that read lets the checker verify that the key had
+// really changed.
 func (c *bankCall) compare(b *bank, key string) string {
 	condition := c.unchanged(b, key)
 	c.txn.Compare = append(c.txn.Compare, &kvpb.Compare{Key: []byte(key), Condition: condition})
@@ -238,8 +250,8 @@ func (c *bankCall) guarded(b *bank, op *kvpb.TxnOp) *kvpb.TxnOp {
 	return op
 }
 
-// unchanged returns a condition that the key still has its present state, as a client would send after reading the
-// key.
+// unchanged returns a condition that holds while the key keeps its present state. A real client would build such a
+// condition after reading the key.
 func (c *bankCall) unchanged(b *bank, key string) *kvpb.Condition {
 	condition, e := &kvpb.Condition{}, b.newest(key)
 	switch {
@@ -276,5 +288,6 @@ const (
 func isAccount(key string) bool { return strings.HasPrefix(key, accountPrefix) }
 func isBankKey(key string) bool { return isAccount(key) || strings.HasPrefix(key, notePrefix) }
 
-// isCheckedAtTheEnd reports whether the calls on a key are checked only against its final history.
+// isCheckedAtTheEnd reports whether the calls on a key are checked only at the end of the run, instead of when each
+// call returns.
 func isCheckedAtTheEnd(key string) bool { return isBankKey(key) || isCollectionKey(key) }

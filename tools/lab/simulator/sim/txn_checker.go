@@ -11,13 +11,14 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file turns a bank's calls into the steps of a serial order (txn_order.go).
+// This file prepares the calls of the bank workload for the serializability check in txn_order.go.
 //
-// A recovery may lose what a store had not synced. That includes states which a read or a write within one shard has
-// shown to a client. A recovery must lose nothing of a transaction over several shards (X22), and no loss may change
-// the sum of the accounts.
+// The check tolerates one kind of loss. A recovery may undo the result of a single-shard read or write, if the store
+// had not synced it. But a recovery must never lose any part of a cross-shard transaction (X22), or change the sum of
+// the accounts.
 
-// unsyncedResponse is a response that needed no sync.
+// unsyncedResponse describes a response that a store has sent without waiting for a sync. A power failure may lose
+// the data that the response showed.
 type unsyncedResponse struct {
 	by    *node
 	shard ident.ShardID
@@ -25,7 +26,8 @@ type unsyncedResponse struct {
 	at    Time
 }
 
-// excuse marks the calls whose results a recovery may have taken back.
+// excuse is called after the recovery of a shard. It marks the calls whose results the recovery may have lost without
+// breaking a guarantee. The checker treats the outcome of such a call as unknown.
 func (w *World) excuse(calls []*bankCall, id ident.ShardID, f *metapb.Formation) {
 	for _, c := range calls {
 		for _, r := range c.unsynced {
@@ -36,13 +38,14 @@ func (w *World) excuse(calls []*bankCall, id ident.ShardID, f *metapb.Formation)
 	}
 }
 
-// changes returns the effects on a key, oldest first.
+// changes returns all writes and deletions of a key, oldest first.
 func (b *bank) changes(key string) []*effect { return b.checker.history(b.shardOf(key)).changesOf(key) }
 
-// newest returns the last effect on a key.
+// newest returns the last write or deletion of a key.
 func (b *bank) newest(key string) *effect { return b.checker.history(b.shardOf(key)).newest(key) }
 
-// checkAnswer makes the checks that need only a call's answer, and no history.
+// checkAnswer checks that a call's answer is consistent in itself. For example, the balances of all accounts must add
+// up to zero, and a failed condition must agree with the values read.
 func (b *bank) checkAnswer(c *bankCall) {
 	ops := write.Branch(c.txn, c.answer)
 	if len(ops) != len(c.answer.Answers) {
@@ -71,7 +74,7 @@ func (b *bank) checkAnswer(c *bankCall) {
 	}
 }
 
-// contradicts reports whether the step has read a state in which a comparison fails.
+// contradicts reports whether one of the reads in s shows that the comparison c is false.
 func (s *step) contradicts(c *kvpb.Compare) bool {
 	return slices.ContainsFunc(s.reads, func(r keyRead) bool { return r.key == string(c.Key) && !conditionHolds(c.Condition, r) })
 }
@@ -87,7 +90,8 @@ func readOf(key []byte, r *kvpb.Record) keyRead {
 	return keyRead{string(key), string(r.GetValue()), r.GetVersion()}
 }
 
-// checkCalls checks all calls against the final histories.
+// checkCalls checks at the end of the run that the balances add up to zero, and that all calls are strictly
+// serializable.
 func (b *bank) checkCalls() {
 	sum := int64(0)
 	for _, key := range b.accounts {
@@ -124,20 +128,24 @@ func (b *bank) stepsOf(c *bankCall) []*step {
 		return each
 	case staleRead:
 		b.allowStaleness(s)
-	case backupCut: // a restore drops what has expired
+	case backupCut: // A backup may contain expired records. That is harmless, because a restore drops them.
 		s.showsExpired = true
 	case transaction, plainCall, nodeFetch:
 	}
 	return []*step{s}
 }
 
-// allowStaleness widens the interval in which a stale read may appear to happen. The interval has no end, because a
-// follower may have applied more than its leader.
+// The serializability check normally demands that a call takes effect between its start and its end. allowStaleness
+// relaxes both limits for a stale read:
+//   - The read may show old data. So its start moves back by the allowed age plus the clock skew.
+//   - A follower may show a write that a later read at the leader does not see yet. So the stale read gets no end,
+//     and may be ordered after that later read.
 func (w *World) allowStaleness(s *step) {
 	s.began, s.ended = s.began-staleAge-Time(w.mostSkew-w.leastSkew+1)*millisecond, never
 }
 
-// answeredStep is what a call has read and written according to its answer.
+// answeredStep works out from the call's answer what the call has read and written. It returns the result as a step,
+// which is the input format of the serializability check.
 func (c *bankCall) answeredStep() *step {
 	s := &step{call: c, began: c.began, ended: c.ended}
 	if c.answer.Succeeded {
@@ -160,7 +168,8 @@ func (c *bankCall) answeredStep() *step {
 	return s
 }
 
-// compared returns the values that the compared keys had, assuming that all comparisons held.
+// If a transaction's comparison held, the key had the expected value. The checker treats that like a read of the
+// value. compared returns such a read for each comparison. Call it only if all comparisons held.
 func (c *bankCall) compared() (reads []keyRead) {
 	for _, compare := range c.txn.Compare {
 		reads = append(reads, keyRead{key: string(compare.Key), value: c.expected[compare.Condition]})
@@ -168,8 +177,11 @@ func (c *bankCall) compared() (reads []keyRead) {
 	return reads
 }
 
-// unknownSteps returns the step of a call that got no answer, if the histories contain any value that the call wrote.
-// The histories must then contain every write that the call's branch is sure to make.
+// unknownSteps prepares a call with an unknown outcome for the serializability check. There is no answer, so it looks
+// for the call's puts among the writes that the shards have applied. If it finds none, it returns nil.
+//
+// If it finds one, the whole branch with that put (ThenOps or ElseOps) must have run. The result lists all writes of
+// that branch, so the check fails if the transaction was only partly applied.
 func (b *bank) unknownSteps(c *bankCall) []*step {
 	s := &step{call: c, began: c.began, ended: never}
 	branch := c.txn.ElseOps
@@ -195,8 +207,9 @@ func (b *bank) unknownSteps(c *bankCall) []*step {
 	return []*step{s}
 }
 
-// quietSteps returns the step of a transfer whose answer omits the results of its writes. It takes those results from
-// the histories, as unknownSteps does.
+// quietSteps prepares a money transfer for the serializability check, if the transfer was sent with the option Quiet.
+// With that option, the answer omits the results of the writes. So quietSteps looks the writes up in the shards'
+// histories.
 func (b *bank) quietSteps(c *bankCall) []*step {
 	if moved := slices.ContainsFunc(c.txn.ThenOps, b.tookEffect); moved != (c.answer.Succeeded && c.answer.Applied) {
 		b.fail("%v was answered with %v, and its effect is %v", c, c.answer, moved)
@@ -214,7 +227,8 @@ func (b *bank) tookEffect(op *kvpb.TxnOp) bool {
 	return put != nil && slices.ContainsFunc(b.changes(string(put.Key)), func(e *effect) bool { return e.value == string(put.Value) })
 }
 
-// mayDelete reports whether a call can have caused a deletion that no answer shows.
+// The checker calls mayDelete for a deletion e that it cannot match to any client's answer. mayDelete reports whether
+// some call could still have caused e. That call may be a range deletion, or a delete with an unknown outcome.
 func (b *bank) mayDelete(e *effect) bool {
 	deletes := func(op *kvpb.TxnOp) bool { return string(op.GetWrite().GetDelete().GetKey()) == e.key }
 	return !isAccount(e.key) && slices.ContainsFunc(b.calls, func(c *bankCall) bool {

@@ -14,15 +14,15 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// teller is a client of the bank workload. It has one call in flight. If a retry is safe, it repeats a slow call
-// through another router, while the first router may still be working on the call.
+// teller is a simulated client of the bank workload. It makes one call at a time. If a call is slow and safe to
+// retry, the teller sends it again through another router. Two routers may then work on the same call at once.
 type teller struct {
 	bank    *bank
 	session clientSession
-	idle    bool // the teller has stopped, because the bank has closed
+	idle    bool // this client has stopped, because the workload has ended
 }
 
-// next begins a call. When that call ends, the teller begins another, until the bank is closed.
+// next begins this client's next call. Each call is followed by another, until the workload ends.
 func (t *teller) next() {
 	b := t.bank
 	if t.idle = b.closed; t.idle {
@@ -38,14 +38,15 @@ func (t *teller) next() {
 	})
 }
 
-// readBack reads a key of a transaction that may not be finished yet.
+// readBack reads one of the keys of the transaction c right after c has returned, when some shards may not have
+// applied c yet.
 func (t *teller) readBack(c *bankCall) {
 	b := t.bank
 	key := write.TxnKey(&kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{pick(b.World, c.txn.ThenOps...)}})
 	t.do(b.reading(pick(b.World, plainCall, keyScan), []string{string(key)}), t.next)
 }
 
-// do sends a call, most often in the teller's session.
+// do sends a call, and runs the callback when the call ends. Most writes use the client's session.
 func (t *teller) do(c *bankCall, then func()) {
 	b := t.bank
 	switch {
@@ -64,13 +65,13 @@ func (t *teller) nextSession() *kvpb.Session {
 	return &kvpb.Session{Client: s.client, Sequence: s.sequence, AnsweredBelow: s.sequence, FirstSentMs: t.bank.clock()}
 }
 
-// callRun is a call in flight.
+// callRun tracks a simulated client's attempts to send one call, until the call ends.
 type callRun struct {
 	bank *bank
 	call *bankCall
 	then func()
 	sent int // how often the call was sent
-	open int // how many attempts may still take effect
+	open int // open counts how many of the sent copies of the call may still take effect.
 }
 
 func (a *callRun) send() {
@@ -103,8 +104,8 @@ func (a *callRun) sendTo(r *router) {
 	})
 }
 
-// receive handles a response, even if it answers an earlier attempt or arrives after the client has given up. Every
-// response must be consistent with what happened.
+// receive handles a response, even if it answers an earlier attempt or arrives after the client has given up. Such
+// late responses must be correct too, so they are checked like any other.
 func (a *callRun) receive(sent int, response *kvpb.Response) {
 	c, d := a.call, response.GetError()
 	if d.GetKind() == kvpb.Kind_KIND_REFUSED {
@@ -126,16 +127,22 @@ func (a *callRun) receive(sent int, response *kvpb.Response) {
 	}
 }
 
-// retry sends the call again if that is safe and there is time.
+// retry sends the call again, or ends it if its time is up or a retry is unsafe. A retry is safe in any of these
+// cases:
+//   - No earlier attempt can still take effect.
+//   - The call has a session, so it cannot take effect twice.
+//   - The call only reads, and is neither a scan nor a backup.
 func (a *callRun) retry() {
 	b, c := a.bank, a.call
 	safe := a.open == 0 || c.session != nil || !c.writes() && c.kind != keyScan && c.kind != backupCut
 	switch {
 	case c.outcome != pending:
 	case safe && b.now-c.began < b.callTimeout() && !b.closed:
-		a.sent++ // cancels the timeout
+		a.sent++ // Cancel the timeout of the previous attempt. That timeout acts only if a.sent is unchanged.
 		pause := 20 * millisecond
-		if c.kind == backupCut { // a shard that has paused for a backup does not pause again at once
+		// Wait longer before retrying a backup. A backup needs the shards to pause their writes, and a shard refuses
+		// a second pause right after the first.
+		if c.kind == backupCut {
 			pause = 200 * millisecond
 		}
 		b.after(b.between(millisecond, pause), a.resend)
@@ -186,7 +193,8 @@ func (r *router) stepFor(request *kvpb.Request) *transact.Step {
 	return &transact.Step{Request: request, Deadline: r.now().Add(r.bank.callTimeout().duration())}
 }
 
-// request builds what the client sends. Some transactions travel as atomic batches.
+// request builds the request that the simulated client sends for this call. Some transactions that only write are
+// sent as an atomic BatchWrite.
 func (c *bankCall) request() *kvpb.Request {
 	txn := proto.CloneOf(c.txn)
 	r := &kvpb.Request{Session: proto.CloneOf(c.session), Call: &kvpb.Request_Txn{Txn: txn}}
@@ -222,7 +230,9 @@ func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
 		txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: a.Get}})
 	case *kvpb.Response_FetchNodes:
 		txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: a.FetchNodes.Head}})
-		if c.outcome != answered || c.answer == nil { // a repeat may show another state
+		// If a retry brings a second answer, keep the B+tree nodes of the first. The checker uses the first answer,
+		// and the nodes must belong to the same version of the collection.
+		if c.outcome != answered || c.answer == nil {
 			c.nodes = a.FetchNodes.Nodes
 		}
 	case *kvpb.Response_BatchWrite:
@@ -237,7 +247,10 @@ func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
 	return txn
 }
 
-// servePage scans or deletes the call's keys in one shard, and drops the keys of other shards from the call.
+// servePage runs one page of a scan or range deletion on one shard.
+//
+// The call c starts with a list of keys, and the checker expects a result for each. One page may cover only some of
+// those keys, so servePage removes the others from the list.
 func (r *router) servePage(c *bankCall, respond func(*kvpb.Response)) {
 	route := r.cache.Table().Find(pick(r.bank.World, c.txn.ThenOps...).GetGet().Key)
 	prefix := strings.SplitAfter(string(write.TxnKey(c.txn)), "/")[0]
@@ -264,7 +277,8 @@ func (r *router) servePage(c *bankCall, respond func(*kvpb.Response)) {
 	r.launch(f)
 }
 
-// answerFrom answers the call's gets from the records of a scan.
+// The checker treats a scan as a transaction with one Get for each key. answerFrom builds that transaction's response
+// from the scanned records. A key without a record is reported as not found.
 func (c *bankCall) answerFrom(records []*kvpb.Record) *kvpb.Response {
 	txn := &kvpb.TxnResponse{Succeeded: true, Applied: true}
 	for _, op := range c.txn.ThenOps {

@@ -11,10 +11,14 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// A backup runs on the real router/routing/cut. The checker treats a backup as a transaction that reads all keys. The
-// balances in a backup must therefore add up to zero, and the backup must hold a prefix of each client's writes.
+// Simulated backups take their consistent snapshots with the real package router/routing/cut. The checker treats a
+// backup as a transaction that reads all keys. The account balances in a backup must therefore add up to zero. If a
+// backup includes a client's write, it must also include that client's earlier writes.
 
-// The stores' timing of backups.
+// These are the simulated stores' time limits for a cut, the consistent snapshot that a backup reads.
+//   - cutPause is how long a shard may pause its writes for the cut.
+//   - cutWait is the longest time from the cut's first step until that pause.
+//   - pinLifetime is how long a shard keeps its part of the snapshot (its pin) while it is unused.
 const (
 	cutPause    = 50 * millisecond
 	cutWait     = 700 * millisecond
@@ -35,10 +39,10 @@ type backup struct {
 	router  *router
 	call    *bankCall
 	respond func(*kvpb.Response)
-	maker   *cut.Maker // nil once the cut has succeeded or failed
+	maker   *cut.Maker // takes the consistent snapshot; nil once that has succeeded or failed
 	cut     *cut.Cut
 	records []*kvpb.Record
-	readAll func() // begins to read the cut
+	readAll func() // begins to read the consistent snapshot
 }
 
 func (r *router) serveCut(c *bankCall, respond func(*kvpb.Response)) {
@@ -94,7 +98,8 @@ func (k *backup) flightOf(s *cut.Step) *flight {
 	return &flight{step: &transact.Step{Request: s.Request, Pin: s.Pin, Deadline: s.Deadline}, store: s.Store, call: k.call, respond: func(*kvpb.Response) {}}
 }
 
-// read scans the snapshots of the shards (pins) one after another. The scan of pins[0] starts at the given key.
+// A pin is the snapshot that one shard keeps for a backup. read scans the given pins one after another. The scan of
+// pins[0] starts at the given key.
 func (k *backup) read(pins []cut.Pin, from []byte) {
 	r := k.router
 	if len(pins) == 0 {
@@ -126,23 +131,26 @@ func (k *backup) end(response *kvpb.Response) {
 	k.respond(response)
 }
 
-// The rest of this file has the directed scenarios for backups. If one makes a cut fail, the router makes another.
+// The rest of this file has the scripted scenarios for backups. If a scenario makes the backup's consistent snapshot
+// (cut) fail, the simulated router takes a new one.
 
-// holdCutStep holds back the requests for one step of a backup that go to the given shards.
+// holdCutStep delays one step of a backup's consistent snapshot (cut) on the given shards. The step's requests are
+// held back until the returned gate is released.
 func (s bankScene) holdCutStep(step kvpb.CutStep, shards ...ident.ShardID) *gate {
 	return s.holdIf(func(f *flight) bool {
 		return f.step.Request.GetCutStep().GetStep() == step && slices.Contains(shards, f.step.Pin.Shard)
 	})
 }
 
-// beginBackup begins a backup, and waits until the gate g holds back one of its requests.
+// beginBackup begins a backup, and waits until the request filter g has held back one of the backup's requests.
 func (s bankScene) beginBackup(g *gate) {
 	s.begin(s.reading(backupCut, s.keys()))
 	s.awaitHeld(g)
 }
 
-// writesBetweenPins writes to the first shard after it has taken its snapshot for a backup. It then writes to the
-// second shard before that shard takes its snapshot (B3).
+// writesBetweenPins lets the first shard take its snapshot for a backup, and delays the second shard's snapshot. In
+// between, it writes to the first shard and then to the second. The backup must not include the second write without
+// the first (B3).
 func writesBetweenPins(s bankScene) {
 	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, otherShard)
 	s.holdCutStep(kvpb.CutStep_CUT_STEP_CONFIRM, otherShard)
@@ -154,8 +162,9 @@ func writesBetweenPins(s bankScene) {
 	s.advance(15 * millisecond)
 }
 
-// commitAfterDrain commits a transfer after a backup's step DRAIN, and before the shards take their snapshots. The
-// transfer's part in the second shard stays prepared (B3).
+// commitAfterDrain tests that a backup never contains half of a transfer (B3). The backup first drains the shards,
+// that is, waits for their prepared transactions to finish. The scenario then commits a transfer before the shards
+// take their snapshots. Only the first shard applies its write, and the second shard's write stays prepared.
 func commitAfterDrain(s bankScene) {
 	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, homeShard, otherShard)
 	s.beginBackup(pins)
@@ -165,8 +174,9 @@ func commitAfterDrain(s bankScene) {
 	s.advance(cutPause)
 }
 
-// deposedLeaderPins isolates a leader after a backup's step DRAIN. That leader's snapshot lacks a write of its
-// successor, while the other shard's snapshot includes an even later write (B3).
+// deposedLeaderPins lets a deposed leader pin its shard, that is, take the shard's snapshot for a backup. That
+// snapshot lacks a write of the new leader, while the other shard's snapshot includes an even later write. The backup
+// must not combine the two snapshots (B3).
 func deposedLeaderPins(s bankScene) {
 	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, homeShard, otherShard)
 	s.beginBackup(pins)
@@ -179,7 +189,8 @@ func deposedLeaderPins(s bankScene) {
 	s.network.isolate(deposed.id)
 	s.await("another store leads", func() bool { return s.leader(homeShard) != deposed })
 	if successor, cache := s.leader(homeShard), &s.routers[0].cache; successor != nil {
-		// Route to the successor: a write in the old leader's log would keep it from taking its snapshot.
+		// The test needs the old leader to take an outdated snapshot for the backup. An uncommitted write in its log
+		// would keep it from doing so. So route the following writes straight to the new leader.
 		cache.Confirm(cache.Table().Shard(homeShard), successor.id)
 	}
 	s.run(s.set(s.notes[0]))
@@ -190,8 +201,9 @@ func deposedLeaderPins(s bankScene) {
 	s.network.heal()
 }
 
-// pinLostDuringBackup lets the second shard's snapshot expire after a backup has read the first shard's snapshot. A
-// transfer runs in between (B5).
+// pinLostDuringBackup tests a backup that loses a pin, the snapshot of one shard (B5). The backup reads the first
+// shard, and is then held back. Meanwhile a transfer changes both shards, and the second shard's pin expires. The
+// backup must not go on with newer data, because it would then contain half of the transfer.
 func pinLostDuringBackup(s bankScene) {
 	s.beginBackup(s.holdIf(func(f *flight) bool { return f.step.Request.GetPinPage() != nil && f.step.Pin.Shard == otherShard }))
 	s.run(s.pay(s.accounts[0], s.accounts[1]))

@@ -17,18 +17,21 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// flight carries the attempts of a router's request to the stores. The real router/routing/retry decides where each
-// attempt goes, and what follows a failed attempt.
+// flight is one request that a simulated router is sending to the stores, with all its retries. The real package
+// router/routing/retry decides where each attempt goes, and what to do after a failure.
 type flight struct {
 	step    *transact.Step
 	store   ident.StoreID // if not zero, the only store to ask
 	call    *bankCall     // the client's call that the request serves, or nil
 	respond func(*kvpb.Response)
-	// moved is called if other shards have replaced the shard to which the step is pinned.
+	// moved is called if the request is meant for one particular shard, and a split has replaced that shard. If an
+	// earlier attempt may have taken effect, "doubt" is that attempt's error. Otherwise it is nil.
 	moved func(doubt *kvpb.ErrorDetail)
 
-	router   *router
-	write    *session.Write // set if the write uses the router's own session
+	router *router
+	// write tracks this request in the router's own session, which makes retries safe. It is nil if the request does
+	// not use that session.
+	write    *session.Write
 	session  *kvpb.Session
 	attempts retry.Attempts
 	began    Time
@@ -36,7 +39,8 @@ type flight struct {
 	awaited int
 }
 
-// tryTimeout is how long a router takes to notice a broken connection. It exceeds lockWait.
+// tryTimeout is how long a simulated router waits for a response before it considers the connection broken. It is
+// longer than lockWait, the time for which a store may keep a request waiting for a lock.
 const tryTimeout = 150 * millisecond
 
 func (r *router) launch(f *flight) {
@@ -89,8 +93,8 @@ func (f *flight) try() {
 	r.after(min(left, tryTimeout), func() { f.receive(try, n, nil) })
 }
 
-// find returns the route for the flight's next attempt. It returns nil if other shards have replaced the one to
-// which the flight is pinned.
+// find returns the route for the request's next attempt. It returns nil if the request is meant for one particular
+// shard, and other shards have replaced that shard.
 func (f *flight) find(table *routes.Table) *routes.Route {
 	switch pin := f.step.Pin; {
 	case f.store != 0:
@@ -127,7 +131,7 @@ func (f *flight) arrive(try int, n *node, sent *kvpb.Request) {
 	n.kick()
 }
 
-// receive handles the response to a try, or nil if its connection broke.
+// receive handles the response to the attempt with the given number. A nil response means that the connection broke.
 func (f *flight) receive(try int, from *node, response *kvpb.Response) {
 	if try != f.awaited {
 		return

@@ -16,24 +16,29 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// follower simulates a continuous backup, with the real router/routing/cut and shard/delta. From each consistent
-// snapshot (cut) it reads both the delta and all keys. The first cut plus all deltas must equal the latest cut (B9,
-// B10). When its router dies, the backup resumes from its last delta.
+// follower simulates a continuous backup ("miructl backup follow"), and has nothing to do with a Raft follower. It
+// uses the real packages router/routing/cut and shard/delta.
+//
+// It takes one consistent snapshot after another, and saves the changes since the previous snapshot. As a check, it
+// also reads each snapshot in full. The first snapshot plus all saved changes must equal the current snapshot (B9,
+// B10). If its router crashes, the backup resumes after the last saved changes.
 type follower struct {
-	bank      *bank
-	positions []*kvpb.CutPosition // if nil, the next snapshot begins a new chain of deltas
+	bank *bank
+	// positions says how far each shard is backed up. If it is nil, the next backup is a full one.
+	positions []*kvpb.CutPosition
 	keys      map[string]*savedKey
 	round     *followerRound
-	done      bool // a delta has been read after the workload's last call
+	done      bool // set once the backup has caught up with the workload's last call
 }
 
-// savedKey is a string, or a collection with its elements.
+// savedKey is one key in the simulated backup: its record and, for a collection, its elements.
 type savedKey struct {
 	*kvpb.Record
 	elements []collection.Element
 }
 
-// followerRound reads one consistent snapshot for the continuous backup.
+// followerRound is one iteration of the simulated continuous backup ("backup follow"). It takes one consistent
+// snapshot, and reads the changes since the previous snapshot.
 type followerRound struct {
 	backup
 	follower *follower
@@ -43,15 +48,15 @@ type followerRound struct {
 	whole    map[string]*savedKey
 }
 
-// followerTimeout is the time after which the continuous backup assumes that its router has died, and gives up the
-// round.
+// followerTimeout is how long the continuous backup may take for one snapshot. After that time it assumes that its
+// router has died, and gives that snapshot up.
 const followerTimeout = 600 * millisecond
 
-// followed reports whether this run of the bank workload has a continuous backup.
+// followed reports whether this run simulates "miructl backup follow", the continuous backup.
 func (b *bank) followed() bool { return b.seed%5 < 2 && b.releases.level >= level.Deltas }
 
-// startFollower starts the continuous backup. It waits for the first snapshot, so that the deltas cover the whole
-// run.
+// startFollower starts the continuous backup. It waits for the first, full backup, so that the incremental backups
+// cover all of the run's writes.
 func (b *bank) startFollower() {
 	f := &follower{bank: b}
 	b.follower = f
@@ -71,7 +76,8 @@ func (f *follower) next() {
 	b.after(followerTimeout, r.pause)
 }
 
-// pause ends this round of the continuous backup, unless a later round has replaced it.
+// pause ends this iteration of the continuous backup, and schedules the next iteration after a random delay. It does
+// nothing if this iteration has already ended.
 func (r *followerRound) pause() {
 	if f := r.follower; f.round == r {
 		f.round = nil
@@ -96,8 +102,9 @@ func (r *followerRound) readAll() {
 	}
 }
 
-// ask sends a read to a shard's snapshot, and passes a successful response to the callback. The round is complete
-// when its last read has been answered.
+// ask sends a read request for the snapshot (pin) that one shard keeps for the backup. It passes a successful
+// response to the callback, and saves the first error in r.failure. Once all reads are answered, it finishes this
+// iteration of the backup.
 func (r *followerRound) ask(pin cut.Pin, request *kvpb.Request, then func(*kvpb.Response)) {
 	r.open++
 	deadline := r.router.now().Add(r.router.bank.limit.duration())
@@ -186,8 +193,10 @@ func (r *followerRound) complete() {
 	r.end(nil)
 }
 
-// apply applies a delta to the saved keys. A real backup would fetch a collection's elements from the snapshot. Here
-// they come from the given map, which holds the whole snapshot.
+// apply adds an incremental backup to f.keys, which holds the data that has been backed up so far.
+//
+// A changed record may lack the elements of its collection. A real backup would fetch them from the stores. The
+// simulator takes them from the argument "whole", a full copy of the same snapshot.
 func (f *follower) apply(changed []*kvpb.Record, whole map[string]*savedKey) {
 	f.bank.counts.Deltas++
 	for _, record := range changed {
@@ -228,8 +237,9 @@ func edited(old []collection.Element, runs []byte, now []collection.Element) (el
 	return append(elements, part(old, e.Rest, uint64(len(old)))...)
 }
 
-// compare fails the run unless the backup's saved keys equal those of the whole snapshot. A saved key may be missing
-// from the snapshot only if the key has expired, and no delta has shown its removal yet.
+// compare fails the run unless the keys that the continuous backup has saved equal those of a full snapshot. As an
+// exception, the backup may still hold an expired key that the snapshot lacks, because it may learn of that removal
+// later.
 func (f *follower) compare(whole map[string]*savedKey) {
 	b := f.bank
 	latestMs := uint64(b.wallTime().UnixMilli() + b.mostSkew)

@@ -8,35 +8,47 @@ import (
 	"strings"
 )
 
-// serialOrder checks strict serializability.
+// serialOrder checks strict serializability. It builds a graph whose vertices, called steps, are mostly client calls.
+// An edge says that one step must come before another. A serial order exists if the graph has no cycle.
 //
-// The shards' histories give the order of each key's states, and every value names its writer. Each step must follow
-// the writers of what it read or replaced, and precede the writers of the next states. It must also follow all steps
-// that ended before it began. A serial order exists if these edges form no cycle.
+// The shards' histories give the order of each key's states, and every value identifies the step that wrote it. A
+// step comes after the writer of each state that it read or replaced, and before the writer of the next state. It
+// also comes after all steps that ended before it began.
 //
-// An absent key has no value that could name its writer. A deletion that no response shows is therefore a step of its
-// own, and so is the moment at which a record expires. A read that finds nothing may fit several of a key's states.
-// Such a read gets only the edges that hold for all of these states.
+// An absent key has no value that could identify its writer. A deletion that no response shows is therefore a step of
+// its own, and so is the expiry of a record. A read that finds nothing may fit several periods in which the key was
+// absent. Such a read gets only the edges that hold for all of these periods.
 type serialOrder struct {
 	world  *World
 	steps  []*step
 	states map[string][]*keyState // each key's states, oldest first
-	// ambiguous lists the reads that fit several states of their key.
+	// A key can be absent several times in its history. If a read has found nothing, it may be unclear which absence
+	// the read has seen. "ambiguous" lists those reads.
 	ambiguous []ambiguousRead
-	visit     int // the number of the current graph search
+	// visit numbers the searches of the graph. A search marks each visited vertex with its number, so old marks need
+	// no clearing.
+	visit int
 }
 
-// step is something that must appear to happen at one moment.
+// step is a vertex in the graph of the serializability check. It stands for an action that must appear atomic, such
+// as a client's call or a record's expiry.
 type step struct {
-	call         *bankCall // nil for a deletion, an expiry or a moment of real time
-	name         string    // describes a step without a call; "" for a moment of real time
+	// call is the client call that this step stands for. It is nil if the step is an expiry, or a deletion by an
+	// unknown call. It is also nil for the helper steps that represent the times at which calls ended.
+	call *bankCall
+	// name describes this step in failure messages, if the step is an expiry or another action without a client call.
+	// It is empty for a helper step that only represents a point in time.
+	name         string
 	began, ended Time
 	reads        []keyRead
 	writes       []keyWrite
-	// showsExpired allows the step to read records that have expired.
+	// showsExpired says that the call may return expired records, as a backup does.
 	showsExpired bool
-	// deletesBlindly allows the step to observe the absence of a key that it deletes itself. The deletion is in a
-	// part of its transaction that is applied only after the call has returned.
+	// deletesBlindly marks a transaction that deletes a key without reading it.
+	//
+	// Deletions have no unique value, so the checker cannot find this one in the key's history. It only checks that
+	// the key was absent at some point. That point may lie after the call's return, because a shard may apply the
+	// delete that late.
 	deletesBlindly bool
 
 	later   []*step
@@ -44,7 +56,7 @@ type step struct {
 	onPath  bool
 }
 
-// never is the end of a step that may take effect at any later time.
+// never is the end time of an action that may take effect arbitrarily late, such as a call with an unknown outcome.
 const never = Time(math.MaxInt64)
 
 type keyRead struct {
@@ -52,7 +64,9 @@ type keyRead struct {
 	version    uint64 // 0: not known
 }
 
-// keyWrite is a put, or the deletion of the value that the same step has read.
+// keyWrite is a call's put or deletion of a key. The checker must find each such write in the key's history. It finds
+// a put by its unique value. For a deletion it uses the call's read: if the call read "v7", the deletion must
+// directly follow the put of "v7".
 type keyWrite struct {
 	key, value      string // an empty value stands for a deletion
 	version, expiry uint64 // 0: not known
@@ -60,8 +74,8 @@ type keyWrite struct {
 
 // keyState is a key's value, or its absence, between two changes.
 type keyState struct {
-	effect  *effect // nil for the state before the key's first change
-	expired bool    // the effect's record has expired
+	effect  *effect // effect is the put or deletion that led to this state. It is nil for the key's initial state.
+	expired bool    // the key is absent because its record has expired
 	writer  *step
 }
 
@@ -80,7 +94,8 @@ func (s *step) String() string {
 	return s.name
 }
 
-// read returns what the step found under a key, "" if nothing or if it has not looked.
+// read returns the value that the call s has read from a key. It returns "" if the key was absent, or if s has not
+// read it.
 func (s *step) read(key string) string {
 	i := slices.IndexFunc(s.reads, func(r keyRead) bool { return r.key == key })
 	if i < 0 {
@@ -89,8 +104,12 @@ func (s *step) read(key string) string {
 	return s.reads[i].value
 }
 
-// checkSerialOrder checks steps against the changes of each key. The callback mayDelete reports whether a call can
-// have caused a deletion that belongs to no step.
+// checkSerialOrder fails the run unless the clients' calls are strictly serializable. Each element of "steps" lists
+// one call's reads and writes. The callback "changes" returns the writes that the shards have really applied to a
+// key.
+//
+// A key may have been deleted although no call lists that deletion. The callback mayDelete then says whether some
+// call could have caused it.
 func (w *World) checkSerialOrder(steps []*step, keys []string, changes func(key string) []*effect, mayDelete func(*effect) bool) {
 	o := &serialOrder{world: w, steps: steps, states: map[string][]*keyState{}}
 	for _, key := range keys {
@@ -124,12 +143,14 @@ func (w *World) checkSerialOrder(steps []*step, keys []string, changes func(key 
 	}
 }
 
-// find returns the position of a value among a key's states, or -1.
+// find returns the index of a value in o.states[key], the list of the key's successive values. It returns -1 if the
+// key never had that value.
 func (o *serialOrder) find(key, value string) int {
 	return slices.IndexFunc(o.states[key], func(s *keyState) bool { return !s.absent() && s.effect.value == value })
 }
 
-// claim finds the state of a key that a step's write has produced, and records the step as the writer of that state.
+// claim finds a write of the call s in the key's history, and records s as its writer. It fails the run if the write
+// is missing.
 func (o *serialOrder) claim(s *step, write keyWrite) {
 	states, at := o.states[write.key], o.find(write.key, write.value)
 	if write.value == "" {
@@ -146,7 +167,11 @@ func (o *serialOrder) claim(s *step, write keyWrite) {
 	states[at].writer = s
 }
 
-// orderWrites gives every state of a key a writer, adds the expiries, and orders the writers.
+// orderWrites adds one key's history to the serializability graph. Each change of the key gets an edge to the next
+// change.
+//
+// Most changes belong to a client call, which already has a vertex. orderWrites creates vertices for the others:
+// deletions by unknown calls, and the expiry of records with a TTL.
 func (o *serialOrder) orderWrites(key string, mayDelete func(*effect) bool) {
 	states := o.states[key][:1:1]
 	for i, s := range o.states[key][1:] {
@@ -174,8 +199,8 @@ func (o *serialOrder) orderWrites(key string, mayDelete func(*effect) bool) {
 	o.states[key] = states
 }
 
-// replacedWhileLive reports whether the step that overwrote a key's state had also read that state. If so, the state
-// did not expire.
+// replacedWhileLive reports whether a key's value is known to have been replaced before it expired. That is known if
+// the replacing call has also read the value, because an expired value cannot be read.
 func (o *serialOrder) replacedWhileLive(key string, at int) bool {
 	states := o.states[key]
 	if at+1 == len(states) || states[at+1].writer == nil {
@@ -200,7 +225,8 @@ func precede(first, then *step) {
 	}
 }
 
-// nextWriter returns the step that ended a state, or nil.
+// nextWriter returns the call or expiry that replaced o.states[key][at]. It returns nil if that state is the key's
+// last.
 func (o *serialOrder) nextWriter(key string, at int) *step {
 	if at+1 == len(o.states[key]) {
 		return nil
@@ -208,8 +234,9 @@ func (o *serialOrder) nextWriter(key string, at int) *step {
 	return o.states[key][at+1].writer
 }
 
-// place orders a step within a range of the key's states: after the writer of states[first], and before the writer
-// that replaces states[last].
+// place adds the edges for one read to the serializability graph. The call s has read some state in
+// o.states[key][first:last+1]. So s must come after the writer of the first of those states. It must also come before
+// the writer that replaced the last one.
 func (o *serialOrder) place(s *step, key string, first, last int) {
 	precede(o.states[key][first].writer, s)
 	precede(s, o.nextWriter(key, last))
@@ -236,7 +263,8 @@ func (o *serialOrder) orderRead(s *step, r keyRead) {
 	o.place(s, r.key, at, last)
 }
 
-// orderAbsence orders a read that found nothing, or notes it as ambiguous.
+// orderAbsence handles a read that found no record. It orders the read in the serializability graph, within a period
+// in which the key was absent. If several periods fit, it adds the read to o.ambiguous, to be ordered later.
 func (o *serialOrder) orderAbsence(s *step, key string) {
 	var candidates []int
 	for at, state := range o.states[key] {
@@ -265,8 +293,9 @@ func (o *serialOrder) orderAbsence(s *step, key string) {
 	}
 }
 
-// orderByRealTime orders each step after all steps that ended before it began. The edges run through a chain of the
-// steps' end times, which needs fewer edges than linking all pairs.
+// orderByRealTime orders each call after all calls that ended before it began. An edge for each such pair would be
+// too many. So the graph gets a chain of extra vertices, one for each end time. Each call comes before its own end
+// time, and after the last end time that precedes its start.
 func (o *serialOrder) orderByRealTime(steps []*step) {
 	var moments []*step
 	for _, s := range steps {
@@ -288,7 +317,8 @@ func (o *serialOrder) orderByRealTime(steps []*step) {
 	}
 }
 
-// cycle returns the steps of a cycle in order, or nil.
+// cycle looks for a cycle in the serializability graph. It returns the cycle's vertices in order, or nil if there is
+// none.
 func (o *serialOrder) cycle() []*step {
 	o.visit++
 	var path []*step
@@ -316,7 +346,8 @@ func (o *serialOrder) cycle() []*step {
 	return shortened(path)
 }
 
-// shortened makes a cycle shorter, by following each edge that skips some of its steps.
+// shortened returns a shorter version of a cycle in the serializability graph, for the failure message. Wherever an
+// edge offers a shortcut, it leaves out the vertices in between.
 func shortened(cycle []*step) (short []*step) {
 	for at := 0; at < len(cycle); {
 		s := cycle[at]
@@ -331,8 +362,9 @@ func shortened(cycle []*step) (short []*step) {
 	return short
 }
 
-// narrow removes the candidate states of an ambiguous read that would create a cycle. The run fails if no candidate
-// remains.
+// narrow checks a read that has found nothing, for a key that was absent several times. It rules out each absence
+// that must have ended before the read, or begun after it. If no absence remains, it fails the run. Otherwise it
+// orders the read between the start of the first remaining absence and the end of the last.
 func (o *serialOrder) narrow(r ambiguousRead) {
 	left := slices.DeleteFunc(r.candidates, func(at int) bool {
 		return o.precedes(r.step, o.states[r.key][at].writer) || o.precedes(o.nextWriter(r.key, at), r.step)
@@ -344,7 +376,7 @@ func (o *serialOrder) narrow(r ambiguousRead) {
 	o.place(r.step, r.key, left[0], left[len(left)-1])
 }
 
-// precedes reports whether edges lead from one step to another.
+// precedes reports whether the serializability graph has a path from the first vertex to the second.
 func (o *serialOrder) precedes(first, then *step) bool {
 	if first == nil || then == nil {
 		return false

@@ -13,8 +13,9 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// router stands in for one process of a router. The real router/routing/transact decides every step of a transaction.
-// The real router/routing/routes and router/routing/retry decide where a step goes and when it is retried.
+// router simulates one router process, using the product's own logic from router/routing. Package transact decides
+// which requests a transaction sends. Packages routes and retry decide where each request goes and when it is
+// retried.
 type router struct {
 	bank        *bank
 	number      int
@@ -24,17 +25,19 @@ type router struct {
 	forgetter   transact.Forgetter
 	session     *session.Session
 
-	// skew is how far the router's wall clock is ahead, in ms. The field correction is added to that clock for the
-	// timestamps in the router's session.
+	// skew is how far the simulated router's wall clock is ahead, in ms. To make up for it, the router adds
+	// "correction" to the timestamps of its writes. The router learns the correction when a shard rejects a
+	// timestamp.
 	skew, correction int64
 	dead             bool
 	frozenUntil      Time
 }
 
-// forgetEvery is how often a router tells the shards to forget the transactions that it has finished.
+// forgetEvery is how often a simulated router sends TxnForget, which lets shards delete the commit records of
+// finished transactions.
 const forgetEvery = 30 * millisecond
 
-// startRouter starts a process in place of the router with that number.
+// startRouter starts or restarts the simulated router with the given number.
 func (b *bank) startRouter(number int) {
 	b.sessions++
 	r := &router{bank: b, number: number, session: session.New(b.sessions), skew: pick(b.World, b.routerSkews...)}
@@ -50,8 +53,8 @@ func (b *bank) startRouter(number int) {
 	r.watchRoutes()
 }
 
-// after schedules an event of the router's process. The event is delayed while the router is frozen, and dropped if
-// the router has died.
+// after schedules an event in this simulated router. The event is delayed while the router is paused, and dropped if
+// the router has crashed.
 func (r *router) after(d Time, do func()) {
 	r.bank.after(d, func() {
 		switch {
@@ -73,7 +76,7 @@ func (r *router) until(t time.Time) Time {
 	return Time((t.Sub(r.now()) + time.Microsecond - 1) / time.Microsecond)
 }
 
-// die kills the process. Its requests stay in flight.
+// die crashes the simulated router, and schedules its restart. Requests that it has already sent stay in flight.
 func (r *router) die() {
 	b := r.bank
 	if r.dead {
@@ -90,7 +93,7 @@ func (r *router) freeze(d Time) {
 	r.frozenUntil = max(r.frozenUntil, r.bank.now+d)
 }
 
-// mayFail lets the process die or freeze between two steps.
+// mayFail crashes or pauses the simulated router at random, between two steps of a transaction.
 func (r *router) mayFail() {
 	switch b := r.bank; {
 	case b.odds(b.faults.death):
@@ -100,7 +103,8 @@ func (r *router) mayFail() {
 	}
 }
 
-// watchRoutes applies the driver's table now and then. A new driver may have none yet.
+// watchRoutes copies the placement driver's routing table to the simulated router at random intervals. Errors are
+// only traced, because a driver that has just started may have no table yet.
 func (r *router) watchRoutes() {
 	b := r.bank
 	if err := r.cache.Apply(proto.CloneOf(b.pd.newest().view.Routes(nil, b.wallTime()))); err != nil {
@@ -111,7 +115,8 @@ func (r *router) watchRoutes() {
 
 func (r *router) ready() bool { return !r.dead && r.cache.Table() != nil }
 
-// stamp numbers a write in the router's session.
+// stamp returns the session fields that let a shard recognize a retry of the write. It takes their timestamp from the
+// simulated router's clock.
 func (r *router) stamp(write *session.Write) *kvpb.Session {
 	s := proto.CloneOf(write.Stamp())
 	s.FirstSentMs = uint64(r.now().UnixMilli() + r.correction)
@@ -130,13 +135,15 @@ func (r *router) transact(c *bankCall, request *kvpb.Request, respond func(*kvpb
 	run.advance()
 }
 
-// resolve ends the transaction that holds an old lock (X7).
+// resolve frees a lock that has blocked a request for too long. If the lock's transaction has committed, resolve
+// completes it. Otherwise resolve aborts it (X7).
 func (r *router) resolve(lock *kvpb.TxnLock) {
 	r.bank.counts.Resolved++
 	(&machineRun{router: r, machine: r.coordinator.Resolve(lock)}).advance()
 }
 
-// announced passes a store's list of abandoned transactions to a router, which may be dead (X9).
+// announced delivers a store's list of abandoned transactions to a random simulated router, which then finishes them
+// (X9). The list is lost if that router has crashed.
 func (b *bank) announced(list *kvpb.Response) {
 	r, list := pick(b.World, b.routers...), proto.CloneOf(list)
 	if r == nil {
@@ -153,7 +160,7 @@ func (b *bank) announced(list *kvpb.Response) {
 	})
 }
 
-// forget queues a finished transaction for the next TxnForget request, which deletes the record of its decision.
+// forget queues a finished transaction for the next TxnForget request, which deletes the transaction's commit record.
 func (r *router) forget(a *kvpb.TxnAttempt) {
 	if r.forgetter.Len() == 0 {
 		r.after(r.bank.between(0, forgetEvery), func() {
@@ -165,11 +172,12 @@ func (r *router) forget(a *kvpb.TxnAttempt) {
 	r.forgetter.Add(a)
 }
 
-// machineRun drives a state machine of router/routing/transact until it is done.
+// machineRun drives one real transact.Machine in a simulated router until it is done. The machine either runs a
+// client's transaction, or cleans up a transaction that seems abandoned.
 type machineRun struct {
 	router  *router
 	machine transact.Machine
-	call    *bankCall // nil if the run resolves a transaction that another call began
+	call    *bankCall // the client's call; nil if the router is only cleaning up another call's transaction
 	respond func(*kvpb.Response)
 	done    func() // if set, called when the state machine is done
 	ended   bool

@@ -8,13 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// bankScenario is the scenario of a run with transactions over shards.
+// bankScenario is a scenario for the bank workload, which tests cross-shard transactions.
 type bankScenario struct {
 	name   string
 	splits bool
 	shape  func(w *World, s *shape) // shape, if set, adjusts the run's parameters before the cluster is created.
 	act    func(b *bank)
-	chaos  bool // random faults follow the scenario
+	chaos  bool // if set, the run goes on with random faults afterwards
 }
 
 // bankScenarios returns the scenarios in which the bank's clients make random calls.
@@ -30,12 +30,13 @@ func bankScenarios() []bankScenario {
 	}
 }
 
-// bankPeriod is the number of seeds after which the scenarios repeat. Each directed scenario gets one of these
-// seeds, and the random scenarios share the rest. The period is odd, so that a campaign that takes every fourth
-// seed still runs all scenarios.
+// The transaction scenarios repeat every bankPeriod seeds. In each period, every scripted scenario gets one seed, and
+// the random scenarios share the rest. The number is odd, so that a sample of the seeds, such as every fourth, still
+// covers all scenarios.
 const bankPeriod = 49
 
-// bankScenarioOf returns the bank scenario of a seed, or nil if the seed's run has no transactions over shards.
+// bankScenarioOf returns the cross-shard transaction scenario that a seed selects, or nil if the seed's run has no
+// such transactions.
 func bankScenarioOf(seed uint64) *bankScenario {
 	if seed < TransactionSeeds || seed >= SplitSeeds {
 		return nil
@@ -63,8 +64,8 @@ func (b *bank) openWithFewFaults() {
 	b.open(2 + b.rng.IntN(3))
 }
 
-// openWithManyFaults starts the bank with frequent faults of routers. It draws the rate of each kind of fault
-// independently, so that some runs have only one kind.
+// openWithManyFaults starts the bank workload with frequent router faults. It draws a rate for each kind of fault. A
+// rate may be zero, so some runs have only one kind.
 func (b *bank) openWithManyFaults() {
 	b.faults = routerFaults{
 		death: pick(b.World, 0, 0.01, 0.04), freeze: pick(b.World, 0, 0.01, 0.03), loss: pick(b.World, 0, 0.02, 0.06), late: pick(b.World, 0, 0.02, 0.06),
@@ -101,7 +102,8 @@ func transactionsWithSkewedClocks(b *bank) {
 	}
 }
 
-// faultsAfterSteps aims faults at a store that has just answered a step of a transaction.
+// faultsAfterSteps runs the bank workload, and sometimes injects a fault into a store right after that store has
+// answered a step of a transaction.
 func faultsAfterSteps(b *bank) {
 	faults := &injector{world: b.World}
 	b.onStep = func(_ request.Kind, n *node) {
@@ -114,7 +116,7 @@ func faultsAfterSteps(b *bank) {
 	faults.stopped = true
 }
 
-// anyPowerFailure prefers the settings under which a power failure can lose writes.
+// anyPowerFailure adjusts a run's random parameters, to make it more likely that a power failure loses writes.
 func anyPowerFailure(w *World, s *shape) {
 	s.quorumLoss = true
 	if w.odds(0.3) {
@@ -126,8 +128,9 @@ func anyPowerFailure(w *World, s *shape) {
 	}
 }
 
-// powerFailuresAfterSteps cuts the power of a store shortly after it has answered a step of a transaction. Some or
-// all other stores may lose power too. The transaction's next step may already have reached another shard.
+// powerFailuresAfterSteps cuts the power of a store after it has answered a step of a transaction. Some or all other
+// stores may lose power too. The failure comes after a short random delay, in which the transaction's next step may
+// reach another shard.
 func powerFailuresAfterSteps(b *bank) {
 	b.openWithFewFaults()
 	for range 1 + b.rng.IntN(2) {
@@ -158,8 +161,8 @@ func (b *bank) awaitStep(kind request.Kind) (by *node) {
 	return by
 }
 
-// failPower cuts the power of machines at once, and restarts them. Most of them lose all that they
-// have not synced.
+// failPower cuts the power of the given simulated machines at the same moment, and restarts them soon afterwards.
+// Each machine may lose some or all of its unsynced writes.
 func (b *bank) failPower(nodes ...*node) {
 	for _, n := range nodes {
 		switch {

@@ -11,22 +11,23 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// bankScene leads a few calls into one situation that random faults seldom reach. It holds requests back in their
-// routers, and fails the run if the situation does not arise. The checks at the end of the run then judge what the
-// calls saw.
+// bankScene scripts a few transactions so that they reach a situation that random faults seldom produce. It controls
+// their timing by holding requests back in the simulated routers, and fails the run if the situation does not arise.
+// The usual checks at the end of the run then verify what the clients saw.
 //
-// A scene has two shards. The first shard decides the outcome of a transaction that writes in both, and is called its
-// home.
+// There are two shards. If a transaction writes to both, the first shard decides whether it commits, and is called
+// its home.
 type bankScene struct{ *bank }
 
-// The shards of a scene.
+// These are the two shards of a scripted transaction scenario. If a transaction writes to both, homeShard records
+// whether it has committed.
 const (
 	homeShard  = targetShard
 	otherShard = targetShard + 1
 )
 
-// directed returns a scenario that prepares two shards and their keys, runs the given function, and then reads all
-// accounts.
+// directed builds a scripted scenario for the bank workload. The scenario spreads the keys over two shards, runs the
+// script "act", and then reads all accounts.
 func directed(name string, act func(s bankScene)) bankScenario {
 	return bankScenario{name: name, shape: calmBank, act: func(b *bank) {
 		b.limit = 3 * second
@@ -39,7 +40,7 @@ func directed(name string, act func(s bankScene)) bankScenario {
 		s := bankScene{b}
 		s.awaitLeaders()
 		s.open(0)
-		s.run(s.transfer(s.accounts[4:])) // the routers learn the leaders
+		s.run(s.transfer(s.accounts[4:])) // this first transfer lets the routers find the shards' leaders
 		s.advance(2 * forgetEvery)
 		act(s)
 		s.release(b.gates...)
@@ -52,8 +53,8 @@ func directed(name string, act func(s bankScene)) bankScenario {
 	}}
 }
 
-// calmBank sets a run's parameters to short delays and two shards. The shards either share their stores or have one
-// store each.
+// calmBank sets up a run in which nothing disturbs a scripted transaction scenario. Delays are short, no replica
+// moves, and no quorum is lost. There are two shards, which either share three stores or have one store each.
 func calmBank(w *World, s *shape) {
 	w.releases.level = level.Newest
 	s.speedUp()
@@ -64,18 +65,20 @@ func calmBank(w *World, s *shape) {
 	}
 }
 
-// moveInto extends a key until it lies in a shard.
+// moveInto returns the key with a suffix that makes it hash to the given shard.
 func (b *bank) moveInto(key string, id ident.ShardID) string {
 	return extendInto(b.pd.records[id-1].Range, key)
 }
 
-// gate holds back the matching requests of routers before their next try.
+// gate lets a scenario delay chosen requests. A simulated router does not send or resend a matching request until the
+// gate is released.
 type gate struct {
 	matches func(*flight) bool
 	held    []*flight
 }
 
-// holds passes a router's request to the first gate that matches it, and reports whether there was such a gate.
+// holds reports whether the scenario wants to delay a router's request. If so, it queues the request at the first
+// filter in b.gates that matches it.
 func (b *bank) holds(f *flight) bool {
 	i := slices.IndexFunc(b.gates, func(g *gate) bool { return g.matches(f) })
 	if i >= 0 {
@@ -94,7 +97,8 @@ func (s bankScene) hold(kinds ...request.Kind) *gate {
 	return s.holdIf(func(f *flight) bool { return slices.Contains(kinds, f.kind()) })
 }
 
-// release removes gates, and lets the requests that they held go on. A remaining gate may hold those requests again.
+// release removes the given gates (filters that delay requests), and lets the routers send the delayed requests.
+// Another gate may delay those requests again.
 func (s bankScene) release(gates ...*gate) {
 	for _, g := range slices.Clone(gates) {
 		s.gates = slices.DeleteFunc(s.gates, func(other *gate) bool { return other == g })
@@ -119,7 +123,8 @@ func (s bankScene) awaitEnd(c *bankCall) {
 	s.await(fmt.Sprint(c, " ends"), func() bool { return c.outcome != pending })
 }
 
-// awaitAnswered waits until a store answers a step.
+// awaitAnswered runs the simulation until a store answers a request of the given kind. That works only for
+// TxnPrepare, TxnDecide, TxnAbort and TxnFinish.
 func (s bankScene) awaitAnswered(kind request.Kind) {
 	answered := false
 	s.onStep = func(k request.Kind, _ *node) { answered = answered || k == kind }
@@ -134,15 +139,18 @@ func (s bankScene) begin(c *bankCall) *callRun {
 	return a
 }
 
-// run makes a call, and returns a moment after its end.
+// run sends a call, and runs the simulation until the call has ended. It then lets one microsecond pass, so that the
+// checker sees the next call as strictly later.
 func (s bankScene) run(c *bankCall) {
 	s.begin(c)
 	s.awaitEnd(c)
 	s.advance(microsecond)
 }
 
-// set returns a transaction that writes keys without conditions. An account keeps its balance. The router answers
-// without waiting for TxnFinish.
+// set returns a transaction that writes the keys unconditionally. A key that is a bank account keeps its balance.
+//
+// The transaction does not ask for the keys' new versions, which are known only once all shards have applied the
+// writes. The router can therefore answer right after the commit, even if the scenario holds back TxnFinish.
 func (s bankScene) set(keys ...string) *bankCall {
 	c := s.newCall(transaction)
 	c.options = transact.Options{NoVersions: true}

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// In these scenes, the accounts and notes with an even index lie in homeShard, and those with an odd index in
-// otherShard.
+// The scenarios in this file use two lists of keys: s.accounts, which hold money, and s.notes, which do not. In both
+// lists, keys with an even index are in homeShard, and keys with an odd index are in otherShard.
 
 func bankScenes() []bankScenario {
 	return []bankScenario{
@@ -47,7 +47,7 @@ func powerScene(name string, act func(s bankScene)) bankScenario {
 	return p
 }
 
-// replicatedScene gives each shard three stores of its own.
+// replicatedScene returns a scripted scenario in which each of the two shards has three stores of its own.
 func replicatedScene(name string, act func(s bankScene)) bankScenario {
 	p := directed(name, act)
 	p.shape = func(w *World, s *shape) {
@@ -63,16 +63,16 @@ func splitScene(name string, act func(s bankScene)) bankScenario {
 	return p
 }
 
-// powerFailureAfterPrepare cuts the power of otherShard after a transfer has committed, while its part there is only
-// prepared (X22).
+// powerFailureAfterPrepare cuts the power of otherShard after a cross-shard transfer has committed. At that time
+// otherShard has prepared its write, but not yet applied it (X22).
 func powerFailureAfterPrepare(s bankScene) {
 	s.hold(request.TxnFinish)
 	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.failPower(s.storesOf(otherShard)...)
 }
 
-// powerFailureAfterDecision cuts the power of the shard that decided a transfer, once the other shard has finished
-// its part.
+// powerFailureAfterDecision cuts the power of homeShard, which holds the commit record of a cross-shard transfer. It
+// does so after the other shard has applied its half of the transfer.
 func powerFailureAfterDecision(s bankScene) {
 	forgets := s.hold(request.TxnForget)
 	s.begin(s.pay(s.accounts[0], s.accounts[1]))
@@ -80,8 +80,11 @@ func powerFailureAfterDecision(s bankScene) {
 	s.failPower(s.storesOf(homeShard)...)
 }
 
-// powerFailureAfterAbort lets a reader abort a transfer and drop its prepared part. It then cuts the power of the
-// deciding shard. Only after that does the transfer's TxnDecide arrive.
+// powerFailureAfterAbort tests that an abort survives a power failure.
+//   - The commit request (TxnDecide) of a cross-shard transfer is held back.
+//   - A read waits too long for the transfer's lock, so its router aborts the transfer.
+//   - The shard that has recorded the abort loses power.
+//   - The commit request finally arrives, and must not commit the aborted attempt.
 func powerFailureAfterAbort(s bankScene) {
 	decides := s.hold(request.TxnDecide)
 	s.begin(s.pay(s.accounts[0], s.accounts[1]))
@@ -90,12 +93,14 @@ func powerFailureAfterAbort(s bankScene) {
 	s.failPower(s.storesOf(homeShard)...)
 }
 
-// powerFailureAfterRepeat lets a reader ask the deciding shard about a commit that this shard has not synced yet.
+// powerFailureAfterRepeat tests that a shard does not reveal a commit before syncing it. A transfer commits in
+// homeShard while that shard cannot sync. A read that waits for the transfer's lock then asks homeShard for the
+// outcome. Finally homeShard loses power, with the commit still unsynced.
 func powerFailureAfterRepeat(s bankScene) {
 	for _, n := range s.storesOf(homeShard) {
 		n.pause(syncerLoop)
 	}
-	s.advance(s.shape.syncDelay) // a sync may be scheduled already
+	s.advance(s.shape.syncDelay) // let any sync that was scheduled before the pause finish
 	s.begin(s.pay(s.accounts[0], s.accounts[1]))
 	s.await("the home commits", func() bool { return !s.newest(s.accounts[0]).deleted })
 	s.begin(s.reading(plainCall, s.accounts[1:2]))
@@ -103,14 +108,17 @@ func powerFailureAfterRepeat(s bankScene) {
 	s.failPower(s.storesOf(homeShard)...)
 }
 
-// powerFailureAfterFinish cuts the power of otherShard once the deciding shard has deleted its record of the commit.
+// powerFailureAfterFinish tests that a finished cross-shard transfer survives a power failure. It waits until the
+// shard that recorded the commit has deleted that record. It then cuts the power of the other shard. That shard must
+// still have its write, because it can no longer look up the outcome.
 func powerFailureAfterFinish(s bankScene) {
 	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.advance(forgetEvery + 20*millisecond)
 	s.failPower(s.storesOf(otherShard)...)
 }
 
-// readsBeforeFinish reads a key of a transaction that is acknowledged and not finished (X6).
+// readsBeforeFinish reads a key that a committed transaction has written. The client already has its acknowledgement,
+// but the key's shard has not yet been told to apply the write (X6).
 func readsBeforeFinish(s bankScene) {
 	s.hold(request.TxnFinish)
 	s.run(s.set(s.notes[0], s.notes[1]))
@@ -120,8 +128,9 @@ func readsBeforeFinish(s bankScene) {
 	s.advance(s.between(10*millisecond, 2*lockWait))
 }
 
-// staleReadAfterRestart sends a stale read to a restarted replica. The replica's state is recent enough, but it has
-// applied no entry since its start.
+// staleReadAfterRestart tests that a restarted replica knows its transactions' locks at once, even before it applies
+// a new entry. A transaction commits, but its write to one key stays locked and unapplied. The key's replicas then
+// restart, and get a stale read of that key. The read must not return the old value, which is too old by then.
 func staleReadAfterRestart(s bankScene) {
 	s.hold(request.TxnFinish)
 	s.run(s.set(s.accounts[0], s.accounts[1]))
@@ -132,9 +141,12 @@ func staleReadAfterRestart(s bankScene) {
 	s.advance(20 * millisecond)
 }
 
-// fetchBehindLock changes two keys while a read of one shard waits for the lock on a third key. The read sees the
-// later change, but not the earlier change, whose transaction is unfinished. The router must therefore not trust a
-// single Fetch (X12).
+// fetchBehindLock tests that a router never returns the result of an inconsistent Fetch (X12). A Fetch reads several
+// keys of one shard. The scenario makes one inconsistent like this:
+//   - A Fetch of the keys A, B and C waits for a lock on A.
+//   - A transaction commits a write to B, which the shard does not apply yet.
+//   - A later transaction changes C.
+//   - The Fetch continues. It sees the change to C, but misses the earlier change to B.
 func fetchBehindLock(s bankScene) {
 	first := s.set(s.notes[0], s.accounts[1])
 	awaited := s.holdIf(func(f *flight) bool { return f.kind() == request.TxnFinish && f.call == first })
@@ -148,8 +160,12 @@ func fetchBehindLock(s bankScene) {
 	s.advance(20 * millisecond)
 }
 
-// absentInBothFetches creates an account after a read's first Fetch of it, and deletes it before the second Fetch.
-// The other shard is read twice in between. A restart may then make the shard forget when the key was removed (X12).
+// absentInBothFetches tests that a cross-shard read notices a key that existed only briefly. Such a read fetches each
+// key twice, to confirm that nothing has changed (X12).
+//
+// Here money moves from account B to a new account A, and then back, which deletes A. Both fetches of A find it
+// absent. Both fetches of B happen while the money is in A. If the router accepted these results, the money would be
+// missing. In most runs A's shard also restarts before its second fetch, and so forgets when A was deleted.
 func absentInBothFetches(s bankScene) {
 	fetches := func(id ident.ShardID, second bool) *gate {
 		return s.holdIf(func(f *flight) bool {
@@ -170,8 +186,9 @@ func absentInBothFetches(s bankScene) {
 	}
 }
 
-// expiryUnderSharedLock lets a record expire after an undecided transaction has compared it. A second transaction
-// that finds the record expired must not be ordered before the first (X3).
+// A transaction takes a shared lock on each key that it checks in a condition. expiryUnderSharedLock lets such a key
+// expire before the transaction commits. A second transaction then reads the key. If it finds the key expired, it
+// must also see the first transaction's writes (X3).
 func expiryUnderSharedLock(s bankScene) {
 	expiring := s.set(s.notes[1])
 	expiring.txn.ThenOps[0].GetWrite().GetPut().Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 30}}
@@ -186,8 +203,8 @@ func expiryUnderSharedLock(s bankScene) {
 	s.advance(25 * millisecond)
 }
 
-// latePrepare delivers a TxnPrepare again after its part is finished, while the deciding shard still has the record
-// of the commit (X10).
+// latePrepare tests that a late duplicate of a TxnPrepare request has no effect (X10). The duplicate arrives after
+// the shard has applied the transaction's writes, but before the transaction's commit record is deleted.
 func latePrepare(s bankScene) {
 	prepares, forgets := s.hold(request.TxnPrepare), s.hold(request.TxnForget)
 	s.begin(s.set(s.notes[0], s.notes[1]))
@@ -204,8 +221,9 @@ func latePrepare(s bankScene) {
 	s.run(s.reading(plainCall, s.notes[1:2]))
 }
 
-// slowFirstAttempt holds back a transaction's first attempt until a retry has been rolled back. It then removes the
-// cause of the rollback, and lets the first attempt go on (X10).
+// slowFirstAttempt tests that a transaction cannot commit after its client was told that it failed (X10). It holds
+// back the first attempt. A retry through another router is rolled back, because a condition is false. The scenario
+// then makes the condition true, and releases the first attempt.
 func slowFirstAttempt(s bankScene) {
 	c := s.set(s.notes[0], s.notes[1])
 	c.guarded(s.bank, c.txn.ThenOps[1])
@@ -221,11 +239,15 @@ func slowFirstAttempt(s bankScene) {
 	s.advance(30 * millisecond)
 }
 
-// forgottenCommit loses the answer to a TxnDecide. The router asks for the decision only after the transaction has
-// been reported as abandoned, finished and forgotten. By then the router has no time for another attempt (X9, X10).
+// forgottenCommit tests that a committed transaction is not reported as failed once its commit record is gone (X9,
+// X10).
+//
+// It drops the answer to the commit request (TxnDecide), and delays the router's retry. Meanwhile the cluster
+// considers the transaction abandoned, completes it, and deletes its commit record. The retry arrives so late that
+// the router has no time to run the transaction again.
 func forgottenCommit(s bankScene) {
 	s.limit = 2 * abandonAfter
-	s.routers[0].dead = true // the restarted router gets the new time limit
+	s.routers[0].dead = true // restart the router, so that it uses the new time limit
 	s.startRouter(0)
 	c := s.pay(s.accounts[0], s.accounts[1])
 	decides := s.hold(request.TxnDecide)
@@ -242,8 +264,9 @@ func forgottenCommit(s bankScene) {
 	s.advance(s.limit)
 }
 
-// homeSplits splits the shard that has committed a transaction, after the transaction's router has died. One of the
-// children must report the commit (X11).
+// homeSplits crashes the router of a committed but unfinished transaction. It then splits the transaction's home, the
+// shard that holds the commit record. One of the two new shards must inherit that record, so that the transaction
+// still counts as committed (X11).
 func homeSplits(s bankScene) {
 	s.hold(request.TxnAbort, request.TxnFinish)
 	s.run(s.pay(s.accounts[0], s.accounts[1]))

@@ -16,17 +16,21 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// verification tests the comparison of replicas (R49). Some runs compare replicas continuously during the random
-// faults, and every run compares them at its end. Two digests for the same log index must be equal, unless the run
-// has damaged a replica on purpose.
+// verification tests the cluster's check that the replicas of a shard hold the same data (R49). Two replicas at the
+// same log index must have equal hashes, unless the simulator has corrupted one on purpose.
+//
+// The replicas are compared at the end of each run, if the feature level allows it. In some runs they are also
+// compared continuously during the random faults.
 type verification struct {
-	records map[ident.ShardID]*pdpb.VerifyRecord // the verification records in etcd
+	records map[ident.ShardID]*pdpb.VerifyRecord // what etcd stores about the comparison of each shard's replicas
 	digests map[digestPlace]*pdpb.VerifyReport
-	// continuous is set while the drivers start a new verification as soon as the previous one has ended.
+	// If continuous is set, the drivers compare the replicas' data again and again, without a pause.
 	continuous bool
 	// planted is the store to which the run has added a wrong record, or zero.
 	planted ident.StoreID
-	// plantedKey is the key of the wrong record that the run has added. A delayed scan may return it.
+	// plantedKey is an extra key that the simulator has put into one replica, to test that the comparison of replicas
+	// finds it. A client's scan that is still in flight may read that replica. So the checker ignores this key in the
+	// results of scans.
 	plantedKey string
 }
 
@@ -41,8 +45,8 @@ func newVerification() verification {
 	return verification{records: map[ident.ShardID]*pdpb.VerifyRecord{}, digests: map[digestPlace]*pdpb.VerifyReport{}}
 }
 
-// install gives a driver its verifier. The verifier's key ranges are so small that verifying a shard takes several
-// rounds.
+// install gives a simulated placement driver its verifier, the component that compares replicas. The verifier is set
+// to compare so little data at a time that one shard takes several steps.
 func (v *verification) install(d *driver) {
 	records := map[ident.ShardID]*pdpb.VerifyRecord{}
 	for id, record := range v.records {
@@ -54,7 +58,8 @@ func (v *verification) install(d *driver) {
 	d.verifier.Parts, d.verifier.PartBytes = 16, 64<<(d.pd.world.seed%11)
 }
 
-// step advances a driver's verifications. It fails the run if they report a difference that the run has not planted.
+// step advances a placement driver's comparison of replicas. It fails the run on a false alarm: a difference on a
+// store that the simulator has not corrupted.
 func (v *verification) step(d *driver) {
 	w := d.pd.world
 	d.verifier.Interval = time.Hour
@@ -76,8 +81,9 @@ func (v *verification) step(d *driver) {
 	}
 }
 
-// observe fails the run if two stores report different digests for one index. That is stricter than a driver,
-// which overlooks a difference that is overwritten before further rounds have confirmed it.
+// observe fails the run if two stores report different hashes of their data at the same log index. This is stricter
+// than the placement driver, which reports a difference only if a second comparison confirms it. The driver would
+// miss a wrong key that is overwritten between the two comparisons.
 func (v *verification) observe(n *node, report *pdpb.VerifyReport) {
 	if !report.GetDone() || report.Error != "" || n.id == v.planted {
 		return
@@ -90,8 +96,8 @@ func (v *verification) observe(n *node, report *pdpb.VerifyReport) {
 	v.digests[place] = digest
 }
 
-// finish verifies all shards of a healed cluster. Some runs then damage one replica, and expect the verification to
-// find it.
+// finish compares the replicas of every shard after the run's faults have ended. Some runs then corrupt one replica,
+// and expect the comparison to find it.
 func (v *verification) finish(w *World) {
 	if w.failure != "" || w.releases.level < level.Verify || w.pd.newest().dead || w.pd.newest().frozen {
 		return
@@ -103,7 +109,8 @@ func (v *verification) finish(w *World) {
 	}
 }
 
-// expect repeats the verification until the description of its problems equals the given text.
+// expect asks the placement driver to compare the replicas' data. It repeats the request until the reported problems
+// equal the text "want". An empty text means no problems. It fails the run after a timeout.
 func (v *verification) expect(w *World, want string) {
 	req, got := &pdpb.VerifyShardsRequest{}, "no end"
 	matches := func() bool {
@@ -139,8 +146,8 @@ func problemsOf(resp *pdpb.VerifyShardsResponse) (text string, done bool) {
 	return strings.Join(problems, ", "), true
 }
 
-// plantDifference adds a record to one replica. The verification must identify that replica and suspend it, and must
-// find it good after its rebuild.
+// plantDifference corrupts one replica by adding a record. The cluster's comparison of replicas must identify that
+// replica and suspend it. After the replica is rebuilt, the comparison must find no difference.
 func (v *verification) plantDifference(n *node, id ident.ShardID) {
 	w := n.world
 	key := pick(w, "!planted", "k1 planted", "~planted")

@@ -8,18 +8,25 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// canLoseWindow reports whether the run's parameters suit the scenario lostWindow. Leases must be off, so that reads
-// need read rounds. The log must not be tiny, or a snapshot would end the follower's stall.
+// canLoseWindow reports whether this run can use the scenario lostWindow. That scenario drops all appends that are in
+// flight to a follower, which Raft calls the window.
+//
+// The scenario needs frequent heartbeats, and reads cause those only if leases are off. The log must not be tiny, or
+// the follower would simply get a snapshot.
 func (w *World) canLoseWindow() bool {
 	s := &w.shape
 	return !s.early && !s.leases && !s.tinyLog && !s.largeValues && !s.quorumLoss && s.replicas >= 3
 }
 
-// lostWindow drops the appends to a follower without telling the leader, as a full queue does,
-// until Raft stops sending entries. Reads and writes go on without a pause, and the follower must
-// be probed (R42). Entries follow, or a snapshot if the log has been truncated meanwhile.
+// lostWindow tests that a busy leader notices lost appends (R42). Raft limits the appends in flight to a follower,
+// and that limit is the window. The scenario drops the appends to one follower until the window is full and the
+// leader stops sending entries.
+//
+// The link then heals, while reads and writes continue. This steady traffic must not keep the leader from probing the
+// follower. The leader then sends the missing entries, or a snapshot if its log no longer has them.
 func lostWindow(w *World) {
-	// Each tick must see a commit and a read round.
+	// The scenario tests a leader that is never idle. So shorten the delays enough for the leader to commit a write
+	// and confirm a read in every Raft tick.
 	w.shape.latency, w.shape.workerDelay, w.shape.syncDelay = 500*microsecond, 100*microsecond, 500*microsecond
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()

@@ -25,15 +25,17 @@ type World struct {
 	clients        []*client
 	consumers      []*consumer
 	clientsPaused  bool // clients begin no new operations
-	snapshotsStall bool // no snapshot advances
+	snapshotsStall bool // if set, snapshot transfers make no progress
 	pd             *pd
 	checker        *Checker
 	kept           keptChecker
 	membership     *membership
-	bank           *bank        // nil in a run without transactions over shards
+	bank           *bank        // the workload for cross-shard transactions; nil in other runs
 	collections    *collections // nil in a run without collections
 
-	observer observer // nil unless the run is replayed against the model
+	// observer records the run, so that it can be checked against the protocol's formal model in tools/lab/model. It
+	// is nil in runs without that check.
+	observer observer
 
 	releases   releases
 	durability durabilityChanges
@@ -41,10 +43,14 @@ type World struct {
 
 	verification verification
 
-	staged, installed, failedSnapshots int // numbers of snapshots
-	departed                           int // stores dropped from a shard
-	recovered                          int // generations after the first
-	localReads                         int // the number of local reads served
+	// These count the snapshots that stores have received in full, those that they have installed, and the failed
+	// transfers.
+	staged, installed, failedSnapshots int
+	departed                           int // how often a store was removed from a shard's members
+	recovered                          int // the number of shard recoveries
+	// localReads counts the reads that took the shortcut for a router in the store's own process. The store answers
+	// such a read directly, under its lease.
+	localReads int
 
 	sessions            uint64 // the number of client sessions created
 	leastSkew, mostSkew int64  // the lowest and highest skew that any store's clock has had, in ms
@@ -59,7 +65,8 @@ type World struct {
 type observer interface {
 	afterEvent()
 	sent(from *node, e *transport.Envelope)
-	// rebuilt is called with the records of the copy from which etcd is rebuilt.
+	// rebuilt is called when the placement driver's etcd data is rebuilt from a copy that a store has saved. It gets
+	// the shard records in that copy.
 	rebuilt(from []shardRecord)
 }
 
@@ -179,7 +186,8 @@ const (
 	fnvPrime  = 1099511628211
 )
 
-// mark adds to the hash by which two runs are compared.
+// mark mixes the given values and the current time into the run's hash. Two runs with the same seed must end with the
+// same hash, which shows that the simulation is deterministic.
 func (w *World) mark(words ...uint64) {
 	for _, v := range append(words, uint64(w.now)) {
 		w.hash = (w.hash ^ v) * fnvPrime
@@ -206,7 +214,6 @@ func (w *World) tracef(format string, args ...any) {
 func (t Time) String() string { return fmt.Sprintf("%d.%03d ms", t/millisecond, t%millisecond) }
 
 // odds returns true with the given probability.
-
 func (w *World) odds(p float64) bool { return p > 0 && w.rng.Float64() < p }
 
 // between draws from [least, most].

@@ -39,7 +39,7 @@ func ExpectExit(t *testing.T, err error, code int, text string) {
 	}
 }
 
-// Terminal is the terminal of a user who confirms nothing.
+// Terminal is a fake terminal for tests. It prints nothing, and refuses every request for confirmation.
 type Terminal struct{}
 
 // Warnf prints nothing.

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A Driver has only this setting.
+// These are the name and the default value of the fake placement driver's only setting.
 const setting, defaultValue = "hot.floor", "1000"
 
 // Driver is a fake placement driver. It stores one setting and an access policy, which the router does not enforce.
@@ -67,7 +67,7 @@ func (d *Driver) Policy() *pdpb.AccessPolicy {
 	return proto.CloneOf(d.policy)
 }
 
-// Value returns the value of the setting.
+// Value returns the current value of this fake placement driver's only setting.
 func (d *Driver) Value() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -99,12 +99,12 @@ func (d *Driver) WhoAmI(context.Context, *pdpb.WhoAmIRequest) (*pdpb.WhoAmIRespo
 	return &pdpb.WhoAmIResponse{}, nil
 }
 
-// GetConfig returns the setting.
+// GetConfig returns the only setting that this fake placement driver has.
 func (d *Driver) GetConfig(context.Context, *pdpb.GetConfigRequest) (*pdpb.GetConfigResponse, error) {
 	return &pdpb.GetConfigResponse{Settings: []*pdpb.Setting{{Name: setting, Value: d.Value(), DefaultValue: defaultValue}}}, nil
 }
 
-// SetConfig changes the setting.
+// SetConfig changes the only setting that this fake placement driver has.
 func (d *Driver) SetConfig(_ context.Context, r *pdpb.SetConfigRequest) (*pdpb.SetConfigResponse, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -31,7 +31,7 @@ func readAttachments(ctx context.Context, c *admin.Cluster, users bool, report f
 	return attached
 }
 
-// saveSettings returns the attachment with the cluster's settings.
+// saveSettings returns the cluster's settings as JSON, to be stored in a backup.
 func saveSettings(ctx context.Context, c *admin.Cluster) ([]byte, error) {
 	var settings backup.Settings
 	err := c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
@@ -56,8 +56,8 @@ func readSettings(ctx context.Context, c *admin.Cluster, pd *pdclient.Client) (b
 	return backup.SettingsOf(config, cluster), nil
 }
 
-// saveNamespaces returns the attachment with the records of the namespaces and the root namespace's setting for
-// keyspace events. It returns nil if there is neither.
+// saveNamespaces returns the JSON file that a backup stores about namespaces. It has their definitions, and the root
+// namespace's setting for keyspace events. It returns nil if there is neither.
 func saveNamespaces(ctx context.Context, c *admin.Cluster) ([]byte, error) {
 	listed, err := c.ListNamespaces(ctx)
 	if err != nil || len(listed.Namespaces) == 0 && listed.RootKeyspaceEvents == nil {
@@ -70,7 +70,8 @@ func saveNamespaces(ctx context.Context, c *admin.Cluster) ([]byte, error) {
 	return accessfile.Encode(policy)
 }
 
-// saveUsers returns the attachment with users, roles and quotas. It includes the hashes of passwords and tokens.
+// saveUsers returns the cluster's users, roles and quotas as JSON, to be stored in a backup. It includes the hashes
+// of passwords and tokens.
 func saveUsers(ctx context.Context, c *admin.Cluster) (text []byte, err error) {
 	err = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		policy, err := pd.ExportAccess(ctx)
@@ -83,9 +84,10 @@ func saveUsers(ctx context.Context, c *admin.Cluster) (text []byte, err error) {
 	return text, err
 }
 
-// decodePolicy parses and validates the attachment with the users or with the namespaces.
+// decodePolicy parses and validates a backup's JSON file of users, or its file of namespaces.
 func decodePolicy(text []byte) (*pdpb.AccessPolicy, error) {
-	saved, err := accessfile.Decode(text, func(string) {}) // the warnings are meant for files that people edit
+	// Discard the warnings, which are meant for files that people edit.
+	saved, err := accessfile.Decode(text, func(string) {})
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,8 @@ import (
 // CutMode says whether a backup is read from a cut, which is a consistent snapshot of all shards.
 type CutMode string
 
-// If the cluster cannot make a cut, CutAuto warns and goes on without one, and CutRequire fails.
+// These modes say whether a backup reads from a consistent snapshot (cut). If the cluster cannot take one, CutAuto
+// warns and continues without it, and CutRequire fails. CutOff never takes one.
 const (
 	CutAuto    CutMode = "auto"
 	CutRequire CutMode = "require"
@@ -30,12 +31,13 @@ const (
 type Create struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
-	// Shortfalls records the attachments that could not be read.
+	// Shortfalls collects a warning if the cluster's settings, namespaces or users cannot be read. The backup is then
+	// written without them.
 	Shortfalls *exit.Shortfalls
 
 	To backup.Location
-	// Options has the user's choices. Run adds the cluster's ID, the number of shards, the attachments and the
-	// options for the cut.
+	// Options has the user's choices. Run adds the cluster's ID, the number of shards, metadata such as settings and
+	// users, and the options for the snapshot.
 	Options backup.Options
 	// Users makes the backup include the users, roles and quotas.
 	Users bool
@@ -93,7 +95,8 @@ func (c *Create) create(ctx context.Context, kv *client.Client) (Created, error)
 	return Created{summarize(c.To, m, o.Attachments), p.Retries.Load(), p.Restarts.Load(), time.Since(begin).Seconds()}, nil
 }
 
-// estimateSize asks the placement driver for the numbers of shards and keys. They are 0 and -1 if they are unknown.
+// estimateSize asks the placement driver how many shards and keys the cluster has. An unknown number of shards is
+// returned as 0, and an unknown number of keys as -1.
 func (c *Create) estimateSize(ctx context.Context) (shards int, keys int64) {
 	ctx, cancel := context.WithTimeout(ctx, min(c.Cluster.FindTimeout(), c.Cluster.Timeout))
 	defer cancel()
@@ -109,7 +112,8 @@ func (c *Create) estimateSize(ctx context.Context) (shards int, keys int64) {
 	for _, s := range listed.Shards {
 		keys += int64(adminview.ShardOf(s).Keys)
 	}
-	return len(listed.Shards), cmp.Or(keys, -1) // zero may mean that no leader has reported yet
+	// Treat zero keys as unknown, because the leaders may not have reported their counts yet.
+	return len(listed.Shards), cmp.Or(keys, -1)
 }
 
 func noBackupMade(p *bulk.Progress, cause error) error {

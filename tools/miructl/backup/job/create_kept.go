@@ -13,7 +13,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// keptPageTimeout is how long one page is retried. It outlasts a failover of the placement driver.
+// A kept copy is replica data that a store retains but no longer serves. It is read page by page through the
+// placement driver. keptPageTimeout is how long one page is retried, which is enough for a failover of the driver.
 const keptPageTimeout = time.Minute
 
 // SaveKept is one run of `miructl kept backup`. It turns a kept copy (a replica's data that a store has set aside)
@@ -22,7 +23,8 @@ type SaveKept struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
 
-	// Store and Name identify the kept copy.
+	// Store and Name identify the kept copy to back up, which is replica data that a store retains but no longer
+	// serves.
 	Store uint64
 	Name  string
 	To    backup.Location
@@ -54,7 +56,8 @@ func (b *SaveKept) Run(ctx context.Context) (_ Created, err error) {
 	return Created{Summary: summarize(b.To, m, b.Options.Attachments), Seconds: time.Since(begin).Seconds()}, nil
 }
 
-// Incomplete reports whether Run has left out parts of the copy that were unreadable.
+// Incomplete reports whether Run could read only a part of the kept copy (replica data that a store has set aside).
+// The backup then lacks the rest.
 func (b *SaveKept) Incomplete() bool { return b.incomplete }
 
 // describeOrigin adds the cluster's ID and its namespaces to the backup's options.
@@ -76,7 +79,8 @@ func (b *SaveKept) describeOrigin(ctx context.Context) error {
 	})
 }
 
-// records reads the data that the store has set aside page by page, and yields each record.
+// records yields each record of the kept copy (replica data that a store retains but no longer serves). It fetches
+// one page at a time.
 func (b *SaveKept) records(ctx context.Context, yield func(*kvpb.Record, error) bool) {
 	for from := new(pdpb.KeptCursor); from != nil; {
 		ctx, cancel := context.WithTimeout(ctx, max(keptPageTimeout, b.Cluster.Timeout))

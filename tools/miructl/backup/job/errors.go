@@ -8,10 +8,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// errNoChange ends an edit of the policy without a write.
+// errNoChange is returned by a ChangeAccess callback to leave the access policy unchanged.
 var errNoChange = errors.New("no change")
 
-// backupError marks the errors of packages backup and s3 that have an exit code of their own.
+// backupError wraps known errors from the packages backup and s3, so that miructl exits with the right code.
 func backupError(err error) error {
 	for _, no := range []error{backup.ErrDamaged, backup.ErrPruned, backup.ErrNoBackup, backup.ErrNotEmpty, backup.ErrConflict, backup.ErrUserConflict} {
 		if errors.Is(err, no) {
@@ -24,7 +24,8 @@ func backupError(err error) error {
 	return err
 }
 
-// standbyError is backupError for the commands that work on a standby or change the mode.
+// standbyError wraps known errors so that miructl exits with the right code. It handles the errors about standby
+// clusters, and passes the rest to backupError.
 func standbyError(err error) error {
 	for _, no := range []error{backup.ErrChainEnded, backup.ErrTakenOver, backup.ErrNoStandby, backup.ErrIsStandby} {
 		if errors.Is(err, no) {

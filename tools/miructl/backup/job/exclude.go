@@ -21,7 +21,7 @@ func warnOfUnknownExcluded(ctx context.Context, c *admin.Cluster, excluded backu
 	defer cancel()
 	listed, err := c.ListNamespaces(ctx)
 	if err != nil {
-		return // The backup itself reports a failure to read the namespaces.
+		return // Skip the check silently. The backup reads the namespaces too, and will report the failure.
 	}
 	for _, name := range excluded {
 		if admin.FindNamespace(listed, name) == nil {
@@ -30,7 +30,8 @@ func warnOfUnknownExcluded(ctx context.Context, c *admin.Cluster, excluded backu
 	}
 }
 
-// checkExcluded passes a message to the callback for each excluded namespace that is not configured as a cache.
+// checkExcluded passes a warning to the callback for each namespace that the backup excludes although it is not a
+// cache. Leaving out such data is probably a mistake.
 func checkExcluded(ctx context.Context, c *admin.Cluster, excluded backup.Excluded, report func(message string)) error {
 	if len(excluded) == 0 {
 		return nil

@@ -21,13 +21,15 @@ import (
 )
 
 const (
-	// followPDTimeout bounds each call to the placement driver. It is short, because the deltas must go on while
-	// no driver answers.
+	// followPDTimeout bounds each call to the placement driver. It is short, because the incremental backups must go
+	// on while no driver answers.
 	followPDTimeout = 2 * time.Second
-	// followStartTimeout bounds the wait for a cluster that does not answer, and followStartPause separates the attempts.
+	// followStartTimeout is how long a starting backup process tries to reach the cluster. followStartPause is the
+	// pause between two attempts.
 	followStartTimeout = 10 * time.Minute
 	followStartPause   = 2 * time.Second
-	// findRoutersAfter is how long deltas fail before the backup process asks whether the routers have changed.
+	// Backups stall if the known routers have been replaced. So after findRoutersAfter without a new incremental
+	// backup, the backup process looks for new routers.
 	findRoutersAfter = 30 * time.Second
 )
 
@@ -40,18 +42,24 @@ type Follow struct {
 	Options backup.FollowOptions
 
 	routers []string
-	// reconnect ends the backup process, so that it starts again with other routers.
+	// reconnect cancels the running call of backup.Follow. Run then looks up the routers again, and starts a new
+	// call.
 	reconnect context.CancelFunc
-	advanced  time.Time // when the process last wrote a delta, or looked for routers
-	newest    *backup.Delta
-	// failing has the warnings that warnOnce has logged, for as long as their calls keep failing.
+	// The field "advanced" is the time of the last incremental backup, or of the last search for routers if that is
+	// later. checkRouters searches again when findRoutersAfter has passed since then.
+	advanced time.Time
+	newest   *backup.Delta
+	// failing keeps warnOnce from repeating a warning. Its keys are the texts of warnings. An entry is true from the
+	// first failure until the next success.
 	failing map[string]bool
-	// unread is the error from reading the settings, namespaces or users for the last delta, or nil.
+	// unread is the error from reading the settings, namespaces or users for the last incremental backup, or nil.
 	unread error
-	// revision is a revision of the access policy that the saved attachments are known to include. It was read just
-	// before the last successful read of all attachments.
+	// revision says how current the backed-up users and namespaces are. They include all changes up to this revision
+	// of the access policy.
 	revision uint64
-	// checkedNamespaces is the attachment with which the excluded namespaces were last checked.
+	// checkedNamespaces holds the cluster's namespaces, as JSON, from the last check by warnOfDurableExcluded. That
+	// check warns of excluded namespaces that are not caches. It runs again only when the namespaces differ from this
+	// copy.
 	checkedNamespaces []byte
 }
 
@@ -69,13 +77,14 @@ func (r *Follow) run(ctx context.Context) error {
 	o.Attach, o.Report, o.Idle = r.attachments, r.report, r.reportIdle
 	o.AccessRevision = func() uint64 { return r.revision }
 	o.ConfirmCluster = func(ctx context.Context) error {
-		_, _, err := r.Cluster.FindRouters(ctx) // FindRouters refuses the routers of another cluster
+		// Check that the routers still belong to the same cluster. FindRouters fails if they do not.
+		_, _, err := r.Cluster.FindRouters(ctx)
 		return err
 	}
 	o.Log = func(message string) { r.Log.Info(message) }
 	o.Warn = func(message string) { r.Log.Warn(message) }
 	warnOfUnknownExcluded(ctx, r.Cluster, o.Excluded, o.Warn)
-	// The cluster may start later than this service.
+	// Retry while the cluster is unreachable, because it may start later than this backup process.
 	waiting := fmt.Sprintf("waiting up to %v for the cluster", followStartTimeout)
 	for since := time.Now(); ctx.Err() == nil; {
 		switch err := r.follow(ctx, o); {
@@ -115,7 +124,8 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	defer cancel()
 	var namespacesKnown bool
 	r.unread = nil
-	// The revision is read first, so that the attachments are at least as new as that revision.
+	// Read the access policy's revision before the users and namespaces. They are then certain to include all changes
+	// up to this revision.
 	revision, err := r.Cluster.AccessRevision(ctx)
 	attached := readAttachments(ctx, r.Cluster, r.Options.Users, func(name string, err error) {
 		namespacesKnown = namespacesKnown || name == backup.NamespacesAttachment && err == nil
@@ -127,7 +137,8 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	if err == nil && r.unread == nil {
 		r.revision = revision
 	}
-	// A missing attachment means no change, so the removal of the last namespace needs an empty attachment.
+	// If the cluster has no namespaces, save an empty document. Saving nothing would mean "unchanged", so the backup
+	// would miss the removal of the last namespace.
 	if namespacesKnown && attached[backup.NamespacesAttachment] == nil {
 		attached[backup.NamespacesAttachment] = []byte("{}")
 	}
@@ -135,8 +146,9 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	return attached
 }
 
-// warnOfDurableExcluded warns of the excluded namespaces that are not caches. It checks them only when the namespaces
-// have changed.
+// warnOfDurableExcluded checks the namespaces that are excluded from the backup. It warns of each one that is not a
+// cache, because its data is probably meant to last. It repeats the check only when the cluster's namespaces have
+// changed.
 func (r *Follow) warnOfDurableExcluded(ctx context.Context, namespaces []byte) {
 	if namespaces == nil || bytes.Equal(namespaces, r.checkedNamespaces) {
 		return
@@ -158,7 +170,7 @@ func (r *Follow) report(ctx context.Context, s backup.Status) {
 	status := &pdpb.BackupStatus{Location: ReportedName(r.To.String()), IntervalMs: uint64(r.Options.Every.Milliseconds()), LacksBase: !s.HasBase}
 	if s.Err != nil {
 		status.Error = fmt.Sprintf("%.1000s", s.Err.Error())
-	} else if r.unread != nil && s.HasBase { // without a base, health would blame this error for the missing base
+	} else if r.unread != nil && s.HasBase { // Omit this error while there is no full backup. Cluster health would wrongly show it as the cause.
 		status.Error = fmt.Sprintf("%.1000s", r.unread.Error())
 	}
 	if s.Newest != nil {
@@ -175,8 +187,8 @@ func (r *Follow) report(ctx context.Context, s backup.Status) {
 	r.checkRouters(ctx, s.Newest)
 }
 
-// reportIdle tells the placement driver that this process runs, although it has no new delta. It ignores a
-// failure, because placement drivers up to release 0.5 refuse such a report.
+// reportIdle tells the placement driver that this process runs, although it has no new incremental backup. It ignores
+// a failure, because placement drivers up to release 0.5 refuse such a report.
 func (r *Follow) reportIdle(ctx context.Context, s backup.Status) {
 	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
 	defer cancel()
@@ -187,7 +199,7 @@ func (r *Follow) reportIdle(ctx context.Context, s backup.Status) {
 
 // describe returns what `miructl cluster check` needs to know about this process.
 func (r *Follow) describe(s backup.Status) *pdpb.BackupProcess {
-	host, _ := os.Hostname() // the name is only displayed, so it may be empty
+	host, _ := os.Hostname() // Ignore the error. The name is only displayed, so an empty one does no harm.
 	return &pdpb.BackupProcess{
 		Location: ReportedName(r.To.String()), Name: fmt.Sprintf("%d on %s", os.Getpid(), strings.ToValidUTF8(host, "?")),
 		KeyIds: r.Options.Recipients.KeyIDs(), NeedsFormerKey: s.NeedsFormerKey,
@@ -195,7 +207,8 @@ func (r *Follow) describe(s backup.Status) *pdpb.BackupProcess {
 	}
 }
 
-// checkRouters reconnects if no new deltas are being written and the routers' addresses have changed.
+// checkRouters reconnects if no incremental backup has been written for findRoutersAfter, and the cluster has a
+// router that this process does not know.
 func (r *Follow) checkRouters(ctx context.Context, newest *backup.Delta) {
 	if newest != r.newest {
 		r.newest, r.advanced = newest, time.Now()
@@ -209,7 +222,8 @@ func (r *Follow) checkRouters(ctx context.Context, newest *backup.Delta) {
 	}
 }
 
-// ReportedName is the name under which the cluster knows a location.
+// ReportedName normalizes a backup location to an absolute path or an s3:// URL. A backup process uses this name when
+// it reports its status to the placement driver.
 func ReportedName(location string) string {
 	if s3.Names(location) {
 		_, rest, _ := strings.Cut(location, "://")

@@ -21,12 +21,13 @@ type List struct {
 	// Verify reads all data. Without it, only the presence and the sizes of the files are checked.
 	Verify bool
 
-	// Listing grows with each call of Add.
+	// Listing is the result. Each call of Add appends the backups that it finds at one location.
 	Listing  Listing
 	failures []error
 }
 
-// Listing describes the single backups and the chains of continuous backups at some locations.
+// Listing describes the backups at some locations. A continuous backup has one entry in Chains for each unbroken
+// series of incremental backups.
 type Listing struct {
 	Backups []Summary      `json:"backups"`
 	Chains  []ChainSummary `json:"chains,omitempty"`
@@ -47,13 +48,16 @@ type Summary struct {
 	Stored   int64     `json:"stored"`
 	Files    int       `json:"files"`
 	// Collections counts the keys that are collections rather than strings.
-	Collections int64    `json:"collections,omitempty"`
-	Holds       []string `json:"holds,omitempty"` // keys or strings, settings, users
+	Collections int64 `json:"collections,omitempty"`
+	// Holds is a list of the backup's contents, such as ["keys", "settings", "users"]. It has "strings" instead of
+	// "keys" if collections were left out.
+	Holds []string `json:"holds,omitempty"`
 
 	Encrypted bool            `json:"encrypted,omitempty"`
 	Excluded  backup.Excluded `json:"excluded_namespaces,omitempty"`
 
-	Kind string      `json:"kind,omitempty"` // cut, scan
+	// Kind is "cut" if the backup was read from a consistent snapshot, and "scan" otherwise.
+	Kind string      `json:"kind,omitempty"`
 	Cut  *backup.Cut `json:"cut,omitempty"`
 }
 
@@ -62,8 +66,8 @@ func (l *List) Add(ctx context.Context, at backup.Location) {
 	l.failures = append(l.failures, l.add(ctx, at))
 }
 
-// Check fails if any location that was added is damaged or missing. If l.Verify is set, it also fails for a
-// continuous backup that is out of date.
+// Check fails if the backup at any location passed to Add is damaged or missing. If l.Verify is set, it also fails
+// for a continuous backup that is out of date.
 func (l *List) Check() error {
 	for _, c := range l.Listing.Chains {
 		if l.Verify && c.Behind != "" {
@@ -96,13 +100,13 @@ func (l *List) add(ctx context.Context, at backup.Location) error {
 	return err
 }
 
-// isFollowed reports whether a location holds a continuous backup. The argument manifestErr is the error from reading
-// the manifest of a single backup there.
+// isFollowed reports whether a location holds a continuous backup. The caller first tries backup.ReadManifest, and
+// passes its error. A continuous backup has no manifest at the top level, so the error must be ErrNoBackup.
 func isFollowed(ctx context.Context, at backup.Location, manifestErr error) bool {
 	if !errors.Is(manifestErr, backup.ErrNoBackup) {
 		return false
 	}
-	// If the listing fails, the caller reports manifestErr.
+	// Ignore an error here. The result is then false, and the caller reports manifestErr.
 	followed, _ := backup.IsFollowed(ctx, at)
 	return followed
 }
@@ -110,7 +114,9 @@ func isFollowed(ctx context.Context, at backup.Location, manifestErr error) bool
 func (l *List) describeBackup(ctx context.Context, at backup.Location, m backup.Manifest) (Summary, error) {
 	attached, err := m.Check(ctx, at)
 	v := summarize(at, m, attached)
-	if err != nil { // the kind and the contents are unknown without the attachments
+	// If the check has failed, do not show what the backup contains or how it was made. That information comes from
+	// metadata files, which Check has not returned.
+	if err != nil {
 		v.Kind, v.Holds = "", nil
 	}
 	if err == nil && l.Verify {
@@ -126,7 +132,7 @@ func (l *List) describeBackup(ctx context.Context, at backup.Location, m backup.
 	return v, err
 }
 
-// stateAfter names the result of a check.
+// stateAfter returns the state that `backup ls` shows for a backup, given the result of checking its files.
 func stateAfter(err error, verified bool) string {
 	switch {
 	case errors.Is(err, backup.ErrDamaged):

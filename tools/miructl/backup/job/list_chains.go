@@ -11,28 +11,31 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// ChainSummary describes one chain of a continuous backup.
+// ChainSummary describes one chain of a continuous backup. A chain is an unbroken series of incremental backups.
 type ChainSummary struct {
-	Dir     string `json:"dir"`
-	State   string `json:"state"` // complete, verified, no base, damaged, unreadable
+	Dir string `json:"dir"`
+	// State is "complete", "verified", "damaged" or "unreadable". It is "no base" if there is no full backup yet.
+	State   string `json:"state"`
 	Error   string `json:"error,omitempty"`
 	Cluster string `json:"cluster,omitempty"`
-	// The fields From and To bound the period in which every delta can be restored.
+	// From and To are the earliest and the latest time to which a restore is possible.
 	From      time.Time `json:"from,omitzero"`
 	To        time.Time `json:"to,omitzero"`
 	Bases     int       `json:"bases"`
 	Deltas    uint64    `json:"deltas"`
-	Keys      int64     `json:"keys"` // the number of keys in the newest base
+	Keys      int64     `json:"keys"` // the number of keys in the newest full backup
 	Encrypted bool      `json:"encrypted"`
 	// Excluded are the namespaces whose keys are left out.
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
-	// EndedBy says why the next chain does not continue this one.
+	// EndedBy says why this chain (unbroken series of incremental backups) could not be continued.
 	EndedBy string `json:"ended_by,omitempty"`
-	// Behind says why the newest chain is out of date. It is empty otherwise.
+	// Behind says why the backup is out of date, and is empty if it is current. It is set only for a location's
+	// newest chain (unbroken series of incremental backups).
 	Behind string `json:"behind,omitempty"`
 }
 
-// describeChains describes the chains of a location, also those that cannot be restored.
+// describeChains returns a summary of each unbroken series (chain) of incremental backups in a location, including
+// damaged ones.
 func (l *List) describeChains(ctx context.Context, at backup.Location) (views []ChainSummary, failed error) {
 	began := time.Now()
 	chains, err := backup.ListChains(ctx, at, l.Identities)
@@ -51,7 +54,9 @@ func (l *List) describeChains(ctx context.Context, at backup.Location) (views []
 		}
 		err := c.Check()
 		if err == nil && len(c.Bases) == 0 && i+1 < len(chains) {
-			continue // the chain ended before its first base, so it was never restorable
+			// Omit a chain (series of incremental backups) that ended without any full backup. Nothing could ever be
+			// restored from it.
+			continue
 		}
 		if err == nil && l.Verify {
 			var p bulk.Progress
@@ -73,7 +78,8 @@ func (l *List) describeChains(ctx context.Context, at backup.Location) (views []
 	return views, failed
 }
 
-// A backup is late if it has had no delta for three intervals plus lateGrace. cluster health uses the same rule.
+// lateGrace is the margin before a continuous backup counts as late. It is late if no incremental backup has been
+// written for three times the configured interval, plus lateGrace. `cluster health` uses the same rule.
 const lateGrace = 30 * time.Second
 
 func whyBehind(newest *backup.Chain, now time.Time) string {

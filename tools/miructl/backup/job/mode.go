@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// modeReportTimeout bounds the wait in awaitReportedMode. A router reports several times within it.
+	// modeReportTimeout limits the wait until the placement driver learns of the cluster's new mode, such as
+	// read-only. Each router reports the mode several times within this time.
 	modeReportTimeout = 5 * time.Second
 	modeReportPoll    = 100 * time.Millisecond
 )
@@ -31,14 +32,15 @@ var modeNames = map[kvpb.ModeKind]string{
 type Mode struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
-	// Shortfalls records what the backup may lack after HandOver.
+	// Shortfalls collects warnings that the backup may lack some data. HandOver adds them while it prepares a switch
+	// to a standby cluster.
 	Shortfalls *exit.Shortfalls
 }
 
 // ModeStatus says whether a cluster accepts writes.
 type ModeStatus struct {
 	backup.ClusterMode
-	// Names has the name of each mode in ClusterMode.Kinds.
+	// Names has a readable name, such as "read-only", for each mode in ClusterMode.Kinds.
 	Names []string
 }
 
@@ -71,7 +73,7 @@ func (m *Mode) Run(ctx context.Context, mode string) (status ModeStatus, err err
 }
 
 // HandOver prepares a planned switch to a standby. It makes the cluster read-only, and waits until the continuous
-// backup at a location has all writes. It returns the delta that completes the backup.
+// backup at a location has all writes. It returns the incremental backup that has the last of these writes.
 func (m *Mode) HandOver(ctx context.Context, at backup.Location) (last *backup.Delta, err error) {
 	err = m.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		last, err = m.handOver(ctx, kv, at)
@@ -80,8 +82,8 @@ func (m *Mode) HandOver(ctx context.Context, at backup.Location) (last *backup.D
 	return last, standbyError(err)
 }
 
-// handOver does the work of HandOver. It checks the location before it makes the cluster read-only, so that a
-// mistyped location does not stop the writes.
+// handOver makes the cluster read-only, and waits until the continuous backup has all writes. It first checks that
+// the location holds this cluster's backup, so that a mistyped location does not stop the writes.
 func (m *Mode) handOver(ctx context.Context, kv *client.Client, at backup.Location) (*backup.Delta, error) {
 	cluster, _, err := m.Cluster.FindRouters(ctx)
 	if err != nil {
@@ -97,8 +99,8 @@ func (m *Mode) handOver(ctx context.Context, kv *client.Client, at backup.Locati
 	m.Terminal.Notef("the cluster is read-only; waiting for miructl backup follow, whose last delta is %v old",
 		time.Since(newest.Time).Round(time.Second))
 	revision, err := m.Cluster.AccessRevision(ctx)
-	// The handover continues after this error, because a loss of the placement drivers may be the very reason for
-	// switching to the standby.
+	// If the placement drivers do not answer, record a warning and continue. The user may be switching to the standby
+	// cluster precisely because the drivers are down.
 	if err != nil {
 		m.Shortfalls.Addf("the last changes of users and namespaces may be missing: %v", err)
 	}
@@ -121,8 +123,9 @@ func changeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 	return err
 }
 
-// awaitReportedMode waits until a router has reported a mode to the placement driver, so that a following command,
-// such as cluster health, sees it. It only warns if that fails, because the shards enforce the mode in any case.
+// awaitReportedMode waits until the placement driver has learned the cluster's new mode, such as read-only, from a
+// router. A following `cluster health` then shows that mode. A failure causes only a warning, because the shards
+// enforce the mode in any case.
 func awaitReportedMode(ctx context.Context, c *admin.Cluster, terminal admin.Terminal, mode string) {
 	ctx, cancel := context.WithTimeout(ctx, modeReportTimeout)
 	defer cancel()

@@ -24,23 +24,25 @@ import (
 type Restore struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
-	// Shortfalls records a gap in the backup at the requested time, and everything that could not be applied.
+	// Shortfalls collects the ways in which the restore is incomplete. For example, the backup may have no state for
+	// the requested time, or a setting could not be applied.
 	Shortfalls *exit.Shortfalls
 
 	From       backup.Location
 	Identities backup.Identities
-	// At is the time to which a continuous backup is restored. For a single backup it must be Latest.
+	// At is the time to which a continuous backup is restored. If the backup is not continuous, At must be Latest.
 	At time.Time
 	// Zone is the time zone of the times in messages.
 	Zone *time.Location
-	// ShiftExpiries gives keys the time to live that they had at the restored time.
+	// ShiftExpiries postpones the expiries, so that each key has as much time left as it had at the moment that is
+	// restored.
 	ShiftExpiries bool
 
-	// Options has the user's choices. Run adds the selection and the callbacks.
+	// Options has the user's choices. Run fills in the callbacks, and the selection of keys to restore.
 	Options backup.RestoreOptions
 	Scope   Scope
-	// Settings says whether the backup's settings are applied. If it is nil, only a whole restore into an empty
-	// cluster applies them.
+	// Settings says whether the backup's settings are applied. If it is nil, they are applied only when the entire
+	// backup is restored into an empty cluster.
 	Settings *bool
 	// Users makes the restore include the users, roles and quotas. NoKeys makes it leave out the keys.
 	Users, NoKeys bool
@@ -56,13 +58,14 @@ type Restore struct {
 type Restored struct {
 	Dir    string `json:"dir"`
 	DryRun bool   `json:"dry_run"`
-	// At is the time of the restored delta. It is zero for a single backup.
+	// At is the time to which a continuous backup was restored. It is zero if the backup is not continuous.
 	At time.Time `json:"at,omitzero"`
 	backup.Restored
 	Differences
 	Retries int64   `json:"retries"`
 	Seconds float64 `json:"seconds"`
-	// Changes are the differences in settings, users, roles and quotas.
+	// Changes lists how the backup's settings, users, roles and quotas differ from the cluster's, and whether each
+	// difference was applied.
 	Changes []backup.Change `json:"changes"`
 	// Excluded are the namespaces whose keys the backup lacks.
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
@@ -95,7 +98,8 @@ func (r *Restore) Run(ctx context.Context) (Restored, error) {
 	return r.result, exit.AfterEffect(err, !r.Options.DryRun && r.result.Written > 0 || r.result.HasApplied())
 }
 
-// CheckComplete fails if Run could not apply something, unless the user accepts shortfalls.
+// CheckComplete fails if Run could not restore something, such as a setting or a role. It does not fail if the
+// command line allows an incomplete result.
 func (r *Restore) CheckComplete() error {
 	var lacking []string
 	for _, c := range r.result.Changes {
@@ -193,7 +197,9 @@ func (r *Restore) howToResume(cause error) string {
 	if errors.Is(cause, backup.ErrPruned) {
 		return "The written keys are of the pruned time: remove them, or add --merge --existing overwrite."
 	}
-	resume := backup.Skip // With the policy Fail, a repeated restore would refuse the keys that this run has written.
+	// Choose the value of --existing to recommend for the next attempt. Never choose "fail", because the next attempt
+	// would then fail on the keys that this one has written.
+	resume := backup.Skip
 	if r.Options.Existing == backup.Overwrite {
 		resume = backup.Overwrite
 	}
@@ -201,7 +207,9 @@ func (r *Restore) howToResume(cause error) string {
 	if r.Options.StringsOnly {
 		flags += " --strings-only"
 	}
-	if at := r.source.moment(); !at.IsZero() { // a time such as "10m ago" would select another delta in the next run
+	// Suggest the exact time. A relative one, such as "10m ago", would select another backup when the command is
+	// repeated.
+	if at := r.source.moment(); !at.IsZero() {
 		flags += " --at " + at.Format(backup.TimeFormat)
 	}
 	return bulk.ResumeText(cause, flags)

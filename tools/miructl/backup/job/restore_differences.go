@@ -7,16 +7,19 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// MaxDifferingListed bounds the differing keys that a restore names.
+// MaxDifferingListed limits a list in the result of a restore. The list names the existing keys whose values differ
+// from the backup.
 const MaxDifferingListed = 10_000
 
-// Differences counts and names the existing keys that a restore has kept, although the backup has other contents.
+// Differences counts and names the keys whose value in the cluster differs from the backup, and which the restore has
+// not overwritten.
 type Differences struct {
 	Differing     int      `json:"differing"`
 	DifferingKeys []string `json:"differing_keys,omitempty"`
 }
 
-// differingKeys collects the keys that a restore keeps although the backup has other contents for them.
+// differingKeys collects the keys whose value in the cluster differs from the backup, and which the restore does not
+// overwrite.
 type differingKeys struct {
 	mu    sync.Mutex
 	found Differences

@@ -27,7 +27,8 @@ type Scope struct {
 	// Namespace is the namespace whose keys are restored, and ToNamespace receives them. An empty Namespace means the
 	// root. If Namespace is set, ToNamespace must be set too.
 	Namespace, ToNamespace string
-	// Spread, unless it is nil, is the layout that ToNamespace must have.
+	// Spread says how ToNamespace must place its keys: over all shards if true, and in one shard if false. Nil allows
+	// either.
 	Spread *bool
 
 	// missing lists the namespaces that the restored keys or users need, and that the cluster lacks.
@@ -40,8 +41,8 @@ type Scope struct {
 	unrecorded map[keyspace.Namespace]bool
 }
 
-// partial reports whether the scope selects or renames a part of the backup. Such a restore is meant for a cluster
-// that is in use.
+// partial reports whether the restore is limited to a prefix or namespace, or renames keys. Such a restore is meant
+// for a cluster that is in use.
 func (s *Scope) partial() bool {
 	return s.Prefix != "" || s.ToPrefix != "" || s.ToNamespace != ""
 }
@@ -98,8 +99,11 @@ func (r *Restore) savedNamespaces() ([]*pdpb.Namespace, error) {
 	return saved.Namespaces, nil
 }
 
-// targetNamespace returns the settings with which Scope.ToNamespace should exist. The list of the backup's namespaces
-// may be empty: a backup that was made without a placement driver has the keys of namespaces, but no list of them.
+// targetNamespace returns the settings for the namespace into which the keys are restored. The argument "saved" has
+// the backup's namespaces, and "listed" has the cluster's.
+//
+// A backup has no list of namespaces if no placement driver answered while it was made. So "saved" can be empty
+// although the backup has keys in namespaces.
 func (r *Restore) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) (*pdpb.Namespace, error) {
 	s, source := &r.Scope, access.Find(saved, r.Scope.Namespace)
 	switch {
@@ -143,8 +147,9 @@ func (s *Scope) findMissing(wanted []*pdpb.Namespace, listed *pdpb.ListNamespace
 	return nil
 }
 
-// maxUnrecorded bounds Scope.unrecorded. It exceeds the number of namespaces that a cluster can have. A list that was
-// truncated at this bound is therefore still too long, and the cluster refuses it. No namespace is dropped silently.
+// If a backup has no list of namespaces, a restore infers them from key prefixes. It infers at most maxUnrecorded,
+// which is more than a cluster allows. So a restore that reaches this limit reports a failure anyway, and omits no
+// namespace silently.
 const maxUnrecorded = 10000
 
 func (s *Scope) noteKey(key []byte) {
@@ -153,8 +158,9 @@ func (s *Scope) noteKey(key []byte) {
 	}
 }
 
-// planUnrecorded adds the namespaces that were found in the restored keys to those that must be created. It
-// matters for a backup that was made without a placement driver, which has no list of namespaces.
+// A backup has no list of namespaces if no placement driver answered while it was made. The restore then infers the
+// namespaces from the prefixes of the keys. planUnrecorded notes which of them the cluster lacks, so that they are
+// created.
 func (r *Restore) planUnrecorded(ctx context.Context) {
 	s := &r.Scope
 	if len(s.unrecorded) == 0 {
@@ -176,8 +182,9 @@ func (r *Restore) planUnrecorded(ctx context.Context) {
 	}
 }
 
-// checkNothingSelected is called if a restore has selected no key. It fails if the prefix or the namespace was
-// probably mistyped. A namespace that the backup lists is accepted, because it may just be empty.
+// checkNothingSelected is called if no key in the backup has matched --prefix or --namespace. It normally fails,
+// because the flag was probably mistyped. It succeeds if no prefix was given and the backup lists the namespace. The
+// namespace then simply had no keys.
 func (r *Restore) checkNothingSelected() error {
 	saved, _ := r.savedNamespaces() // planNamespaces has already handled this error
 	if r.Scope.Prefix != "" || r.Scope.Namespace != "" && len(saved) == 0 {

@@ -18,11 +18,13 @@ func (r *Restore) appliesSettings() bool {
 	if r.Settings != nil {
 		return *r.Settings
 	}
-	return !r.Options.Merge && !r.NoKeys && !r.Scope.partial() // a cluster in use keeps its settings
+	// By default, apply the backup's settings only in a complete restore into an empty cluster. Any other restore
+	// probably targets a cluster in use, which should keep its own settings.
+	return !r.Options.Merge && !r.NoKeys && !r.Scope.partial()
 }
 
-// restoreSettings applies the settings of a backup, as far as the flags and the cluster allow.
-// Only with --settings does the restore stop if the cluster cannot be asked.
+// restoreSettings applies the settings of a backup, as far as the flags and the cluster allow. If the placement
+// driver cannot be asked, the restore reports that and continues. With an explicit --settings it fails instead.
 func (r *Restore) restoreSettings(ctx context.Context) error {
 	text, held := r.attached[backup.SettingsAttachment]
 	if !held {
@@ -85,16 +87,18 @@ func (r *Restore) settingsTarget(ctx context.Context, pd *pdclient.Client) (to b
 	return to, nil
 }
 
-// restoreRootEvents applies the backup's notify-keyspace-events to the root namespace, unless the cluster has its own
-// value. Other namespaces get their values when they are created. If r.Users is set, restoreUsers applies all these
-// values instead.
+// restoreRootEvents restores the root namespace's notify-keyspace-events, unless the cluster already has a value.
+// Other namespaces get their values when they are created. The method does nothing if r.Users is set, because
+// restoreUsers then restores this setting too.
 func (r *Restore) restoreRootEvents(ctx context.Context) {
 	text, held := r.attached[backup.NamespacesAttachment]
 	if !held || r.Scope.partial() || r.NoKeys || r.Users {
 		return
 	}
 	saved, err := accessfile.Decode(text, func(string) {})
-	if err != nil || saved.KeyspaceEvents == nil { // planNamespaces has reported the error
+	// Do nothing if the backup has no value. A decoding error can be ignored here, because planNamespaces has already
+	// reported it.
+	if err != nil || saved.KeyspaceEvents == nil {
 		return
 	}
 	change := backup.Change{What: "keyspace events of the root", Outcome: backup.Applied}

@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// Latest is the value of Restore.At that selects the newest state. It is later than every delta.
+// Latest is the value of Restore.At that selects the newest state. It is later than the time of any backup.
 var Latest = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // restoreSource is what a restore reads: a single backup, or a point in time of a continuous backup.
@@ -18,11 +18,11 @@ type restoreSource struct {
 	contents backup.Contents
 	bytes    int64
 	excluded backup.Excluded
-	point    *backup.Point // nil for a single backup
-	release  func()        // allows the point's files to be pruned again; may be nil
+	point    *backup.Point // the state to restore from a continuous backup; nil for any other backup
+	release  func()        // allows the backup's files to be pruned again; may be nil
 }
 
-// openSource checks the files, and returns the attachments.
+// openSource opens the backup and checks its files. It returns the backup's metadata, such as settings and users.
 func (r *Restore) openSource(ctx context.Context) (backup.Attachments, error) {
 	m, err := backup.ReadManifest(ctx, r.From)
 	if isFollowed(ctx, r.From, err) {
@@ -65,11 +65,12 @@ func (r *Restore) openPoint(ctx context.Context) (backup.Attachments, error) {
 	return s.point.Attachments(ctx)
 }
 
-// minGap is the time without a delta that a restore always tolerates. It keeps a slow delta from counting as a gap if
-// the interval is very short.
+// A restore uses the last backup at or before the requested time. It warns if this backup is older by more than two
+// backup intervals, and also by more than minGap. minGap avoids false warnings when the interval is very short.
 const minGap = 2 * time.Second
 
-// noteGap adds to r.Shortfalls if the delta that will be restored is too much older than the requested time r.At.
+// noteGap adds a warning to r.Shortfalls if the backup has a gap at the requested time, r.At. The restore then uses
+// the last state before the gap.
 func (r *Restore) noteGap(chains []*backup.Chain, found *backup.Delta) {
 	isLast := func(c *backup.Chain) bool { return c.Last.Link() == found.Link() }
 	reached := found.Time.In(r.Zone).Format(backup.TimeFormat)
@@ -81,7 +82,7 @@ func (r *Restore) noteGap(chains []*backup.Chain, found *backup.Delta) {
 	}
 }
 
-// moment returns the time to which a continuous backup is restored. It is zero for a single backup.
+// moment returns the time to which a continuous backup is restored. It returns zero if the backup is not continuous.
 func (s *restoreSource) moment() time.Time {
 	if s.point == nil {
 		return time.Time{}

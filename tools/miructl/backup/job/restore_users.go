@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// restoreUsers merges the backup's users into the cluster's in one atomic change. If the argument write is false, it
-// only checks the caller's permissions and returns what would change.
+// restoreUsers merges the backup's users into the cluster's in one atomic change. If "write" is false, it only checks
+// the caller's permissions and returns what would change.
 func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backup.Change, err error) {
 	saved, err := r.savedUsers()
 	if err != nil {
@@ -38,7 +38,10 @@ func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backu
 		var stop error
 		var sent bool
 		changed, err := pd.ChangeAccess(ctx, func(p *pdpb.AccessPolicy) error {
-			if stop = r.Scope.addMissing(p); stop != nil { // during a check, the namespaces do not exist yet
+			// Add any missing namespaces to p first, because the restored users may belong to them. This matters when
+			// the users are only being checked ("write" is false). The restore has not created the namespaces at that
+			// point.
+			if stop = r.Scope.addMissing(p); stop != nil {
 				return stop
 			}
 			changes, stop = backup.MergeUsers(p, saved, r.Options.Existing, caller)
@@ -68,7 +71,7 @@ func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backu
 	return append(changes, dropped...), err
 }
 
-// savedUsers returns the policy in the backup.
+// savedUsers returns the access policy (users, roles and quotas) that is stored in the backup.
 func (r *Restore) savedUsers() (*pdpb.AccessPolicy, error) {
 	text, held := r.attached[backup.UsersAttachment]
 	if !held {
@@ -81,8 +84,8 @@ func (r *Restore) savedUsers() (*pdpb.AccessPolicy, error) {
 	return saved, nil
 }
 
-// tokenHolders returns the users who have tokens for s.Namespace but do not belong to that namespace. Their other
-// tokens are left out.
+// tokenHolders returns copies of the backup's users who have tokens limited to s.Namespace. Each copy has only those
+// tokens, with their namespace changed to s.ToNamespace.
 func (s *Scope) tokenHolders(saved *pdpb.AccessPolicy) (holders []*pdpb.User) {
 	if s.Namespace == "" {
 		return nil
@@ -137,7 +140,8 @@ func anyApplied(changes []backup.Change) bool {
 	return false
 }
 
-// reportUsersLeftOut says why a restore without --users has no users.
+// reportUsersLeftOut notes in the result that no users were restored. The note says whether the backup has users that
+// --users would restore.
 func (r *Restore) reportUsersLeftOut() {
 	note := "the backup holds none (see backup create --users)"
 	if _, held := r.attached[backup.UsersAttachment]; held {

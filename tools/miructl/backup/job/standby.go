@@ -17,31 +17,35 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// Standby is one run of standby follow, standby promote or standby reload. It connects a backup.Standby, which
-// copies the keys, to the placement driver: it copies the users and namespaces, and reports the lag.
-// Only Progress may be used by another goroutine.
+// Standby runs one of the commands `standby follow`, `standby promote` and `standby reload`. It leaves the copying of
+// keys to package backup. It does the work that needs the placement driver itself: it copies users and namespaces,
+// and reports the lag. Other goroutines may use only the field Progress.
 type Standby struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
 	Log      *slog.Logger
-	// Open returns the primary's continuous backup and the keys that decrypt it. It is called for each connection.
+	// Open returns the location of the primary cluster's continuous backup, and the keys that decrypt it. It is
+	// called each time the command connects or reconnects to the standby cluster.
 	Open     func() (backup.Location, backup.Identities, error)
 	Progress bulk.Progress
 
 	from backup.Location
-	// last is the previous status, and the field logged is when a status was last logged. The field unreported says
-	// that the last report to the placement driver has failed.
+	// last is the standby's previous status, and "logged" is when a status was last logged. "unreported" is true if
+	// the last report to the placement driver has failed.
 	last       backup.StandbyStatus
 	logged     time.Time
 	unreported bool
 
 	routers []string
-	// reconnect, unless nil, ends the standby, so that it starts again with other routers.
+	// reconnect cancels the standby's current work, so that it starts again with a new list of routers. It may be
+	// nil.
 	reconnect context.CancelFunc
-	advanced  time.Time // when the standby last succeeded, or looked for routers
+	// "advanced" is when the standby last had a status without an error, or last searched for routers. If it keeps
+	// failing for findRoutersAfter from then on, checkRouters searches again.
+	advanced time.Time
 }
 
-// Follow applies the primary's deltas until ctx ends or the cluster is promoted.
+// Follow applies the primary's incremental backups to the standby until ctx ends or the cluster is promoted.
 func (r *Standby) Follow(ctx context.Context) error {
 	err := r.checkRaftLog(ctx)
 	for err == nil && ctx.Err() == nil {
@@ -64,7 +68,7 @@ func (r *Standby) Follow(ctx context.Context) error {
 }
 
 // checkRaftLog refuses a cluster whose Raft logs are in memory. After a power failure such a cluster could lack some
-// writes of a delta, and still record that delta as applied.
+// writes of an incremental backup, and still record that backup as applied.
 func (r *Standby) checkRaftLog(ctx context.Context) error {
 	return r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)
@@ -119,7 +123,7 @@ func (r *Standby) report(ctx context.Context, s backup.StandbyStatus) {
 	r.checkRouters(ctx, s.Err)
 }
 
-// logStatus logs each change between success and failure, and otherwise once a minute.
+// logStatus logs the standby's status once a minute, and at once when the standby begins to fail or recovers.
 func (r *Standby) logStatus(s backup.StandbyStatus) {
 	same := (s.Err == nil) == (r.last.Err == nil) && (s.Delta == 0) == (r.last.Delta == 0)
 	r.last = s
@@ -166,7 +170,8 @@ func (r *Standby) forget(ctx context.Context) {
 		}
 		return nil
 	})
-	if err != nil && !pdclient.Refused(err) { // A refusal may mean that another process has already removed the status.
+	// Ignore a refusal. It may mean that another process has already removed the standby's status.
+	if err != nil && !pdclient.Refused(err) {
 		r.Log.Warn("cluster health still shows a standby: run miructl standby promote again", "error", err)
 	}
 }

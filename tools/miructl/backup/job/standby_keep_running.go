@@ -12,15 +12,18 @@ import (
 // keepRunningPause is the time between two attempts to reach a cluster that is starting.
 const keepRunningPause = 2 * time.Second
 
-// awaitsOperator is the error of a standby that would only fail again if it were restarted.
+// awaitsOperator marks an error that only an administrator can resolve. A restart would only repeat such an error, so
+// KeepRunning idles instead of exiting.
 type awaitsOperator struct{ error }
 
 func (a awaitsOperator) Unwrap() error { return a.error }
 
-// KeepRunning keeps a standby's process alive in a Kubernetes pod. The callback must run Standby.Follow. While the
-// cluster cannot be reached, and when there is nothing more to follow, KeepRunning waits instead of returning. After
-// any exit, Kubernetes would restart the container with pauses of up to five minutes, during which kubectl exec fails
-// too.
+// KeepRunning keeps `miructl standby follow` from exiting needlessly in a Kubernetes pod. The callback must run
+// Standby.Follow. KeepRunning retries it while the cluster is unreachable. If the callback finishes, or needs an
+// administrator's help, KeepRunning idles. It returns any other error.
+//
+// If the process exited instead, Kubernetes would wait up to five minutes before each restart, and `kubectl exec`
+// would fail during that time.
 func KeepRunning(ctx context.Context, log *slog.Logger, follow func() error) error {
 	for {
 		var again <-chan time.Time

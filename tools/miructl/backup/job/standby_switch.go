@@ -11,18 +11,19 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// excludedTimeout bounds the lookup of the excluded namespaces, so that an unreachable location does not delay the
-// result of a forced promotion.
+// excludedTimeout limits how long a command tries to read the list of excluded namespaces from the backup. Without
+// it, the forced promotion of a standby cluster could hang while the backup's location is unreachable.
 const excludedTimeout = 5 * time.Second
 
-// StandbyResult describes the state that a cluster has after a promotion or a reload.
+// StandbyResult describes a cluster's state after `miructl standby promote` or `miructl standby reload`.
 type StandbyResult struct {
 	backup.StandbyStatus
-	// Excluded are the namespaces whose keys the backup, and so the cluster, lacks.
+	// Excluded lists the namespaces that the backup leaves out. Their keys are therefore missing from this cluster.
 	Excluded backup.Excluded
 }
 
-// Promote applies the remaining deltas, and lets clients write.
+// Promote turns the standby into a normal cluster. It applies the remaining incremental backups, and then lets
+// clients write.
 func (r *Standby) Promote(ctx context.Context, o backup.PromoteOptions) (result StandbyResult, err error) {
 	err = r.run(ctx, func(ctx context.Context, s *backup.Standby) error {
 		if o.Delta > 0 {
@@ -51,13 +52,13 @@ func explainPromotion(err error, at backup.StandbyStatus) error {
 		err, at.Time.Format(backup.TimeFormat)))
 }
 
-// HalfLoaded describes the keys of a standby whose reload is not complete.
+// HalfLoaded returns a message that describes a standby whose data has been only partly replaced from the backup.
 func HalfLoaded(at backup.StandbyStatus) string {
 	return "half loaded: some keys are of " + at.Time.Format(backup.TimeFormat) + ", and others are older or missing"
 }
 
-// Reload replaces all keys, namespaces and users by the newest state of the backup. It asks the user first, unless
-// the argument confirmed is true.
+// Reload replaces all keys and namespaces with the newest state of the backup. It replaces the users too, if the
+// backup has them. It asks for confirmation first, unless "confirmed" is true.
 func (r *Standby) Reload(ctx context.Context, confirmed bool) (result StandbyResult, err error) {
 	if err := r.checkRaftLog(ctx); err != nil {
 		return result, err
@@ -81,8 +82,8 @@ func (r *Standby) Reload(ctx context.Context, confirmed bool) (result StandbyRes
 	return result, standbyError(err)
 }
 
-// confirmReload asks the user to confirm a reload. It names the namespaces that the backup leaves out, because this
-// cluster may have the only copy of their keys.
+// confirmReload asks the user to confirm that all keys in this cluster will be replaced by those of the backup. It
+// names the namespaces that the backup leaves out, because this cluster may have the only copy of their keys.
 func (r *Standby) confirmReload(ctx context.Context) error {
 	chains, err := backup.ReadChains(ctx, r.from, nil)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// copyPolicy gives the standby the namespaces and users that have changed with a delta. It prefers the attachment
-// with the users, which contains the namespaces too.
+// copyPolicy copies namespaces and users from an incremental backup to the standby cluster, if they have changed. If
+// the backup has a file of users, only that file is read, because it contains the namespaces too.
 func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, confirm func() error) error {
 	text, hasUsers := changed[backup.UsersAttachment]
 	if !hasUsers {
@@ -26,7 +26,9 @@ func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, co
 	if err != nil {
 		return fmt.Errorf("cannot read the users and namespaces of the primary; upgrade this miructl: %w", err)
 	}
-	// The placement driver refuses to remove a namespace while it believes that the cluster is read-only.
+	// A reload replaces the cluster's data with the backup's, and may have to remove namespaces. The placement driver
+	// refuses that while it considers the cluster read-only. So first wait until the driver knows that the cluster is
+	// a standby.
 	if r.last.Reloading {
 		awaitReportedMode(ctx, r.Cluster, r.Terminal, pdpb.ModeStandby)
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// dropUnstorable removes from the policies the options that the cluster's release or feature level cannot store, and
-// returns a report of them. With such an option, the cluster would refuse the whole policy, including its namespaces
-// and users.
+// A backup's access policy may use options, such as eviction, that need a newer release or a higher feature level.
+// The cluster would then refuse the whole policy, including its namespaces and users. dropUnstorable removes such
+// options from the given policies, and returns a list of what it has removed.
 func dropUnstorable(ctx context.Context, c *admin.Cluster, policies ...*pdpb.AccessPolicy) (dropped []backup.Change, err error) {
 	for _, option := range []struct {
 		isUsed   func(*pdpb.AccessPolicy) bool
@@ -65,8 +65,8 @@ func dropRedisCluster(policies []*pdpb.AccessPolicy) []backup.Change {
 	return []backup.Change{{What: "the Redis mode cluster", Outcome: backup.NotApplied, Note: note}}
 }
 
-// dropEviction turns eviction off in each namespace that is configured as a cache, and keeps the namespace's quota.
-// It reports a namespace once, even if it is in several policies.
+// dropEviction turns eviction off in all namespaces of the given policies. Their quotas stay. The result has one
+// entry per changed namespace, even if several policies contain that namespace.
 func dropEviction(policies []*pdpb.AccessPolicy) (dropped []backup.Change) {
 	note := fmt.Sprintf("the cluster evicts from feature level %d on; until then, the namespace refuses writes at its quota", level.Eviction)
 	for _, p := range policies {

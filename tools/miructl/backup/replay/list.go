@@ -7,22 +7,27 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/edit"
 )
 
-// toEnd is a count that reaches the end of any collection.
+// toEnd is an element count larger than any collection. As the length of a range, it means "up to the end".
 const toEnd = 1 << 40
 
-// core is a part of a list that can stay in place during an edit. An edit consists of runs, each of which keeps or
-// inserts consecutive elements. A core is a sequence of runs whose kept elements all shift by the same number of
-// ranks. Within a core, each insertion therefore replaces the same number of old elements.
+// core is a section of a Redis list that can stay in place when an incremental backup is applied. Its elements are
+// kept or overwritten, but none is inserted or removed, so none moves relative to the others.
 type core struct {
-	// firstRun and lastRun are the indexes of the core's first and last run in the edit.
+	// firstRun and lastRun are the indexes of the first and last edit.Run in this section of the list. An edit.Run is
+	// a group of consecutive elements that are all kept or all inserted.
 	firstRun, lastRun int
-	// old has the ranks that the core covers before the edit.
+	// old is the range of list indexes that stays in place. The indexes refer to the list before the incremental
+	// backup is applied.
 	old Span
 }
 
-// listOps returns the ops that apply an edit to a list. The ops trim the list to the longest part that can stay in
-// place (type core), overwrite the replaced elements in that part, and push all other elements to the two ends. Lists
-// have no op that inserts or removes at a rank, so such a change costs as much as its distance from the nearer end.
+// listOps returns the ops that apply the change to a Redis list. Redis has no command that inserts or removes at an
+// index. So the ops work in three steps:
+//   - Trim the list to the longest section that can stay in place.
+//   - Overwrite the replaced elements in that section.
+//   - Push all other elements onto the two ends.
+//
+// The cost of an insertion or removal therefore grows with its distance from the nearer end.
 func (c Change) listOps(read Reader) ([]collection.Op, error) {
 	runs := c.runs(toEnd)
 	kept, err := longestCore(runs, read)
@@ -73,9 +78,11 @@ func (c Change) listOps(read Reader) ([]collection.Op, error) {
 	return ops.all, nil
 }
 
-// longestCore returns the longest part of a list that can stay in place during an edit. The last such part reaches
-// the end of the list, whose length is unknown. To learn whether that part is the longest, longestCore reads one
-// element of the list.
+// longestCore returns the longest core of a changed list. A core is a section without insertions or removals, which
+// can therefore stay in place.
+//
+// The last core extends to the end of the list, whose length is unknown. If the longest other core has n elements,
+// longestCore tries to read element n+1 of the last core. If that element exists, the last core is the longest.
 func longestCore(runs []edit.Run, read Reader) (core, error) {
 	var longest, last core
 	replaced := uint64(0)
@@ -96,7 +103,7 @@ func longestCore(runs []edit.Run, read Reader) (core, error) {
 	switch beyond, err := read(Span{last.old.From + longest.old.Count, 1}); {
 	case err != nil || len(beyond) > 0:
 		return last, err
-	case longest.old.Count == 0: // no element stays
+	case longest.old.Count == 0: // If no element of the old list can be kept, rewrite the whole list.
 		return core{}, ErrRewrite
 	}
 	return longest, nil

@@ -6,8 +6,9 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// An op or a batch of ops is closed when it reaches one of these limits. They are about the size of a piece, so that
-// a batch delays other requests only briefly.
+// These constants limit the ops, such as HSET, that are sent to the cluster. batchWords limits the number of their
+// arguments, and batchBytes the arguments' total size. Both apply to a single op and to a batch of ops. A batch is
+// thus about as large as one chunk in which a backup stores a collection. It delays other requests only briefly.
 const (
 	batchWords = 1024
 	batchBytes = 512 << 10
@@ -16,7 +17,7 @@ const (
 // opList collects ops, and combines consecutive ops of the same kind.
 type opList struct {
 	all []collection.Op
-	// bytes is the size of the arguments that the method extend has added to the last op.
+	// bytes is the size of the arguments that opList.extend has added to the last op.
 	bytes int
 }
 

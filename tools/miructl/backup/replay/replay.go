@@ -1,6 +1,7 @@
-// Package replay translates the edit of a collection (B10) into ordinary ops that have the same result. A standby
-// thus changes a collection in place, and its stores need no op of their own for that. The package has no state,
-// and reads the collection only through a Reader.
+// Package replay translates an edit into ordinary ops, such as HSET, that have the same result. An edit is the list
+// of insertions and removals that an incremental backup stores for a large collection (B10). A standby cluster can
+// thus change a collection in place, and its stores need no special op for that. The package has no state, and reads
+// the collection only through a Reader.
 package replay
 
 import (
@@ -12,24 +13,27 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/edit"
 )
 
-// ErrRewrite says that the collection must be loaded whole, because the edit is too large or no ops express it.
+// ErrRewrite says that the whole collection must be written again, because the change is too large or cannot be
+// expressed as ops.
 var ErrRewrite = errors.New("the edit cannot be applied in place")
 
-// Span is a range of Count consecutive ranks in a collection, beginning at From.
+// Span selects Count consecutive elements of a collection, beginning at the position From.
 type Span struct{ From, Count uint64 }
 
-// Reader returns the elements that the collection has at some spans before the edit. The spans must ascend.
+// Reader reads elements of the collection before the incremental backup is applied to it. Each Span is a range of
+// positions, and the spans must ascend.
 type Reader func(...Span) ([]collection.Element, error)
 
-// Change is the edit of one collection, together with the elements that it inserts.
+// Change describes how an incremental backup changes one collection. Edit says where elements are removed and
+// inserted, and Inserted holds the new elements.
 type Change struct {
 	Type     collection.Type
 	Edit     edit.Edit
 	Inserted []collection.Element
 }
 
-// Ops returns the ops that turn the collection into its edited form. No op leaves the collection empty, which would
-// delete its key.
+// Ops returns the ops that apply the change to the collection. The collection never becomes empty between two ops,
+// because that would delete its key.
 func (c Change) Ops(read Reader) ([]collection.Op, error) {
 	if countOf(c.InsertedSpans()) != uint64(len(c.Inserted)) {
 		return nil, fmt.Errorf("%w: it lacks elements", ErrRewrite)
@@ -50,7 +54,7 @@ func (c Change) Ops(read Reader) ([]collection.Op, error) {
 	return c.memberOps(removed)
 }
 
-// InsertedSpans returns the ranks that the inserted elements have after the edit.
+// InsertedSpans returns the positions of the inserted elements in the changed collection.
 func (c Change) InsertedSpans() (spans []Span) {
 	for rank, count := range c.Edit.Insertions() {
 		spans = append(spans, Span{rank, count})
@@ -58,7 +62,8 @@ func (c Change) InsertedSpans() (spans []Span) {
 	return spans
 }
 
-// removedSpans returns the ranks that the removed elements have before the edit.
+// removedSpans returns the positions of the elements that c removes. The positions refer to the collection before c
+// is applied.
 func (c Change) removedSpans() (spans []Span) {
 	next := uint64(0)
 	for _, run := range c.runs(0) {
@@ -73,8 +78,9 @@ func (c Change) removedSpans() (spans []Span) {
 	return spans
 }
 
-// runs returns the runs of the edit, plus a final run that keeps the remaining elements of the collection. An edit
-// does not know how many elements remain, so the caller passes the count for that final run.
+// runs describes the changed collection as a list of runs. A run is a group of consecutive elements that are all kept
+// or all inserted. The final run is the unchanged end of the collection. The backup does not record how long this run
+// is, so the caller passes a length.
 func (c Change) runs(rest uint64) []edit.Run {
 	return append(slices.Clone(c.Edit.Runs), edit.Run{From: c.Edit.Rest, Count: rest})
 }
@@ -86,8 +92,8 @@ func countOf(spans []Span) (count uint64) {
 	return count
 }
 
-// memberTypes describes the types whose elements begin with a unique name: the ops that add and remove a member, and
-// the number of words in an element.
+// memberTypes describes hashes, sets and sorted sets. For each it gives the ops that add and remove a member, and the
+// number of strings in an element, such as 2 for a field and its value.
 var memberTypes = map[collection.Type]struct {
 	add, remove collection.Code
 	words       int
@@ -97,8 +103,8 @@ var memberTypes = map[collection.Type]struct {
 	collection.SortedSet: {collection.ZAdd, collection.ZRem, 2},
 }
 
-// memberOps returns the ops for a hash, set or sorted set. It adds before it removes, and does not remove a member
-// that only gets another value.
+// memberOps returns the ops that apply the change to a hash, set or sorted set. Additions come before removals, so
+// that the collection never becomes empty. A member whose value or score changes is just overwritten.
 func (c Change) memberOps(removed []collection.Element) ([]collection.Op, error) {
 	var ops opList
 	t, stays := memberTypes[c.Type], map[string]bool{}

@@ -4,15 +4,17 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// streamChange builds the ops that apply an edit to a stream. It adds the new entries first, then changes the consumer
-// groups, and removes entries last, because only an existing entry can be made pending.
+// streamChange builds the ops that apply an incremental backup's changes to a Redis stream. It adds the new entries
+// first, then changes the consumer groups, and removes entries last. The order matters, because only an existing
+// entry can be added to a group's pending list.
 type streamChange struct {
-	// removed holds the entries, consumer groups and counters that the edit removes. The field inserted holds what
-	// the edit inserts.
+	// removed holds the entries, consumer groups and counters that the incremental backup removes from the stream.
+	// "inserted" holds those that it adds.
 	removed, inserted *streamPart
-	// oldest holds the stream's first entry before the edit. It is empty if the stream had no entries.
+	// oldest holds the stream's first entry from before the incremental backup is applied. The slice is empty if the
+	// stream had no entries.
 	oldest []entry
-	// changed has the IDs of the entries that the edit inserts or removes.
+	// changed has the IDs of the stream entries that are being inserted or removed.
 	changed map[streamID]bool
 	ops     opList
 }
@@ -53,8 +55,9 @@ func (c Change) streamOps(read Reader, removed []collection.Element) ([]collecti
 	return s.ops.all, nil
 }
 
-// removeEntries adds the ops that remove entries. The argument is how many of them are at the start of the stream.
-// Those are removed with XTrim, because XDel would raise the stream's highest deleted ID.
+// removeEntries adds the ops that remove entries from the stream. "leading" is how many of the removed entries are at
+// the start of the stream. These are removed with XTrim, because XDel would also raise the stream's
+// max-deleted-entry-id.
 func (s *streamChange) removeEntries(leading int) {
 	leading = min(leading, len(s.removed.entries))
 	if leading > 0 {
@@ -65,7 +68,7 @@ func (s *streamChange) removeEntries(leading int) {
 	}
 }
 
-// groupChange builds the ops that apply an edit to one consumer group of a stream.
+// groupChange builds the ops that apply an incremental backup's changes to one consumer group of a stream.
 type groupChange struct {
 	stream            *streamChange
 	name              []byte
@@ -87,7 +90,9 @@ func (g groupChange) addOps() error {
 			g.add(collection.Op{Code: collection.XAck}, id.Text())
 		}
 	}
-	earliest := map[string]streamID{} // the earliest inserted delivery of each consumer
+	// Add the new pending entries with XCLAIM. Also note each consumer's entry with the earliest delivery time.
+	// setTimes repeats the XCLAIM for this entry in order to set the consumer's active time.
+	earliest := map[string]streamID{}
 	for id, d := range g.inserted.pending {
 		if _, known := g.inserted.consumers[d.owner]; !known || !g.surelyExists(id) {
 			return ErrRewrite
@@ -105,8 +110,9 @@ func (g groupChange) addOps() error {
 	return g.setTimes(earliest)
 }
 
-// setTimes adds the ops that set each consumer's active time and seen time. No op sets these times directly. An
-// XCLAIM of an entry sets the active time, and an XCLAIM without an entry sets the seen time.
+// setTimes adds the ops that restore each consumer's active-time and seen-time, as XINFO STREAM FULL shows them. No
+// op sets these times directly, so it uses side effects of XCLAIM. Claiming an entry sets the active-time, and an
+// XCLAIM without entries sets the seen-time.
 func (g groupChange) setTimes(earliest map[string]streamID) error {
 	spare, hasSpare := g.spareEntry()
 	for name, c := range g.inserted.consumers {
@@ -129,8 +135,9 @@ func (g groupChange) setTimes(earliest map[string]streamID) error {
 	return nil
 }
 
-// spareEntry returns an entry that exists and is not pending after the edit. Claiming and then acknowledging it
-// changes nothing but the consumer's times.
+// A consumer's active time can be set by sending XCLAIM and then XACK for some entry. spareEntry finds an entry for
+// which these two ops change only the consumer's times. The entry must exist in the stream, and must not belong in
+// the group's final pending list.
 func (g groupChange) spareEntry() (_ streamID, found bool) {
 	for _, e := range g.stream.inserted.entries {
 		if !g.isPending(e.id) {
@@ -145,27 +152,31 @@ func (g groupChange) spareEntry() (_ streamID, found bool) {
 	return streamID{}, false
 }
 
-// isPending reports whether the edit inserts a pending delivery of this entry.
+// isPending reports whether the incremental backup adds this entry to the group's pending list, or updates it there.
 func (g groupChange) isPending(id streamID) bool {
 	_, found := g.inserted.pending[id]
 	return found
 }
 
-// surelyExists reports whether an entry that is pending before or after the edit is certain to exist when the ops run.
-// A pending entry may have been deleted from the stream.
+// An ID can stay in a group's pending list after its entry has been deleted from the stream. surelyExists reports
+// whether the entry certainly exists while the group is being updated. The ID must be pending before or after the
+// update.
 func (g groupChange) surelyExists(id streamID) bool {
 	s := g.stream
 	if s.changed[id] {
 		return true
 	}
-	if _, wasPending := g.removed.pending[id]; !wasPending { // the entry existed when it was delivered
+	// Handle an entry that was not pending at the previous backup. It was delivered later, so it cannot have been
+	// deleted before that backup. The old stream therefore has the entry, unless the entry was added later. A later
+	// entry has an ID above the old stream's last ID.
+	if _, wasPending := g.removed.pending[id]; !wasPending {
 		return !isBefore(s.removed.last, id)
 	}
 	return len(s.oldest) > 0 && !isBefore(id, s.oldest[0].id) && isBefore(s.removed.maxDeleted, id)
 }
 
-// claim adds an XCLAIM op that assigns entries to the consumer of a delivery. The op behaves as if it ran at the
-// given time.
+// claim adds an XCLAIM op that makes the given entries pending for the consumer d.owner, with the delivery time and
+// count in d. The op behaves as if it ran at the given time.
 func (g groupChange) claim(nowMs int64, d delivery, ids ...streamID) {
 	op := collection.Op{
 		Code: collection.XClaim, Flags: collection.XForce | collection.XJustID | collection.XDelivered,

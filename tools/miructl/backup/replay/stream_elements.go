@@ -13,10 +13,10 @@ func isBefore(a, b streamID) bool {
 	return cmp.Or(cmp.Compare(a.Ms, b.Ms), cmp.Compare(a.Seq, b.Seq)) < 0
 }
 
-// streamPart is the parsed form of the elements that an edit removes from a stream, or of those that it inserts.
+// streamPart holds some entries, consumer groups and counters of a Redis stream: either those that an incremental
+// backup removes, or those that it inserts.
 type streamPart struct {
-	// hasCounters says that the elements include the stream's counters, which are in the fields last, maxDeleted and
-	// added.
+	// hasCounters is true if the fields "last", "maxDeleted" and "added" are set. They hold the stream's counters.
 	hasCounters      bool
 	last, maxDeleted streamID
 	added            int64
@@ -32,10 +32,11 @@ type entry struct {
 	words [][]byte
 }
 
-// groupPart has the elements of a streamPart that belong to one consumer group.
+// groupPart holds some of a consumer group's data. An incremental backup's change to a group is described by two
+// groupParts. One has the old values that are removed, and the other has the new values that are inserted.
 type groupPart struct {
-	// delivered is the group's last delivered ID. It is nil unless the parsed elements include the element that
-	// describes the group itself.
+	// delivered is the consumer group's last delivered ID. It is nil if the group does not exist in this state, or if
+	// the backup changes only its consumers or pending entries.
 	delivered []byte
 	// read is the number of entries that the group has read.
 	read      int64
@@ -79,7 +80,7 @@ func (p *streamPart) add(e collection.Element) {
 	}
 }
 
-// group returns the groupPart of the consumer group with this name. It adds an empty groupPart if there is none.
+// group returns the data of the named consumer group. It adds an empty entry if there is none yet.
 func (p *streamPart) group(name string) *groupPart {
 	if p.groups[name] == nil {
 		p.groups[name] = &groupPart{consumers: map[string]consumer{}, pending: map[streamID]delivery{}}

@@ -33,14 +33,14 @@ type Options struct {
 	Region string
 	// CA is the path of a PEM file whose certificates replace the system's CAs.
 	CA string
-	// InstanceRole takes the credentials from the role of this machine, container or pod. No metadata service is
-	// contacted unless this option or MIRUVOR_S3_INSTANCE_ROLE asks for the role.
+	// InstanceRole takes the credentials from the IAM role of this machine, container or pod. miructl contacts the
+	// cloud's metadata service only if this option or MIRUVOR_S3_INSTANCE_ROLE is set.
 	InstanceRole bool
-	// Timeout bounds the opening of a connection. A request fails if no byte is transferred for three times as long.
-	// The default is 10 s.
+	// Timeout bounds the opening of a connection. A request also fails if no byte is transferred for 3*Timeout. The
+	// default is 10 s.
 	Timeout time.Duration
-	// Patience is how long a failing request is retried, once any request to the server has succeeded. The default is
-	// one minute.
+	// Patience is how long a failing request is retried. The default is one minute. If no request to the server has
+	// succeeded yet, the retries end sooner, after firstAttempts attempts.
 	Patience time.Duration
 
 	// transport replaces the network in tests.
@@ -56,11 +56,11 @@ func (o Options) withDefaults(profile *ini.Section) Options {
 	return o
 }
 
-// Names reports whether a location names a place in S3, which means that it begins with s3://.
+// Names reports whether the backup location is an S3 URL, such as s3://bucket/prefix.
 func Names(location string) bool { return strings.HasPrefix(strings.ToLower(location), scheme) }
 
-// Resolve checks a location, and completes the options as Open would, for use on another machine. It
-// looks for no credentials and contacts no server.
+// Resolve checks an S3 location, and fills in the empty options from this machine's environment and AWS config file.
+// The result can be passed to Open on another machine. Resolve looks for no credentials and contacts no server.
 func Resolve(location string, o Options) (Options, error) {
 	if _, _, err := parseLocation(location); err != nil {
 		return o, err
@@ -107,8 +107,9 @@ func parseEndpoint(text string) (*url.URL, error) {
 	return u, nil
 }
 
-// wantsDualStack reports whether the user has asked for Amazon's dual-stack host names, which serve IPv4 and IPv6. The
-// library would always use them, but the private DNS of a VPC endpoint and lists of allowed hosts often lack them.
+// wantsDualStack reports whether the user has asked for Amazon's dual-stack host names, which serve IPv4 and IPv6.
+// The S3 library uses these names by default. miructl does not, because private DNS zones and lists of allowed hosts
+// often lack them.
 func wantsDualStack(endpoint *url.URL, profile *ini.Section) bool {
 	setting := cmp.Or(os.Getenv("AWS_USE_DUALSTACK_ENDPOINT"), profile.Key("use_dualstack_endpoint").String())
 	return strings.Contains(endpoint.Host, ".dualstack.") || strings.EqualFold(setting, "true")
@@ -116,7 +117,8 @@ func wantsDualStack(endpoint *url.URL, profile *ini.Section) bool {
 
 func profileName() string { return cmp.Or(os.Getenv("AWS_PROFILE"), "default") }
 
-// readProfile returns the profile's section of the AWS config file, which may be empty.
+// readProfile returns the settings of the selected AWS profile from the AWS config file. The result is empty if the
+// file lacks that profile.
 func readProfile() (*ini.Section, error) {
 	config, err := readAWSFile("AWS_CONFIG_FILE", "config")
 	if err != nil {

@@ -14,15 +14,17 @@ import (
 	"gopkg.in/ini.v1"
 )
 
-// throughCLI is the advice for an AWS profile that uses a feature which the S3 client library lacks.
+// throughCLI is advice for error messages. If the S3 library cannot handle the user's AWS profile, the AWS CLI can
+// supply the credentials instead.
 const throughCLI = `use a second profile with "credential_process = aws configure export-credentials --profile %s"`
 
-// roleVariable is the environment variable that selects the instance role for all commands in a pod. Access keys in
-// the environment take precedence, as they do in Amazon's tools.
+// roleVariable names an environment variable that makes miructl take its S3 credentials from the IAM role of the
+// machine or pod. Unlike a flag, it applies to all commands in a pod. Access keys in the environment take precedence,
+// as they do in Amazon's tools.
 const roleVariable = "MIRUVOR_S3_INSTANCE_ROLE"
 
-// findCredentials chooses one source of credentials: the instance role, the environment, or the profile. It never
-// falls back to anonymous requests.
+// findCredentials chooses one source of S3 credentials: the IAM role of the machine or pod, environment variables, or
+// the AWS profile. It never falls back to anonymous requests.
 func findCredentials(instanceRole bool, config *ini.Section) (*credentials.Credentials, error) {
 	id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
 	switch {
@@ -52,7 +54,9 @@ func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 	setting := func(key string) string {
 		return cmp.Or(shared.Section(name).Key(key).String(), config.Key(key).String())
 	}
-	if setting("role_arn") != "" { // The S3 library would ignore the role, and act as the profile's base user.
+	// Refuse a profile that assumes an IAM role. The S3 library would ignore the role, and act as the underlying
+	// user.
+	if setting("role_arn") != "" {
 		return nil, fmt.Errorf("the AWS profile %s has a role_arn, and miructl assumes no roles: "+throughCLI, name, name)
 	}
 	const setKeys = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, put them into ~/.aws/credentials, or give --s3-instance-role"
@@ -79,15 +83,17 @@ func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 	return found, nil
 }
 
-// processKeysLifetime is how long the keys of a credential_process are used if they have no expiration. They are
-// fetched again after that, so that a long-running backup process picks up rotated keys.
+// processKeysLifetime is how long access keys without an expiration are cached, if they come from an external program
+// (the AWS setting credential_process). The program then runs again, so that a long-running backup picks up rotated
+// keys.
 const processKeysLifetime = 5 * time.Minute
 
-// cachedProcess caches the keys of a credential_process that names no expiration. The library treats such keys as
-// expired, and would run the process for each request.
+// cachedProcess caches the access keys that an external program supplies (the AWS setting credential_process). The S3
+// library treats keys without an expiration as expired, and would otherwise run the program for each request.
 type cachedProcess struct{ credentials.FileAWSCredentials }
 
-// RetrieveWithCredContext implements credentials.Provider.
+// RetrieveWithCredContext fetches the access keys. If they have no expiration, it makes them valid for
+// processKeysLifetime.
 func (p *cachedProcess) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
 	value, err := p.FileAWSCredentials.RetrieveWithCredContext(cc)
 	if err == nil && value.Expiration.IsZero() {
@@ -96,8 +102,8 @@ func (p *cachedProcess) RetrieveWithCredContext(cc *credentials.CredContext) (cr
 	return value, err
 }
 
-// roleCredentials returns the credentials of the role of a pod, a container or the machine. The environment decides
-// which.
+// roleCredentials returns the S3 credentials of an IAM role. The AWS environment variables decide whether the role is
+// the pod's, the container's or the machine's.
 func roleCredentials() (*credentials.Credentials, error) {
 	role := &credentials.IAM{Client: roleClient()}
 	if cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"),
@@ -111,8 +117,9 @@ func roleCredentials() (*credentials.Credentials, error) {
 	return found, nil
 }
 
-// source wraps a provider of credentials, and adds a name and a remedy to its errors. The library renews credentials
-// inside a request, so their failure would otherwise look like a failure of the connection.
+// source wraps a provider of S3 credentials, and turns its errors into a credentialsError with advice for the user.
+// The S3 library renews credentials in the middle of a request. Without this wrapper, a failed renewal would look
+// like a failure to reach S3.
 type source struct {
 	credentials.Provider
 	name, remedy string
@@ -121,13 +128,16 @@ type source struct {
 // credentialsError is a failure to get credentials. Its text already has the cause and the remedy.
 type credentialsError struct{ error }
 
-// RetrieveWithCredContext implements credentials.Provider.
+// RetrieveWithCredContext fetches the credentials from the wrapped provider. It turns any failure into a
+// credentialsError with advice for the user.
 func (s source) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
 	value, err := s.Provider.RetrieveWithCredContext(cc)
 	switch {
 	case err == nil:
 		return value, nil
-	case ini.IsErrDelimiterNotFound(err): // the error quotes the line, which may hold a secret
+	// If an AWS file has a syntax error, leave out the parser's message. It quotes the bad line, which may hold a
+	// secret.
+	case ini.IsErrDelimiterNotFound(err):
 	case errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(err.Error(), "open "): // there are no AWS files
 	default:
 		return value, credentialsError{fmt.Errorf("no credentials for S3 from %s (%w): %s", s.name, err, s.remedy)}

@@ -16,11 +16,11 @@ type download struct {
 
 	// body is the body of the current response. It is nil after a failure, until the next request.
 	body io.ReadCloser
-	// position is the number of bytes read so far, and the field size is the size of the object.
+	// position is the number of bytes read so far. "size" is the size of the whole object.
 	position, size int64
 }
 
-// request requests the object from the current position on.
+// request asks S3 for the rest of the object, starting at d.position.
 func (d *download) request() error {
 	var options minio.GetObjectOptions
 	if d.position > 0 {
@@ -53,8 +53,8 @@ func (d *download) Read(into []byte) (n int, err error) {
 	return n, err
 }
 
-// readOnce reads from the current response, and first sends a request if there is none. It returns an error only if it
-// has read no bytes.
+// readOnce makes one attempt to read the object's next bytes. If no response from S3 is open, it sends a new request.
+// It returns an error only if it has read no bytes.
 func (d *download) readOnce(into []byte) (n int, ended bool, err error) {
 	if d.body == nil {
 		if err := d.request(); err != nil {
@@ -66,7 +66,7 @@ func (d *download) readOnce(into []byte) (n int, ended bool, err error) {
 	if err == nil || err == io.EOF {
 		return n, err == io.EOF, nil
 	}
-	_ = d.Close() // the caller needs the error of the read
+	_ = d.Close() // Ignore an error from Close, because the read error matters more.
 	if n > 0 {
 		return n, false, nil
 	}

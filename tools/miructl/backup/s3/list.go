@@ -12,7 +12,8 @@ import (
 // pageNames is the highest number of names that S3 returns for one request.
 const pageNames = 1000
 
-// List implements backup.Location.
+// List returns the sizes of the objects under the prefix, by name. It includes only the names that the callback
+// accepts.
 func (p *Prefix) List(ctx context.Context, match func(string) bool) (map[string]int64, error) {
 	sizes := map[string]int64{}
 	for l := (listing{of: p}); !l.ended; {
@@ -29,13 +30,15 @@ func (p *Prefix) List(ctx context.Context, match func(string) bool) (map[string]
 	return sizes, nil
 }
 
-// NamesAfter implements backup.Location. If the server does not sort its listings, it lists all names.
+// NamesAfter returns one page of the object names that sort after the given name, and reports whether more follow. If
+// the server does not sort its listings, NamesAfter returns all such names at once.
 func (p *Prefix) NamesAfter(ctx context.Context, after string) (names []string, more bool, err error) {
 	l := listing{of: p}
 	if after != "" {
 		l.after = p.prefix + after
 	}
-	for !l.ended && (len(names) < pageNames || l.unsorted) { // deleted versions can make a page short
+	// One request may not be enough: in a bucket with versioning, deleted objects can make a page short.
+	for !l.ended && (len(names) < pageNames || l.unsorted) {
 		page, err := l.next(ctx)
 		if err != nil {
 			return nil, false, err
@@ -49,12 +52,14 @@ func (p *Prefix) NamesAfter(ctx context.Context, after string) (names []string, 
 	return names, !l.ended, nil
 }
 
-// listing reads the pages of one listing, and retries each page on its own.
+// listing lists the objects under an S3 prefix, one page at a time. After a failure, only the failed page is
+// requested again.
 type listing struct {
 	of *Prefix
-	// after is the key after which the listing starts. The field token is the server's token for the next page.
+	// Only object keys greater than the field "after" are listed. The field "token" holds the server's continuation
+	// token for the next page.
 	after, token string
-	// ended says that the last page was read. The field unsorted says that some page was not in key order.
+	// ended is set once the last page was read. "unsorted" is set if some page was not in key order.
 	ended, unsorted bool
 }
 
@@ -83,8 +88,9 @@ func (l *listing) next(ctx context.Context) (map[string]int64, error) {
 	return sizes, nil
 }
 
-// requestPage requests one page of a listing. It uses a goroutine, because the library's only call for a single page
-// takes no context. The transport's timeout ends a request that was abandoned.
+// requestPage requests one page of a listing. The S3 library's only call for that takes no context, so the call runs
+// in a goroutine. If ctx ends, requestPage returns at once, and the goroutine stays until the request completes or
+// times out.
 func (p *Prefix) requestPage(ctx context.Context, after, token string) (minio.ListBucketV2Result, error) {
 	var page minio.ListBucketV2Result
 	done := make(chan error, 1)

@@ -21,8 +21,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// partBytes is the size at which a part is closed. An upload is buffered in memory, so it takes this much plus one
-// block.
+// partBytes is the size at which a backup closes a data file and begins the next. Each file is buffered for its
+// upload, which takes this much memory plus one compressed block of records.
 const partBytes = 32 << 20
 
 // Prefix is a backup.Location that consists of the objects under one prefix of a bucket.
@@ -33,11 +33,12 @@ type Prefix struct {
 
 // connection holds the S3 client and its settings. A Prefix shares it with the locations that Prefix.Sub returns.
 type connection struct {
-	// client is replaced at most once, by followRegion.
+	// client is the S3 client. followRegion replaces it at most once, when the server reveals the bucket's region.
 	client    atomic.Pointer[minio.Core]
 	options   minio.Options
 	dualStack bool
-	// regionUnknown is set until the user or a refusal of the server has named the region.
+	// regionUnknown is true if the user has given no region. It is cleared once an error response of the server names
+	// the bucket's region.
 	regionUnknown atomic.Bool
 
 	endpoint *url.URL
@@ -99,10 +100,10 @@ func (p *Prefix) useRegion(region string) error {
 
 func (p *Prefix) String() string { return strings.TrimSuffix(scheme+p.bucket+"/"+p.prefix, "/") }
 
-// PartBytes implements backup.Location.
+// PartBytes returns the size at which a backup closes a data file and starts the next.
 func (p *Prefix) PartBytes() int64 { return partBytes }
 
-// Open implements backup.Location.
+// Open starts to download an object. If the object is missing, the error matches fs.ErrNotExist.
 func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	d := &download{ctx: ctx, from: p, name: name}
 	if err := p.retry(ctx, "read", name, d.request); err != nil {
@@ -111,8 +112,8 @@ func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	return d, nil
 }
 
-// WriteFile implements backup.Location. It sends two checksums, which the server verifies: the request's signature
-// covers the SHA-256, and a bucket with object lock demands the MD5.
+// WriteFile uploads an object in one request. It sends two checksums, which the server verifies. The SHA-256 is part
+// of the request's signature, and the MD5 is required by buckets with S3 Object Lock.
 func (p *Prefix) WriteFile(ctx context.Context, name string, data []byte) error {
 	weak, strong := md5.Sum(data), sha256.Sum256(data)
 	return p.retry(ctx, "write", name, func() error {
@@ -122,10 +123,10 @@ func (p *Prefix) WriteFile(ctx context.Context, name string, data []byte) error 
 	})
 }
 
-// Create implements backup.Location.
+// Create begins a new object. Its content is buffered in memory, and uploaded by Commit.
 func (p *Prefix) Create(name string) (backup.Writer, error) { return &upload{to: p, name: name}, nil }
 
-// Remove implements backup.Location.
+// Remove deletes an object. A missing object is not an error.
 func (p *Prefix) Remove(ctx context.Context, name string) error {
 	err := p.retry(ctx, "remove", name, func() error {
 		return p.client.Load().RemoveObject(ctx, p.bucket, p.prefix+name, minio.RemoveObjectOptions{})
@@ -136,7 +137,7 @@ func (p *Prefix) Remove(ctx context.Context, name string) error {
 	return err
 }
 
-// Sub implements backup.Location.
+// Sub returns the location of a subdirectory, which in S3 is a longer key prefix.
 func (p *Prefix) Sub(name string) backup.Location {
 	return &Prefix{p.connection, p.prefix + name + "/"}
 }

@@ -22,11 +22,13 @@ import (
 // ErrUnreachable says that the S3 server did not respond.
 var ErrUnreachable = errors.New("cannot reach S3")
 
-// firstAttempts bounds the attempts of a request as long as no request to the server has succeeded.
+// firstAttempts is the maximum number of attempts per request, as long as no request to the server has ever
+// succeeded. It is low because such early failures usually mean a wrong endpoint.
 const firstAttempts = 3
 
-// retry repeats a request that may succeed later, and explains the last error. The library's own
-// retries end after a few seconds, which is too early for a backup that has run for hours.
+// retry runs a request, and repeats it after temporary failures. If it gives up, it returns the last error with
+// advice for the user. It replaces the S3 library's own retries, which give up after a few seconds. With those, a
+// short outage would abort a backup that has run for hours.
 func (p *Prefix) retry(ctx context.Context, verb, name string, request func() error) error {
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 100*time.Millisecond, 5*time.Second
@@ -85,8 +87,9 @@ func temporary(err error) bool {
 	return answer.StatusCode >= http.StatusInternalServerError || answer.Code == "RequestTimeout"
 }
 
-// explain rewrites the error of a request so that it names cause and remedy. It leaves out the server's text about
-// credentials, and any response that is not an S3 error, because both may quote the request's headers.
+// explain rewrites the error of a request so that it names cause and remedy. It omits the server's message if the
+// server has rejected the credentials, or if the response is not in S3's error format. Such messages may quote the
+// request's headers, and so reveal credentials.
 func (p *Prefix) explain(err error) error {
 	if failed, ok := errors.AsType[credentialsError](err); ok {
 		return failed
@@ -110,7 +113,8 @@ func (p *Prefix) explain(err error) error {
 	case "RequestTimeTooSkewed":
 		return fmt.Errorf("the clocks of this machine and of %s differ too much: run NTP", p.endpoint)
 	}
-	// Without an S3 error code, the library puts in the HTTP status, such as "400 Bad Request".
+	// Detect a response that is not an S3 error. The S3 library then sets Code to the HTTP status, such as "400 Bad
+	// Request".
 	if answer.Code == "" || strings.Contains(answer.Code, " ") {
 		return fmt.Errorf("%s answers with HTTP status %d: is it an S3 server, and is the scheme of --s3-endpoint right?", p.endpoint, answer.StatusCode)
 	}
@@ -136,8 +140,8 @@ func (p *Prefix) explainConnection(err error) error {
 	return fmt.Errorf("%w at %s (%w): is it running, and is --s3-endpoint right?", ErrUnreachable, dialled, err)
 }
 
-// newTransport returns a transport that limits the time without any transferred byte. It does not limit the duration
-// of a request, which depends on the speed of the link.
+// newTransport returns a transport that fails a request if no byte is transferred for 3*timeout. A request's total
+// duration is not limited, because a transfer over a slow link may take long.
 func newTransport(trust *tls.Config, timeout time.Duration) *http.Transport {
 	dialer := net.Dialer{Timeout: timeout}
 	return &http.Transport{
@@ -153,12 +157,12 @@ func newTransport(trust *tls.Config, timeout time.Duration) *http.Transport {
 	}
 }
 
-// roleClient returns the HTTP client that fetches the credentials of a role. Its timeout is short, because a machine
-// without a metadata service silently drops the packets.
+// roleClient returns the HTTP client that fetches an IAM role's credentials from the cloud's metadata service. If
+// there is no such service, the request hangs instead of failing. The timeout is therefore short.
 func roleClient() *http.Client { return &http.Client{Timeout: 5 * time.Second} }
 
-// watchedConn is a connection with an idle timeout, which is in the field silence. A write also extends the deadline
-// of the read that waits for the response.
+// watchedConn is a connection with an idle timeout, whose length is in the field "silence". Each write also extends
+// the read deadline, so that the wait for the response does not time out during a long upload.
 type watchedConn struct {
 	net.Conn
 	silence time.Duration

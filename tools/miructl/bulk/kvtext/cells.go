@@ -31,8 +31,10 @@ func filled(cell []byte) bool { return len(cell) > 0 }
 // splitRow returns copies of the cells of a row. If a quoted cell spans lines, it calls more() to get the line break
 // and the next line.
 //
-// encoding/csv does not fit: it has no bound on a row, drops carriage returns from quoted cells, and accepts a quote
-// within an unquoted cell only if it also accepts a quote that is never closed.
+// The package encoding/csv is unsuitable for three reasons:
+//   - It has no bound on a row's size.
+//   - It drops carriage returns from quoted cells.
+//   - It accepts a quote inside an unquoted cell only with LazyQuotes, but that option hides unclosed quotes.
 func splitRow(text []byte, separator byte, more func() ([]byte, error)) (cells [][]byte, err error) {
 	for size := 0; len(cells) < maxCells; text = text[1:] {
 		var cell []byte

@@ -33,9 +33,9 @@ type csvLayout struct {
 	begun     bool     // true once a record was read
 }
 
-// scanHeading learns the separator or the column names from a line before the first record. It reports whether the
-// line was such a heading, and so is no record. It is also called for the lines before FromLine, so that a resumed
-// load knows its columns.
+// A CSV file can start with headings, such as "sep=;" or "key,value". scanHeading reports whether the line is a
+// heading. If so, it remembers the separator or the column names. It is also called for the lines that --from-line
+// skips, so that a resumed load knows its columns.
 func (r *Reader) scanHeading(line []byte) bool {
 	if r.csv.named || r.csv.begun {
 		return false
@@ -50,7 +50,8 @@ func (r *Reader) scanHeading(line []byte) bool {
 	var cells [][]byte
 	separator, err := r.separatorOf(line)
 	if err == nil {
-		cells, _ = splitRow(line, separator[0], func() ([]byte, error) { return nil, io.EOF }) // a header has one line
+		// A header must fit on one line, so the callback supplies no further lines.
+		cells, _ = splitRow(line, separator[0], func() ([]byte, error) { return nil, io.EOF })
 	}
 	names, named := columnNames(cells)
 	skipped := r.line < r.options.FromLine
@@ -60,7 +61,9 @@ func (r *Reader) scanHeading(line []byte) bool {
 		return true
 	case r.options.Header == HeaderYes && r.csv.columns == nil && (skipped || slices.ContainsFunc(cells, filled)):
 		r.csv.columns = append([]string{fieldKey, fieldValue}, names[min(2, len(names)):]...)
-		if !skipped { // a skipped line may be a title instead of the header
+		// Record the header's separator and cells, unless --from-line skips this line. A skipped line may be a title
+		// rather than the real header.
+		if !skipped {
 			r.csv.separator, r.csv.header, r.csv.headerAt = separator, cells, r.line
 		}
 		return true
@@ -78,7 +81,8 @@ func columnNames(cells [][]byte) (names []string, named bool) {
 	return names, slices.Contains(names, fieldKey) && slices.Contains(names, fieldValue)
 }
 
-// separatorOf returns the known separator, or else the only one that the line has outside quotes.
+// separatorOf returns the file's column separator. If that is not known yet, it looks for separator characters in the
+// line, outside quotes. It fails unless it finds exactly one kind.
 func (r *Reader) separatorOf(line []byte) (string, error) {
 	if r.csv.separator != "" {
 		return r.csv.separator, nil
@@ -152,8 +156,8 @@ func (r *Reader) checkForHeader(cells [][]byte) error {
 	return nil
 }
 
-// record converts the cells of a row. It refuses a filled cell in an unknown or repeated column, whose data would
-// be lost.
+// record converts the cells of a row to a Record. It fails if an unknown or duplicate column has a value, because
+// that value would otherwise be silently dropped.
 func (l *csvLayout) record(cells [][]byte) (record Record, err error) {
 	if len(cells) <= slices.Index(l.columns, fieldValue) {
 		return Record{}, fmt.Errorf("the row has no value: are its columns separated by %q?", l.separator)

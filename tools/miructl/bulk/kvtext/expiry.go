@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// unixPrefix marks a time in milliseconds since 1970. This form exists because RFC 3339 cannot express years after
-// 9999. Without a prefix, the number could be mistaken for seconds.
+// unixPrefix marks an expiry that is written as milliseconds since 1970, so that the number is not mistaken for
+// seconds. The numeric form is needed for years after 9999, which RFC 3339 cannot express.
 const unixPrefix = "unix-ms:"
 
 // Expiry is what a file says about a record's lifetime. If the fields At and TTL are both zero, the record never
@@ -33,7 +33,7 @@ func (e Expiry) Matches(stored time.Time) bool {
 	return !e.Stated || e.At.UnixMilli() == stored.UnixMilli()
 }
 
-// String completes the phrase "the key expires".
+// String formats the expiry for messages, in words that can follow "the key expires".
 func (e Expiry) String() string {
 	switch {
 	case e.TTL > 0:

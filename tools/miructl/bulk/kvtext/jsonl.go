@@ -20,11 +20,11 @@ type jsonInput struct {
 	Expires     json.RawMessage `json:"expires"`
 	TTL         json.RawMessage `json:"ttl"`
 
-	// A load cannot set versions. These fields only show that the line comes from `kv scan -o json`, whose strings
-	// are escaped.
+	// The values of these two fields are ignored, because `kv load` cannot set versions. Their presence shows that
+	// the line comes from `kv scan -o json`, which writes keys and values with backslash escapes.
 	Version     json.RawMessage `json:"version"`
 	VersionText json.RawMessage `json:"version_text"`
-	// Type marks a collection in the output of a scan.
+	// Type is present if the line comes from `kv scan` and describes a collection instead of a string.
 	Type json.RawMessage `json:"type"`
 }
 

@@ -24,7 +24,7 @@ import (
 	"unicode/utf8"
 )
 
-// Record is one line or row.
+// Record is one key with its value and expiry. It corresponds to one line or row of a file.
 type Record struct {
 	Key, Value []byte
 	Expiry     Expiry

@@ -35,8 +35,8 @@ type lines struct {
 	number int              // the number of the last line read
 	read   int64            // bytes taken from the source
 	order  binary.ByteOrder // the byte order of a UTF-16 file; nil means UTF-8
-	// windows is set once a byte order mark or a carriage return has been seen. `kv scan` prints neither, so another
-	// program must have saved the file.
+	// windows is true if the file seems to have been saved by a Windows program. It is set at the first byte order
+	// mark or carriage return, because `kv scan` prints neither.
 	windows bool
 	buf     []byte
 }
@@ -64,7 +64,8 @@ func (l *lines) next() ([]byte, error) {
 	if string(line) == dosEndOfFile {
 		return nil, nil
 	}
-	// Any line may begin with a byte order mark, because files get concatenated.
+	// Strip byte order marks and trailing carriage returns. A mark can also begin a later line, if several files were
+	// concatenated.
 	text := bytes.TrimRight(bytes.TrimLeft(line, byteOrderMark), "\r")
 	l.windows = l.windows || len(text) < len(line)
 	return text, nil
@@ -137,9 +138,11 @@ func (l *lines) codeUnit() (rune, error) {
 	return unit, err
 }
 
-// checkText refuses a line whose bytes would be stored as something other than what an editor shows. The output of
-// `kv scan` passes, because that command escapes all such bytes. The check for errNotUTF8 comes last, because the
-// format Auto tolerates that error and would otherwise miss the line's other errors.
+// checkText refuses a line with bytes that an editor would hide or show wrongly, such as a zero byte. The output of
+// `kv scan` always passes, because it escapes such bytes.
+//
+// Invalid UTF-8 is checked last, because with `--format auto` the caller turns that error into a warning. If it were
+// returned first, the line's other errors would go unnoticed.
 func (r *Reader) checkText(line []byte) error {
 	orBytes := "; --format bytes takes every byte as it is"
 	if r.options.Format == CSV || r.options.Format == JSONL {

@@ -11,11 +11,14 @@ import (
 type Format string
 
 const (
-	// Auto reads like the format Escaped, but reports quotes and backslashes that would mean something else in a
-	// spreadsheet's export. Bytes that are not UTF-8 are accepted with a warning. If a file's first record is not in
-	// the format Escaped, the file may be recognized as CSV or JSONL.
+	// Auto is the default. The Reader detects CSV and JSONL at the start of a file.
+	//
+	// Any other file is read as the output of `kv scan`. It might really be a spreadsheet's export, where quotes and
+	// backslashes mean something else. These characters can therefore cause a warning or an error. Invalid UTF-8
+	// causes a warning.
 	Auto Format = "auto"
-	// Escaped is what `kv scan` prints: backslashes escape, quotes are data.
+	// Escaped is the format that `kv scan` prints. A backslash begins an escape sequence, and quotes are ordinary
+	// characters.
 	Escaped Format = "escaped"
 	// TSV is what spreadsheets export: quotes enclose cells, backslashes are data.
 	TSV Format = "tsv"
@@ -38,8 +41,8 @@ const (
 	// HeaderAuto makes a Writer print a header. A Reader treats a row as the header if the row has the cells "key"
 	// and "value".
 	HeaderAuto Header = ""
-	// HeaderYes also accepts a header with names other than "key" and "value". The first two columns are then the key
-	// and the value.
+	// HeaderYes means that the first row is always a header. If it has columns named "key" and "value", those are
+	// used. Otherwise the first column is the key, and the second is the value.
 	HeaderYes Header = "yes"
 	// HeaderNo means that every row is a record.
 	HeaderNo Header = "no"

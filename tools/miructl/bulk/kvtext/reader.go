@@ -16,7 +16,8 @@ import (
 // errNoRecord is the result of parsing a header or an empty row.
 var errNoRecord = errors.New("no record")
 
-// jsonStart matches the first line of JSON, but not a key that begins with a {tag}.
+// jsonStart matches the first line of a JSON file. It does not match a line that begins with a Redis hash tag, such
+// as "{user1}:name".
 var jsonStart = regexp.MustCompile(`^[ \[]*(\{ *("|$)|$)`)
 
 // Reader reads the records of a file. One goroutine owns it.
@@ -24,12 +25,13 @@ type Reader struct {
 	options  Options
 	lines    lines
 	line     int  // the number of the line on which the last record began
-	detected bool // true once the format Auto has examined the first record
+	detected bool // true once the Reader has tried to detect the format from the first record
 	csv      csvLayout
 	warned   map[string]bool
 }
 
-// NewReader reads from r.
+// NewReader returns a Reader that parses the records in r. The default format is Auto, but any CSV option selects
+// CSV.
 func NewReader(r io.Reader, o Options) *Reader {
 	o.Format = cmp.Or(o.Format, Auto)
 	if o.describesCSV() {
@@ -75,9 +77,9 @@ func (r *Reader) Bytes() int64 { return r.lines.read }
 // Format returns the format from the options, or the detected format if the options say Auto.
 func (r *Reader) Format() Format { return r.options.Format }
 
-// endOfFile returns io.EOF, or another error if Options.FromLine lies beyond the end of the file. FromLine may name
-// the line just after the last line, because a file may be empty or hold only a header, and a load may stop after its
-// last record.
+// endOfFile returns io.EOF, or another error if --from-line lies beyond the end of the file. If the flag names the
+// line just after the last, there is only a warning. That value is legitimate when a user skips the header of a file
+// without records, or resumes a load that had written everything.
 func (r *Reader) endOfFile() error {
 	if r.options.FromLine > max(r.line, 2) {
 		return fmt.Errorf("the file ends with line %d, before --from-line %d", r.line-1, r.options.FromLine)
@@ -90,10 +92,10 @@ func (r *Reader) endOfFile() error {
 
 func (r *Reader) isEmpty(line []byte) bool {
 	if r.line == 1 && string(line) == "sep=\t" && (r.lines.windows || r.options.Format == TSV) {
-		return true // a line such as "sep=;" only tells Excel the separator
+		return true // this line only tells Excel that the separator is a tab
 	}
 	if r.options.Format != Keys && len(bytes.TrimLeft(line, " ")) == 0 {
-		return true // the line looks empty, and without a tab it cannot be a record
+		return true // A line of spaces counts as empty, because a record needs a tab.
 	}
 	return len(bytes.TrimLeft(line, "\t")) == 0
 }
@@ -129,11 +131,14 @@ func (r *Reader) parse(line []byte) (Record, error) {
 	}
 }
 
-// detect chooses the format from the first line that is read. If that line has exactly one tab, `kv scan` may have
-// printed the line, so the format stays Auto whatever the file's extension is.
+// detect guesses the file's format from its extension and its first line. If the file is neither CSV nor JSONL,
+// detect returns Auto. The file is then read like the output of `kv scan`. The same goes for a first line of the form
+// key<TAB>value, whatever the extension.
 func (r *Reader) detect(line []byte) Format {
 	extension := strings.ToLower(path.Ext(r.options.Name))
-	trial := *r // Probe a copy of the Reader, because parseCSV must see the header again.
+	// Test for a CSV header on a copy of the Reader. scanHeading accepts a header only once, and r must still accept
+	// this one when it parses the line later.
+	trial := *r
 	switch {
 	case r.csv.named && r.csv.separator != "\t":
 		return CSV
@@ -175,9 +180,9 @@ func (r *Reader) parseTabbed(line []byte) (Record, error) {
 	return record, nil
 }
 
-// checkAmbiguity looks for quotes and backslashes, which the formats Escaped and TSV read differently. These
-// characters are an error in a file that was saved by a Windows program. Any other file may come from `kv scan` and
-// must load, so the characters cause at most a warning there.
+// checkAmbiguity looks for quotes and backslashes, which the formats Escaped and TSV read differently. If a Windows
+// program saved the file, it may be a spreadsheet's export, so these characters are an error. In other files they
+// cause at most a warning, because the output of `kv scan` must always be accepted.
 func (r *Reader) checkAmbiguity(key, value []byte) error {
 	const choose = "give --format tsv for a spreadsheet's export, or --format escaped for the output of kv scan"
 	quoted := bytes.HasPrefix(key, []byte{'"'}) || bytes.HasPrefix(value, []byte{'"'})

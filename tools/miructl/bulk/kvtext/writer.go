@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// Writer prints records in a form from which Reader returns the same bytes. It refuses a record that the format
-// cannot represent exactly. Each record is one write to the underlying writer.
+// Writer prints records so that a Reader can read them back unchanged. It refuses a record that the format cannot
+// represent exactly. Each record is one write to the underlying writer.
 type Writer struct {
 	out      io.Writer
 	options  Options

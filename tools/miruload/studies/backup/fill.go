@@ -15,7 +15,7 @@ import (
 const (
 	fillBatch   = 1024 // the largest number of writes that a batch may hold
 	fillCallers = 8
-	// fillTimeout is long enough for a batch to wait out a write stall of RocksDB.
+	// fillTimeout bounds the writing of one batch. It is long enough to outlast a write stall in RocksDB.
 	fillTimeout = 2 * time.Minute
 )
 

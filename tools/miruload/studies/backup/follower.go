@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	// followerKind is the usage.Process.Kind of the backup process among the processes of a cluster.
+	// CPU time and memory are reported by kind of process, such as "router". followerKind is the kind for the process
+	// that runs `miructl backup follow`.
 	followerKind = "follower"
-	// loadTimeout bounds each of three waits: for a full backup, for a standby's initial load, and for a standby to
-	// catch up.
+	// loadTimeout bounds each of three waits: for a full backup to finish, for a standby cluster to restore that
+	// backup, and for the standby to catch up.
 	loadTimeout = time.Hour
 )
 
@@ -27,7 +28,7 @@ type follower struct {
 	location string
 }
 
-// follow starts a continuous backup, and waits until the backup's first full copy (base) is complete.
+// follow starts a continuous backup, and waits until its initial full backup is complete.
 func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err error) {
 	if f.location, err = os.MkdirTemp(r.dir, ""); err != nil {
 		return f, err
@@ -35,8 +36,8 @@ func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err e
 	if f.Process, err = c.StartMiructl(followerKind, r.BinDir, "backup", "follow", f.location, "--every="+r.Every.String()); err != nil {
 		return f, err
 	}
-	// Look for the files of the full copy (base), because the placement driver learns of that copy only when the next
-	// delta is written.
+	// Wait until the first base (a full backup) has its manifest file, and is thus complete. Asking the placement
+	// driver would take longer, because it learns of the base only when the first incremental backup is written.
 	return f, c.Await(ctx, loadTimeout, func(context.Context) error {
 		bases, err := filepath.Glob(filepath.Join(f.location, "term-*", "base-*", "manifest.json"))
 		if err == nil && len(bases) == 0 {
@@ -46,8 +47,9 @@ func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err e
 	})
 }
 
-// watchReports polls the status of the continuous backup until the callback accepts that status. It fails if the
-// backup's chain of deltas has broken, because the study would then measure a new full backup instead of deltas.
+// watchReports polls the status of the continuous backup until the callback returns true. It fails if the backup's
+// chain (a full backup and the incremental backups after it) cannot be continued. The backup process would then take
+// a new full backup, which would distort the measurement.
 func watchReports(ctx context.Context, c *cluster.Cluster, done func(*pdpb.BackupStatus) bool) error {
 	pd, err := c.OpenPD()
 	if err != nil {

@@ -17,12 +17,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// side is one row of the table of puts: a number of shards, with or without a backup.
+// The benchmark compares the cost of puts with and without a continuous backup. A "side" is one cluster setup in that
+// comparison. If its field "followed" is true, `miructl backup follow` runs during the puts.
 type side struct {
 	shards   int
 	followed bool
 
-	// puts holds the repeated measurements of this row.
+	// puts holds the repeated measurements of puts in this setup.
 	puts result.Cell
 	// peakBytes is the most memory that the backup process has used.
 	peakBytes int64
@@ -63,11 +64,12 @@ func (r *run) describeLoad() string {
 	return fmt.Sprintf("%s put one of %s keys %s for %v", plural.Of(r.Callers, "client"), report.Count(float64(r.Keys)), pace, r.putTime())
 }
 
-// putTime returns how long the puts are measured. The duration is a multiple of the backup's interval, so that every
-// measurement includes the same number of deltas.
+// putTime returns how long the puts are measured. It is a multiple of r.Every, the time between two deltas
+// (incremental backups), so that every measurement includes the same number of deltas.
 func (r *run) putTime() time.Duration { return time.Duration(r.Deltas) * r.Every }
 
-// measure adds one measurement to a row of the table, on a new cluster.
+// The method "measure" starts a new cluster, runs a load of puts on it, and adds the result to s. The argument s also
+// gives the number of shards, and says whether a continuous backup runs during the load.
 func (r *run) measure(ctx context.Context, s *side) error {
 	running, err := r.start(ctx, s.shards, r.Keys)
 	if err != nil {
@@ -101,8 +103,10 @@ func hasDeltaAfter(t time.Time) func(*pdpb.BackupStatus) bool {
 	return func(b *pdpb.BackupStatus) bool { return !b.LacksBase && int64(b.NewestMs) > t.UnixMilli() }
 }
 
-// put measures the puts. The warm-up lasts half of the backup's interval, so that the measurement begins and ends
-// between two deltas.
+// The method "put" runs a load of puts on the cluster, and returns the measurements.
+//
+// Incremental backups happen at intervals of r.Every, and the warm-up lasts half an interval. The measurement
+// therefore starts and ends between two backups, rather than in the middle of one.
 func (r *run) put(ctx context.Context, c *cluster.Cluster) (*result.Run, error) {
 	kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: c.Endpoints("miruvor"), Callers: r.Callers})
 	if err != nil {

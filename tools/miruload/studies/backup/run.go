@@ -1,8 +1,13 @@
-// Package backup measures how much a continuous backup slows the puts of its cluster, how far a standby is behind,
-// and how fast many keys are backed up and restored.
+// Package backup measures three things:
+//   - how much a continuous backup slows a cluster's puts
+//   - how far a standby cluster lags
+//   - how quickly a large data set is backed up and restored
 //
-// Each measurement gets a new cluster, because shards go on recording changes for hours after a backup process has
-// stopped. Clusters of other measurements do not run meanwhile, because even an idle backup process takes snapshots.
+// Each measurement gets a new cluster. A backup makes the shards record their changes, and they keep doing so for
+// hours after the backup stops. A reused cluster would therefore not show the cost of puts without a backup.
+//
+// Each cluster is stopped before the next measurement. Its backup process would otherwise use CPU for snapshots, even
+// without any writes.
 package backup
 
 import (
@@ -43,7 +48,7 @@ at which many keys are backed up and restored.`,
 	}
 }
 
-// run holds the flags and the state of the study.
+// run holds the command-line flags and the state of `miruload backup`.
 type run struct {
 	*runner.Runner
 	Shards          []int

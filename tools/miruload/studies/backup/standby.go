@@ -65,8 +65,8 @@ func (r *run) standbyRow(ctx context.Context, shards int) ([]string, error) {
 	return []string{strconv.Itoa(shards), report.Count(puts.OpsPerSecond), report.Micros(int64(lagMs) * 1000), report.Bytes(peak)}, err
 }
 
-// putBeside measures puts on the primary cluster while a standby follows the primary. It also returns the standby's
-// largest lag, measured from the first put until the standby has applied the last put.
+// putBeside measures puts on the primary cluster while a standby cluster copies the writes. It waits until the
+// standby has applied the last put. It returns the measurement, and the standby's largest lag.
 func (r *run) putBeside(ctx context.Context, primary, standby *cluster.Cluster) (puts *result.Run, lagMs uint64, _ error) {
 	var endedMs atomic.Uint64
 	endedMs.Store(math.MaxUint64)

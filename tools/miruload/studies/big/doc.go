@@ -1,8 +1,8 @@
-// Package big loads more keys than the block caches hold. It measures the rates of loading, of reads from disk and of
-// a scan. It also measures how long the stores take to serve again after all were killed at once, and memory and disk
-// use over time. RunReads loads faster, in key order, and measures only the reads. FullStudy measures steady
-// overwrites of a single store, and compares them with Kvrocks.
+// Package big measures a cluster with more data than RocksDB's block caches hold. It has three entry points:
+//   - Study measures writing the keys, a restart after all stores were killed at once, reads from disk, and a scan.
+//     Meanwhile a goroutine samples the memory and the disk use.
+//   - RunReads writes the keys in key order, which is faster, and measures only reads.
+//   - FullStudy measures steady overwrites on a single store, and compares them with Kvrocks.
 //
-// The package starts the cluster that it measures. The phases run one after the other, while one goroutine samples
-// the processes and their directories.
+// The package starts the clusters that it measures.
 package big

@@ -44,7 +44,8 @@ type fullStudy struct {
 	Kvrocks          string
 }
 
-// run measures one store after another. After an error it returns the rows that were complete.
+// run measures Kvrocks, and then a Miruvor store for each number of shards. After an error it returns the table rows
+// that were complete.
 func (s *fullStudy) run(ctx context.Context) (*result.Study, error) {
 	all := &result.Study{
 		Title: "A full store",
@@ -104,7 +105,8 @@ func (s *fullStudy) miruvorRow(ctx context.Context, shards int) ([]string, error
 		if err := running.Restart(ctx, store.ID); err != nil {
 			return nil, err
 		}
-		// Read 16 random keys per shard, so that almost certainly every shard is read.
+		// Wait until all shards serve reads again after the restart. The test reads 16 times as many random keys as
+		// there are shards, so it almost certainly reaches every shard.
 		if err := running.Await(ctx, fullTimeout, func(ctx context.Context) error { return f.get(ctx, 16*shards) }); err != nil {
 			return nil, err
 		}

@@ -20,7 +20,8 @@ import (
 
 const (
 	fullConnections, fullPipeline = 8, 128
-	// The study makes one get for every keysPerColdGet keys. With so few gets, most find their block in no cache.
+	// keysPerColdGet sets the number of gets for measuring uncached reads: one get for every 100 stored keys. With so
+	// few gets, most of them read a block that is not cached yet.
 	keysPerColdGet = 100
 	// If a store writes less than quietBytes within quietTime, its compactions count as finished.
 	quietBytes, quietTime = 1 << 20, 2 * time.Second
@@ -41,8 +42,8 @@ func (s *fullStudy) connect(to *cluster.Cluster, pid int, dir string) *fullStore
 	return &fullStore{fullStudy: s, cluster: to, client: client, process: usage.Process{Kind: "store", PID: pid}, dir: dir}
 }
 
-// measure fills and measures the store. It returns the cells of the store's table row, up to the column for the peak
-// memory.
+// measure fills the store, and measures overwrites and gets. It returns the store's row of the report, without the
+// last two columns, which hold the restart times.
 func (f *fullStore) measure(ctx context.Context, name string) ([]string, error) {
 	f.Say("%s: filling", name)
 	if err := f.put(ctx, func(i int) int { return i }); err != nil {
@@ -76,7 +77,8 @@ func (f *fullStore) costPerOp(ops int, counter string, work func() error) (cpuMi
 	return float64(cost.CPU.Microseconds()) / float64(ops), float64(ioCounter(f.process.PID, counter)-before) / float64(ops), err
 }
 
-// put writes as many values as there are keys, and waits for the compactions.
+// put sends as many SET commands as there are keys, and waits for the compactions to finish. Command i writes the key
+// with the number choose(i).
 func (f *fullStore) put(ctx context.Context, choose func(i int) int) error {
 	if err := f.pipelined(ctx, f.Keys, func(p redis.Pipeliner, i int) {
 		value := make([]byte, f.ValueBytes)

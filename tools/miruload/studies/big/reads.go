@@ -20,14 +20,16 @@ import (
 // the field Cold after the files were dropped from that cache.
 type Reads struct {
 	Warm, Cold result.Cell
-	// Evicted is true if the reads for the field Warm went to disk although the page cache had been warmed.
+	// Evicted is true if the stores' data files did not stay in the page cache. The field Warm should measure cached
+	// reads, but then includes reads from disk.
 	Evicted bool
-	// Notes say how long loading the keys took, and how many bytes the gets read from disk.
+	// Notes holds remarks for the report. They give the time for loading the keys, and the amount of disk I/O that
+	// the reads caused.
 	Notes []string
 }
 
-// RunReads loads the keys in key order, waits for the compactions, and measures only reads.
-// The stores keep running, so their own caches are warm in every round.
+// RunReads writes the keys in key order, waits for the compactions, and measures random reads with a warm and a cold
+// page cache. The stores are not restarted, so their own caches stay warm in both cases.
 func RunReads(ctx context.Context, base *runner.Runner, keys uint64) (_ *Reads, err error) {
 	r := &run{Runner: base, Keys: keys, KeyBytes: defaultKeyBytes, ValueBytes: defaultValueBytes, Callers: defaultCallers}
 	if err := r.checkSpace(); err != nil {
@@ -70,23 +72,25 @@ func RunReads(ctx context.Context, base *runner.Runner, keys uint64) (_ *Reads, 
 const (
 	warmupWindows = 2
 	idleTimeout   = time.Minute
-	// warmingTimeout bounds the warming of the page cache, in case the files do not fit into it.
+	// warmingTimeout bounds the total time for reading the stores' files into the page cache. The bound matters if
+	// the files are larger than that cache.
 	warmingTimeout = 45 * time.Second
-	// mostWarmBytes is the most that an average get may read from disk for the page cache to count as warm. It
-	// lets about one get in twenty miss the cache.
+	// mostWarmBytes is a threshold for the average number of bytes read from disk per get. Up to this value, the page
+	// cache counts as warm. The value corresponds to about one cache miss in twenty gets.
 	mostWarmBytes = 400
-	// If all servers together use less than idleCPU in a second, no compaction is running.
+	// idleCPU is used to detect the end of compactions. They count as finished once all servers together use less
+	// than this CPU time per second.
 	idleCPU = 200 * time.Millisecond
 )
 
-// checkSpace fails if the disk has too little space for the keys. Without this check, the disk would fill up only
-// minutes into the run.
+// checkSpace fails if the disk has too little space for the keys. It spares the user a run that fails on a full disk
+// after several minutes.
 func (r *run) checkSpace() error {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(os.TempDir(), &disk); err != nil {
 		return fmt.Errorf("%s: %w", os.TempDir(), err)
 	}
-	const copies = 4 // three replicas, and room to compact
+	const copies = 4 // The disk must hold the data four times: three replicas, plus room for compactions.
 	need, free := copies*int64(r.Keys)*int64(r.KeyBytes+r.ValueBytes), int64(disk.Bavail)*disk.Bsize
 	if need > free {
 		return fmt.Errorf("the keys need %s, and %s has %s: set TMPDIR or load fewer", report.Bytes(need), os.TempDir(), report.Bytes(free))
@@ -116,8 +120,8 @@ func (r *run) awaitIdle(ctx context.Context) (idle bool, err error) {
 	return false, nil
 }
 
-// readRounds measures the reads r.Rounds times. Before each measurement, it runs the callback for each store's data
-// directory.
+// readRounds measures random reads r.Rounds times. Before each measurement, it runs the callback on each store's data
+// directory, to warm or drop the page cache.
 func (r *run) readRounds(ctx context.Context, into *result.Cell, prepare func(dir string) error) (diskBytesPerGet int64, err error) {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -138,7 +142,7 @@ func (r *run) readRounds(ctx context.Context, into *result.Cell, prepare func(di
 	return (diskReads(ready) - before) / max(gets, 1), nil
 }
 
-// diskReads is what the stores have read from disk, or 0 if the kernel does not count it.
+// diskReads returns the total bytes that the stores have read from disk, or 0 if the kernel does not count them.
 func diskReads(ready cluster.Ready) (sum int64) {
 	for _, s := range ready.Stores {
 		sum += ioCounter(s.PID, "read_bytes")

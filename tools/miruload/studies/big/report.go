@@ -10,7 +10,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// report builds the report of the phases.
+// The method "report" turns the benchmark's results into a table and charts. They cover all four phases: loading the
+// keys, restarting the stores, random reads and scans.
 func (r *run) report() *result.Study {
 	seen := r.watcher.samples()
 	return &result.Study{
@@ -64,7 +65,8 @@ func (r *run) figures(seen []sample) result.Table {
 	return t
 }
 
-// charts draws the watcher's samples. A rate is the mean of the last ten seconds.
+// The function "charts" turns the benchmark's periodic samples into charts of memory use, disk use and keys loaded
+// per second. The last figure is a moving average over ten seconds.
 func charts(seen []sample) []result.Chart {
 	const mib = 1 << 20
 	rate := result.Chart{Title: "Keys loaded per second, over time", X: "seconds", Y: "keys per second"}

@@ -44,7 +44,7 @@ const (
 	defaultCallers    = 256
 )
 
-// measure runs all phases on a cluster of three stores.
+// measure starts a cluster of three stores. It then measures loading the keys, a restart, random reads and a scan.
 func (r *run) measure(ctx context.Context) (_ *result.Study, err error) {
 	if r.cluster, err = r.StartMiruvor(ctx); err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (r *run) measure(ctx context.Context) (_ *result.Study, err error) {
 	return r.report(), nil
 }
 
-// run holds the flags and the measurements.
+// run holds the command-line flags and the results of `miruload big`.
 type run struct {
 	*runner.Runner
 	Keys                          uint64
@@ -89,7 +89,7 @@ type run struct {
 	scanning time.Duration
 }
 
-// span is the start and the end of a phase.
+// A span holds the start time and the end time of one benchmark phase, such as "load" or "restart".
 type span struct {
 	name       string
 	begin, end time.Duration
@@ -97,7 +97,8 @@ type span struct {
 
 func (r *run) since() time.Duration { return time.Since(r.watcher.began) }
 
-// open makes a new connection, so that calls to a killed store do not delay the next phase.
+// open connects a new client. Each step of the benchmark uses its own client, because the previous step's client may
+// still be held up by calls to a killed store.
 func (r *run) open(ctx context.Context) (target.KV, error) {
 	return target.Open(ctx, "miruvor", target.Options{Endpoints: r.cluster.Endpoints("miruvor"), Callers: r.Callers})
 }
@@ -112,8 +113,8 @@ func (r *run) config(kv target.KV, ready cluster.Ready) load.Config {
 	}
 }
 
-// with opens a new connection, and passes the callback a load.Load that uses this connection. The connection is
-// closed afterwards.
+// The method "with" connects to the cluster, and calls the callback with a load generator for that connection. It
+// closes the connection when the callback returns.
 func (r *run) with(ctx context.Context, do func(*load.Load, cluster.Ready) error) error {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -177,10 +178,11 @@ func (r *run) restart(ctx context.Context) error {
 	return errors.Join(err, errors.Join(errs...))
 }
 
-// everyShard is a number of different keys that is large enough to reach all shards.
+// everyShard is how many different keys to read so that, almost certainly, every shard gets a read.
 const everyShard = 512
 
-// answered waits until reads succeed on all shards. The router retries each read until the read's shard has a leader.
+// answered waits until all shards answer reads. It reads enough keys to cover every shard, and repeats each read
+// until it succeeds.
 func (r *run) answered(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
@@ -206,7 +208,8 @@ func (r *run) answered(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// read reads keys at random. Each call draws different keys, because the keys of the previous call are cached.
+// read measures reads of random keys. Each call uses a new seed, because repeating the previous call's keys would
+// measure only cache hits.
 func (r *run) read(ctx context.Context) error {
 	r.seed++
 	return r.with(ctx, func(l *load.Load, _ cluster.Ready) (err error) {

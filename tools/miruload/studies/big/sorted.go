@@ -21,14 +21,17 @@ import (
 const (
 	sortedBatch     = 1024 // the largest number of writes that a batch may hold
 	batchesInFlight = 4
-	// batchTimeout is long enough for a batch to wait out a write stall of RocksDB.
+	// batchTimeout bounds the writing of one batch, including retries. It is long enough to outlast a write stall in
+	// RocksDB.
 	batchTimeout = 2 * time.Minute
 	sayEvery     = 2_000_000 // the number of keys between two progress messages
 )
 
 // loadSorted writes the same keys as run.load, but in batches, one shard at a time and in key order. That is faster
-// for three reasons. Only one memtable is active, and gets all the memory for memtables. That memtable is only
-// appended to. Compactions have little to merge.
+// in RocksDB for three reasons:
+//   - Only one shard's memtable grows, so it gets all the memory for memtables.
+//   - Each key goes to the end of that memtable.
+//   - Compactions have little to merge.
 func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	keys, err := workload.NewKeys(r.KeyBytes, r.Keys)
 	if err != nil {
@@ -44,8 +47,9 @@ func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	var batch []client.Op
 	begin, count := time.Now(), uint64(0)
 	for key := range keys.Sorted(r.Keys, runner.Shards, shardOf) {
-		// Use the value of a randomly chosen key index. The values of consecutive indexes would compress better than
-		// the values of an unsorted load do.
+		// Seed each value with a random number, not with a counter. Values from consecutive seeds would lie next to
+		// each other on disk, and compress unusually well. The results would then differ from those of loading the
+		// keys in random order.
 		batch = append(batch, client.PutOp(key, l.FirstValue(rand.Uint64N(r.Keys))))
 		if count++; count%sayEvery == 0 {
 			r.Say("  %s keys after %v", report.Count(float64(count)), time.Since(begin).Round(time.Second))
@@ -63,10 +67,12 @@ func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	return group.Wait()
 }
 
-// shardOf returns the index of a key's shard. It relies on a playground dividing the hashes evenly among its shards.
+// shardOf returns the index of a key's shard. It assumes that all shards cover equal ranges of hashes, as they do in
+// a new `miructl playground`.
 func shardOf(key []byte) int { return int(uint64(partition.Of(key)) * runner.Shards >> 32) }
 
-// writeBatch writes a batch, and repeats it after an unknown outcome. The client itself already retries refusals.
+// writeBatch writes a batch, and sends it again if the outcome is unknown. A refused batch needs no handling here,
+// because the client library retries it.
 func writeBatch(ctx context.Context, kv *client.Client, batch []client.Op) error {
 	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
 	defer cancel()

@@ -16,12 +16,12 @@ import (
 type sample struct {
 	at     time.Duration // the time since the sampling started
 	loaded uint64        // the number of keys loaded so far
-	stores []int64       // resident bytes of each store that runs
+	stores []int64       // the resident memory of each running store, in bytes
 	router int64
-	disk   int64 // bytes of all data directories
+	disk   int64 // the total size of all data directories, in bytes
 }
 
-// watcher samples a cluster periodically.
+// watcher periodically records a cluster's memory and disk use, and the number of keys loaded so far.
 type watcher struct {
 	cluster *cluster.Cluster
 	began   time.Time
@@ -37,7 +37,7 @@ func (w *watcher) run(ctx context.Context) {
 	look := time.NewTicker(watchEvery)
 	defer look.Stop()
 	for {
-		if m, err := w.look(); err == nil { // a store that is down has no figures
+		if m, err := w.look(); err == nil { // Skip the sample after an error, which is expected while a store is down.
 			w.mu.Lock()
 			w.seen = append(w.seen, m)
 			w.mu.Unlock()

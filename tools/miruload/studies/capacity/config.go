@@ -54,7 +54,7 @@ connection closes. The load comes from this machine.`,
 	}
 }
 
-// study holds the flags and the measurements.
+// study holds the command-line flags and the results of `miruload capacity`.
 type study struct {
 	*runner.Runner
 	Stores                                           []int
@@ -66,7 +66,8 @@ type study struct {
 	Layout cluster.Layout
 
 	sizes []*size
-	// unlimited is the reason why cgroups cannot limit the processes' CPU on this machine, or nil if they can.
+	// The benchmark normally limits each process's CPU with a cgroup. If it runs without those limits, the field
+	// "unlimited" holds the reason. Otherwise the field is nil.
 	unlimited error
 	machines  []string
 }
@@ -83,16 +84,16 @@ const (
 
 	keyBytes   = 16
 	valueBytes = 100
-	// The number of callers is divided by callersPerTransfer for the load "transfers", because each transfer takes
-	// several writes.
+	// callersPerTransfer is a divisor: transfers (two-key transactions) are measured with a quarter as many
+	// concurrent clients as puts and gets. Fewer clients are enough because each transfer makes several writes.
 	callersPerTransfer = 4
 
 	// serverCores is the fraction of this machine's cores that the largest cluster may use. The load generator needs
-	// a third as much as the cluster. The rest stays idle, so that a throttled process finds a free core as soon as
-	// it may run again.
+	// about another 0.2. The remaining cores stay idle, so that each process is slowed only by its cgroup's CPU
+	// limit, and never waits for a free core.
 	serverCores = 0.6
-	// saturated is the fraction of its CPU limit that the busiest process must use. If that process uses less, the
-	// CPU did not limit the rate, and the measured speedup does not count.
+	// A measurement shows the cluster's capacity only if the servers' CPU is the bottleneck. So the busiest process
+	// must use most of its CPU limit. The constant "saturated" is the required fraction.
 	saturated = 0.85
 )
 
@@ -110,8 +111,9 @@ func (s *study) validate() error {
 
 func (s *study) routers(stores int) int { return (stores + s.StoresPerRouter - 1) / s.StoresPerRouter }
 
-// coresPerProcess returns the CPU limit of each process, in cores. The servers' part of this machine is divided among
-// the stores and routers of the largest cluster. The placement driver is not counted, because it is nearly idle.
+// coresPerProcess returns the CPU limit of each process, in cores. All servers together get a fixed share of the
+// machine's cores (serverCores). That share is divided by the number of stores and routers in the benchmark's largest
+// cluster. The placement driver is not counted, because it is nearly idle.
 func (s *study) coresPerProcess() float64 {
 	most := slices.Max(s.Stores)
 	return serverCores * float64(runtime.GOMAXPROCS(0)) / float64(most+s.routers(most))

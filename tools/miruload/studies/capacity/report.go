@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// method returns the paragraph of the report that says what limits the processes.
+// The function "method" describes the measuring method for the report. The text says whether the processes had
+// separate machines, shared one machine under cgroup limits, or had no limits.
 func (s *study) method() string {
 	switch {
 	case s.Layout.Remote():
@@ -74,13 +75,14 @@ func (s *study) table(name string) result.Table {
 	return table
 }
 
-// busiestCores is the number of cores that the busiest process has used.
+// busiestCores is the table column that shows how many cores the busiest process has used on average.
 var busiestCores = runner.Column[runner.Sample]{
 	Title: "cores: busiest", Format: report.Figure,
 	Of: func(t runner.Sample) float64 { return busiest(t, "").Seconds() / t.Took.Seconds() },
 }
 
-// busiestCPU is the CPU time per operation of the busiest process of a kind.
+// busiestCPU returns a table column about the busiest process of the given kind, such as the busiest router. The
+// column shows that process's CPU time, divided by the number of operations in the whole cluster.
 func busiestCPU(kind string) runner.Column[runner.Sample] {
 	return runner.Column[runner.Sample]{
 		Format: runner.FormatCPU,

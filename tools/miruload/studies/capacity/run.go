@@ -1,8 +1,9 @@
-// Package capacity measures how the rates of puts, gets and transfers grow with the number of stores.
+// Package capacity measures how the rates of puts, gets and transfers (two-key transactions) grow with the number of
+// stores.
 //
 // On one machine, each process is limited to the same small share of a core, as if it had a slow machine of its own.
-// Even without such limits, the CPU time per operation of the busiest process gives an upper bound for the rate. With
-// ssh, the processes run on real machines.
+// Where such limits are unavailable, the study can still compute an upper bound for the rate, from the CPU time that
+// the busiest process spends per operation. With ssh, the processes run on real machines.
 package capacity
 
 import (
@@ -28,7 +29,8 @@ import (
 type size struct {
 	stores  int
 	samples map[string]*runner.Load // the measurements of each load, by the load's name
-	// clientCores maps the name of each load to the largest number of cores that the load generator has used for it.
+	// clientCores is the load generator's own CPU use, in cores, by workload name. Each entry is the highest value
+	// measured.
 	clientCores map[string]float64
 }
 
@@ -113,8 +115,8 @@ func (s *study) layout(stores int) cluster.Layout {
 	return l
 }
 
-// prepareLoads returns the selected loads, and writes the keys that they need. It runs before the processes' CPU is
-// limited.
+// prepareLoads returns the workloads that the user has chosen with --only, and writes their initial keys. Call it
+// before limiting the processes' CPU, because the limits would slow these writes.
 func (s *study) prepareLoads(ctx context.Context, on *cluster.Cluster, kv target.KV, stores int) (selected []*runner.Load, _ error) {
 	count, callers := s.KeysPerStore*uint64(stores), s.CallersPerStore*stores
 	keys, err := workload.NewKeys(keyBytes, count)

@@ -8,8 +8,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// backlog is the number of elements in a measured queue. That many elements need a tree of several nodes, so that
-// pops cause the store to delete records.
+// backlog is the number of elements that stay in a queue during a measurement. It is large enough that the queue is
+// stored in several RocksDB records. Pops then delete whole records, and the benchmark measures the effect of those
+// deletions.
 const backlog = 1000
 
 // aged compares two queues in the same shard: a new queue, and a queue through which many elements have already
@@ -41,8 +42,8 @@ func (s *study) aged(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// age pushes and pops s.Elements elements through a queue, in batches whose size is the constant backlog. It checks
-// that the elements leave in order.
+// age simulates long use of a queue, by pushing and popping s.Elements elements in batches. It checks that the
+// elements leave in order.
 func (s *study) age(ctx context.Context, k *kind, key string) error {
 	if err := s.ours.fill(ctx, k, backlog, key); err != nil {
 		return err
@@ -58,8 +59,8 @@ func (s *study) age(ctx context.Context, k *kind, key string) error {
 	return nil
 }
 
-// popBacklog pops as many elements as the constant backlog says, and checks their order. The last argument is the
-// number of the element that must come first.
+// popBacklog pops one batch of elements from a queue, and checks their order. The constant "backlog" is the batch
+// size. Each element carries a sequence number. The numbers must be consecutive, and start at the argument "oldest".
 func (s *server) popBacklog(ctx context.Context, k *kind, key string, oldest int) error {
 	var popped []string
 	var err error

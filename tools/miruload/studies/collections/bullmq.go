@@ -15,10 +15,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// namespace is the name of the queue's namespace, which has one shard.
+// namespace is the name of the one-shard namespace in which the BullMQ queue is measured.
 const namespace = "jobs"
 
-// fewerAlone divides the number of BullMQ jobs for a worker with a concurrency of 1, because such a worker is slow.
+// fewerAlone is a divisor: a BullMQ worker that runs only one job at a time gets a quarter of the usual number of
+// jobs. Such a worker is slow, so the full number would take too long.
 const fewerAlone = 4
 
 type phase struct {
@@ -26,12 +27,12 @@ type phase struct {
 	mode bullmq.Mode
 }
 
-// phases are the loads of BullMQ, in the order in which they run. The phase bullmq.Work empties the queue that
-// bullmq.Add has filled.
+// phases lists the BullMQ workloads in the order in which they run: adding jobs, processing those jobs, and doing
+// both at once.
 var phases = []phase{{"add", bullmq.Add}, {"work off", bullmq.Work}, {"both at once", bullmq.AddAndWork}}
 
-// jobSystem is one setup on which BullMQ runs (a server and a worker concurrency), with the measurements of each
-// phase.
+// jobSystem is one setup for measuring the job queue BullMQ. It names the server, and says how many jobs a worker
+// processes at once. It also holds the results for adding jobs, for processing them, and for doing both together.
 type jobSystem struct {
 	name        string
 	server      *server
@@ -52,15 +53,15 @@ func (j *jobSystem) String() string {
 	return fmt.Sprintf("BullMQ, %s, concurrency %d", j.name, j.concurrency)
 }
 
-// addRow adds a table row that compares the rate of one phase on this setup with the same phase's rate on Redis.
+// addRow adds a table row that compares this setup with Redis, for one BullMQ workload such as adding jobs.
 func (j *jobSystem) addRow(table *result.Table, p phase, onRedis *jobSystem) {
 	l := j.loads[p.mode]
 	runner.AddRow(table, runner.Text("phase", p.name), runner.Text("concurrency", strconv.Itoa(j.concurrency)), runner.Text("system", j.name),
 		l.Cell(runner.Rate.As("jobs per second")), l.Cell(runner.CPU.As("CPU per job")), l.Ratio("rate / Redis", runner.Rate, onRedis.loads[p.mode]))
 }
 
-// bullMQ compares the throughput of one BullMQ queue on Redis and on Miruvor. On Miruvor, the queue is either in a
-// namespace, or has its keys spread over the shards. The spread case runs with one router and with two.
+// bullMQ compares the throughput of one BullMQ queue on Redis and on Miruvor. On Miruvor, the queue's keys either lie
+// in a one-shard namespace, or are spread over all shards. The second case is measured with one router and with two.
 func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "BullMQ", Numbers: 3,
@@ -111,7 +112,8 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	}
 	for _, phase := range phases {
 		for _, j := range many {
-			// With two routers, the phase Add gets no row, because the producer uses only one router.
+			// Add a row for each result, with one exception: skip the result for adding BullMQ jobs with two routers.
+			// The benchmark always adds jobs through a single router, so that row would repeat the one-router row.
 			if phase.mode != bullmq.Add || len(j.addrs) == 1 {
 				j.addRow(&table, phase, many[0])
 			}
@@ -123,7 +125,8 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// inNamespace creates the queue's namespace, and starts a router that serves this namespace to its Redis clients.
+// inNamespace creates a one-shard namespace for the BullMQ queue, and starts a router that puts all its Redis clients
+// into that namespace.
 func (s *study) inNamespace(ctx context.Context) (*server, error) {
 	ours := s.ours.cluster
 	if err := ours.CreateNamespace(ctx, namespace); err != nil {
@@ -136,7 +139,8 @@ func (s *study) inNamespace(ctx context.Context) (*server, error) {
 	return &server{cluster: ours, client: s.ConnectRedis(runner.RedisOptions(router.Redis, fillers))}, nil
 }
 
-// startCombined starts a cluster in which the router runs in the same process as the leader of the namespace's shard.
+// startCombined starts a cluster with a one-shard namespace, and with the router inside a store's process. It waits
+// until that store leads the namespace's shard.
 func (s *study) startCombined(ctx context.Context) (*server, error) {
 	layout := cluster.CombinedWithLeases()
 	layout.Namespace = namespace
@@ -150,9 +154,10 @@ func (s *study) startCombined(ctx context.Context) (*server, error) {
 	return srv, running.AwaitLocalReads(ctx, func(ctx context.Context) error { return srv.client.StrLen(ctx, "absent").Err() })
 }
 
-// measure runs each phase once. No fault is injected, so each BullMQ job must run exactly once.
+// measure runs each of the given BullMQ workloads once. It fails unless every BullMQ job runs exactly once, as it
+// must when nothing crashes.
 func (j *jobSystem) measure(ctx context.Context, programs bullmq.Programs, queue string, jobs int, phases []phase) error {
-	// The limit ends a run in which BullMQ retries an error for ever.
+	// Set a timeout, because BullMQ may retry a failing command forever.
 	ctx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(jobs)*50*time.Millisecond)
 	defer cancel()
 	var ledger *bullmq.Ledger

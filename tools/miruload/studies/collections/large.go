@@ -23,7 +23,7 @@ var (
 		if err := push.run(ctx, s, key, size); err != nil {
 			return err
 		}
-		return s.write(ctx, "RPOP", key).Err() // a nil reply counts as an error
+		return s.write(ctx, "RPOP", key).Err() // this fails if the list is empty
 	}}
 	addAndPopMin = call{"ZADD of a new member, ZPOPMIN", zset, 0, func(ctx context.Context, s *server, key string, _ int) error {
 		n := s.next()
@@ -37,7 +37,8 @@ var (
 	}}
 )
 
-// large compares writes to one large collection with writes to one small collection in the same shard.
+// The method "large" measures whether writes get slower as a collection grows. It runs the same commands on a large
+// and a small collection in the same shard.
 func (s *study) large(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "Large collections", Numbers: 1,
@@ -45,7 +46,8 @@ func (s *study) large(ctx context.Context) (result.Table, error) {
 			report.Count(float64(s.Elements)), smallSize),
 	}
 	var filled *kind
-	// The order matters: changeScore needs members that addAndPopMin removes.
+	// Keep changeScore before addAndPopMin in this list. changeScore needs the sorted set's initial members, and
+	// addAndPopMin removes them.
 	for _, c := range []call{pushAndPop, addAndTrim, changeField, addAndDeleteField, changeScore, addAndPopMin} {
 		largeKey, smallKey := "{"+c.kind.name+"}/large", "{"+c.kind.name+"}/small"
 		if c.kind != filled {

@@ -35,8 +35,8 @@ element or a job is lost. BullMQ needs Node.js, and is fetched with npm.`,
 			runner.Number(f, &s.Rounds, "rounds", 3, "measurements of each load")
 		},
 		Run: s.setUp,
-		// The large collections come last. Filling them causes compactions, whose CPU time would be charged to later
-		// tables.
+		// Measure the large collections last. Filling them causes compactions, whose CPU time would distort any later
+		// measurement.
 		Tables: []runner.Table{
 			{Name: "small", Measure: s.small},
 			{Name: "bullmq", Measure: s.bullMQ},
@@ -46,7 +46,8 @@ element or a job is lost. BullMQ needs Node.js, and is fetched with npm.`,
 	}
 }
 
-// study holds the flags, and the two clusters that all tables use.
+// study holds the flags of `miruload collections`, and the clusters that its measurements share. "ours" is Miruvor,
+// and "theirs" is Redis.
 type study struct {
 	*runner.Runner
 	Redis                         string
@@ -77,8 +78,8 @@ func (s *study) connect(c *cluster.Cluster, protocol string) *server {
 	return &server{cluster: c, client: s.ConnectRedis(runner.RedisOptions(c.Endpoints(protocol)[0], max(s.Callers, fillers)))}
 }
 
-// addRow measures a load and a baseline alternately, and adds a row that compares the two. The argument baseName
-// names the baseline in the column titles.
+// addRow measures a workload and a baseline workload in turn, and adds a table row that compares them. The baseline's
+// columns are labelled with baseName.
 func (s *study) addRow(ctx context.Context, table *result.Table, c call, l *runner.Load, baseName string, base *runner.Load) error {
 	if err := s.Compare(ctx, l, base); err != nil {
 		return err

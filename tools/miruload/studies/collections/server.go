@@ -24,7 +24,7 @@ const (
 type server struct {
 	cluster *cluster.Cluster
 	client  *redis.Client
-	wait    bool // each write is followed by WAIT 1
+	wait    bool // If "wait" is true, the client sends WAIT 1 after each write, so that Redis waits for one replica.
 	serial  atomic.Int64
 }
 
@@ -51,8 +51,8 @@ func (s *server) expect(ctx context.Context, want int, args ...any) error {
 	return err
 }
 
-// next returns a number for a new element. The number is above the numbers of the initial elements, and above every
-// number that this method has returned before.
+// next returns the number for a new element of a collection. Each call returns a higher number. The numbers start
+// above 2^30, because the collections' initial elements use the low numbers.
 func (s *server) next() int { return 1<<30 + int(s.serial.Add(1)) }
 
 func member(n int) string { return fmt.Sprintf("m%010d", n) }
@@ -60,11 +60,15 @@ func value(n int) string  { return fmt.Sprintf("%0*d", valueSize, n) }
 
 // kind is a type of collection.
 type kind struct {
-	name         string
-	add, length  string // the commands that add elements and count them
-	element      func(n int) []any
-	perCall      int  // the number of elements that one call adds during the fill
-	oneByOneOnly bool // The command adds only one element, so the fill groups several commands with MULTI.
+	name string
+	// These are the names of two Redis commands, such as HSET and HLEN. The first adds elements, and the second
+	// returns the collection's length.
+	add, length string
+	element     func(n int) []any
+	perCall     int // how many elements server.fill adds in one round trip
+	// oneByOneOnly is true if one command can add only one element to this type of collection. server.fill then
+	// groups several commands with MULTI.
+	oneByOneOnly bool
 }
 
 var (
@@ -79,7 +83,9 @@ func (s *server) fill(ctx context.Context, k *kind, size int, keys ...string) er
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(fillers)
 	if len(keys) == 1 {
-		group.SetLimit(2) // Calls on one key wait for each other, so more concurrent calls could time out.
+		// With a single key, allow only two writes in flight. The server serializes the writes to a key, so further
+		// writes would only queue up, and might time out.
+		group.SetLimit(2)
 	}
 	for _, key := range keys {
 		for from := 0; from < size && ctx.Err() == nil; from += k.perCall {
@@ -89,7 +95,8 @@ func (s *server) fill(ctx context.Context, k *kind, size int, keys ...string) er
 	return group.Wait()
 }
 
-// addRange adds the elements with the numbers in [first, end), in one round trip.
+// addRange adds generated elements to a collection, in one round trip. It adds k.element(n) for each n in [first,
+// end).
 func (s *server) addRange(ctx context.Context, k *kind, key string, first, end int) error {
 	args := []any{k.add, key}
 	if k.oneByOneOnly {

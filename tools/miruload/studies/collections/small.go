@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// call is an operation on a collection that each caller of a load repeats. The last argument of the function in the
-// field run is the collection's initial number of elements.
+// call is an operation on a collection, which a measurement repeats. The field "run" performs it once; its argument
+// "size" is the collection's initial number of elements.
 type call struct {
 	name  string
 	kind  *kind
@@ -61,8 +61,8 @@ func (s *study) small(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// load returns a load that repeats a call on randomly chosen keys. Afterwards the load checks the total number of
-// elements in those keys.
+// load returns a workload that repeats the operation c, each time on a key chosen at random. After the measurements,
+// the workload checks that the collections hold the expected number of elements.
 func (s *study) load(name string, on *server, c call, size int, keys ...string) *runner.Load {
 	var calls atomic.Int64
 	return &runner.Load{

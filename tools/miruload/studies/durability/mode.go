@@ -20,8 +20,8 @@ const (
 	// readKeys is the number of keys that the gets read. These keys are never overwritten, and are enough to reach
 	// every shard.
 	readKeys = 256
-	// besideWriters is the number of writers that run beside the gets. It is enough to keep the stores syncing
-	// without a pause.
+	// besideWriters is the number of goroutines that write in the background while gets are measured. It is enough to
+	// keep the stores syncing their disks all the time.
 	besideWriters = 16
 	fillers       = 1024
 )
@@ -31,11 +31,13 @@ type mode struct {
 	name   string
 	layout cluster.Layout
 
-	// mode.start sets these fields.
+	// The remaining fields are set when the cluster is started.
 	cluster *cluster.Cluster
 	kv      target.KV
-	keys    int // keys is the number of keys that puts choose from. The keys that gets read are numbered after them.
-	value   []byte
+	// The field "keys" is the number of keys for the puts. With 1000, for example, the puts write keys 0 to 999. The
+	// gets read separate keys, from number 1000 on.
+	keys  int
+	value []byte
 }
 
 func modesOf(l cluster.Layout) []*mode {
@@ -46,7 +48,8 @@ func modesOf(l cluster.Layout) []*mode {
 	return []*mode{{name: "wal.sync=interval", layout: interval}, {name: "wal.sync=always", layout: always}, {name: "raft.log=disk", layout: disk}}
 }
 
-// start starts the cluster, connects to it, and writes all keys.
+// start starts the cluster and connects to it. It then gives an initial value to every key that the benchmark will
+// read or write.
 func (m *mode) start(ctx context.Context, s *study) (err error) {
 	if m.cluster, err = s.StartSmall(ctx, m.layout); err != nil {
 		return err

@@ -1,8 +1,8 @@
-// Package durability measures what each mode of durability costs: on loopback, with TLS, and with the delays of three
-// zones. The tables are in run.go. A mode's cluster and loads are in mode.go.
+// Package durability measures what the durability settings wal.sync and raft.log cost. It does so in three
+// environments: on plain loopback, with TLS, and with the simulated latencies of three availability zones (run.go).
 //
-// Each table starts a cluster for each mode. The clusters are measured alternately, and each ratio compares
-// measurements from the same repetition.
+// In each environment, every combination of settings gets its own cluster (mode.go). The clusters are measured in
+// turn, several times, and each ratio compares measurements from the same repetition.
 package durability
 
 import (
@@ -86,8 +86,8 @@ func (s *study) zones(ctx context.Context) (result.Table, error) {
 	return table, err
 }
 
-// describeDelays returns a paragraph for the report with the configured delays, and the delays that were actually
-// measured.
+// The benchmark adds artificial delays to the stores' network traffic and disk syncs. describeDelays returns a
+// paragraph about them for the report. The paragraph gives both the configured and the measured delays.
 func describeDelays(on *cluster.Cluster) (string, error) {
 	roundTrip, err := delay.MeasureRoundTrip(zoneDelays.RoundTrip)
 	if err != nil {
@@ -99,8 +99,8 @@ func describeDelays(on *cluster.Cluster) (string, error) {
 		zoneDelays.RoundTrip, zoneDelays.Sync, report.Micros(roundTrip.Microseconds()), report.Micros(sync.Microseconds())), err
 }
 
-// compare starts a cluster for each mode, and measures each workload on all of them. The first mode is the baseline
-// for the ratios.
+// compare starts a cluster for each of the given combinations of durability settings, and measures each workload on
+// all of them. The table's ratios are relative to the first cluster.
 func (s *study) compare(ctx context.Context, title string, modes []*mode) (result.Table, error) {
 	table := result.Table{Title: title, Numbers: 2}
 	for _, m := range modes {
@@ -119,7 +119,8 @@ func (s *study) compare(ctx context.Context, title string, modes []*mode) (resul
 		}
 		for i, l := range loads {
 			cpu, cpuRatio := l.Cell(runner.CPU), l.Ratio("ratio of CPU", runner.CPU, loads[0])
-			if l.Beside != nil { // Show no CPU time for this row, because the background writers cause most of that time.
+			// If gets were measured while other clients wrote, show no CPU time, because the writes cause most of it.
+			if l.Beside != nil {
 				cpu.Text, cpuRatio.Text = "-", "-"
 			}
 			runner.AddRow(&table, runner.Text("work", w.name), runner.Text("mode", modes[i].name),

@@ -13,16 +13,19 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// outage collects the results of the probe writes, which are sent to each shard continuously, while a store is down.
+// An outage records how long each shard is unavailable after the benchmark kills or stops a store. The benchmark
+// writes to every shard continuously, and reports the result of each write here.
 type outage struct {
 	mu sync.Mutex
-	// began is when the signal was sent to the store. The field dead is when the store's exit was seen, or zero
-	// before that.
+	// The field "began" is when the store was sent SIGKILL or SIGTERM. The field "dead" is when its exit was seen,
+	// and is zero until then.
 	began, dead time.Time
-	// first has, for each shard, the time from signalling the store until a write has succeeded again. Only writes
-	// that began after the store's exit count.
+	// The map "first" holds the recovery time of each shard. The time starts when the benchmark sends SIGKILL or
+	// SIGTERM to a store. It ends with the shard's first successful write. Only writes sent after the store's exit
+	// count.
 	first map[ident.ShardID]time.Duration
-	// slowest has, for each shard, the latency of the slowest write that ended after the store was signalled.
+	// The map "slowest" holds each shard's highest write latency during the outage. A write counts if it ended after
+	// the benchmark sent SIGKILL or SIGTERM to a store.
 	slowest map[ident.ShardID]time.Duration
 	errors  map[string]int64
 }
@@ -60,7 +63,8 @@ func (o *outage) failed(reason string) {
 	o.errors[reason]++
 }
 
-// back reports whether each of the shards has accepted a write since the store's exit.
+// The method "back" reports whether all the given shards have recovered from the loss of a store. A shard has
+// recovered once it accepts a write after the store's exit.
 func (o *outage) back(shards []ident.ShardID) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -72,8 +76,10 @@ func (o *outage) back(shards []ident.ShardID) bool {
 	return true
 }
 
-// end returns the length of the outage for each shard that the store led. After a planned stop, that length is the
-// latency of the shard's slowest write.
+// The method "end" returns the results of one store's outage: a downtime for each shard in "led". Those shards had
+// their leader on that store.
+//   - If the store was killed, the downtime lasts until the shard's first successful write.
+//   - If it was stopped gracefully ("planned"), the downtime is the latency of the shard's slowest write.
 func (o *outage) end(store ident.StoreID, led []ident.ShardID, planned bool) round {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -87,7 +93,8 @@ func (o *outage) end(store ident.StoreID, led []ident.ShardID, planned bool) rou
 	return one
 }
 
-// probe writes to one shard until ctx ends.
+// probe tests a shard's availability, by writing one of its keys repeatedly until ctx ends. During a failover, it
+// records the result of each write in r.outage.
 func (r *run) probe(ctx context.Context, kv target.KV, shard ident.ShardID, key []byte) {
 	for n := 0; ctx.Err() == nil; n++ {
 		began := time.Now()
@@ -110,7 +117,8 @@ func (r *run) probe(ctx context.Context, kv target.KV, shard ident.ShardID, key 
 	}
 }
 
-// afterError is the backoff after a failed write. An outage cannot be measured more precisely than this.
+// afterError is the pause before a failed write is repeated. A longer pause would make the measured end of an outage
+// less precise.
 const afterError = time.Millisecond
 
 func put(ctx context.Context, kv target.KV, key, value []byte) error {

@@ -14,7 +14,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// These are the targets for the 99th percentile of the shards' outages, after a kill and after a planned stop.
+// These are the performance targets for how long a shard may be unwritable, at the 99th percentile. wantedKilled
+// applies if the shard's leader is killed, and wantedPlanned if the leader is stopped gracefully.
 const (
 	wantedKilled  = time.Second
 	wantedPlanned = 50 * time.Millisecond
@@ -115,10 +116,11 @@ func millis(d time.Duration) string { return report.Micros(d.Microseconds()) }
 type Outages struct {
 	Count         int
 	P50, P99, Max time.Duration
-	Errors        int64 // the number of probe writes that have failed
+	Errors        int64 // Errors counts the failed probes. A probe is a write that tests whether a shard is available.
 }
 
-// Measure kills a store the given number of times under the default load, and returns figures instead of a report.
+// Measure kills a store the given number of times under the default load. It returns statistics on how long the
+// shards were unwritable, and writes no report.
 func Measure(ctx context.Context, base *runner.Runner, kills int) (Outages, error) {
 	r := &run{Runner: base, Kills: kills, Callers: defaultCallers}
 	if err := r.measure(ctx); err != nil {

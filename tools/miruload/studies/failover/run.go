@@ -1,8 +1,8 @@
 // Package failover measures how long shards cannot be written when a store dies or is stopped under load.
 //
-// For each shard, one goroutine (a prober) writes continuously (probe.go). After a kill, the outage lasts until the
-// first acknowledged write that began after the store's exit. For a graceful stop, the outage is the latency of the
-// slowest concurrent write.
+// For each shard, one goroutine writes continuously (probe.go). After a kill, the outage ends with the first
+// successful write that began after the store's exit. For a graceful stop, the outage is the latency of the slowest
+// write during the stop.
 package failover
 
 import (
@@ -57,15 +57,17 @@ const (
 	maxCallers     = 4096
 	maxKills       = 10_000
 
-	// Each shard must accept a write within backTimeout after the shard's leader has gone.
+	// backTimeout is how long the study waits for a shard to accept writes again, after its leader was killed or
+	// stopped.
 	backTimeout = 30 * time.Second
-	// All replicas must be up to date within settleTimeout after a restart.
+	// settleTimeout bounds the wait for all shards to be fully replicated and to have stable leaders, as after a
+	// store's restart.
 	settleTimeout = 60 * time.Second
 	writeTimeout  = 10 * time.Second
 	lookEvery     = 20 * time.Millisecond
 )
 
-// run holds the flags and the state of the study.
+// run holds the command-line flags and the state of `miruload failover`.
 type run struct {
 	*runner.Runner
 	Kills, Callers int
@@ -78,9 +80,10 @@ type run struct {
 
 	outage atomic.Pointer[outage] // the current outage, or nil between two failovers
 	cancel context.CancelFunc
-	busy   sync.WaitGroup // the goroutines of the probe writes and of the background load
+	busy   sync.WaitGroup // waits for all goroutines that write to the cluster
 
-	probed      []ident.ShardID // the shards that get probe writes, in ascending order
+	// probed lists the shards whose availability is being tested by continuous writes, in ascending order.
+	probed      []ident.ShardID
 	stopProbers context.CancelFunc
 }
 
@@ -106,10 +109,11 @@ func (r *run) measure(ctx context.Context) (err error) {
 	return nil
 }
 
-// round is the result of one outage.
+// round is the result of killing or stopping one store once.
 type round struct {
-	store  ident.StoreID
-	away   map[ident.ShardID]time.Duration // The outage of each shard that the store led.
+	store ident.StoreID
+	// The map "away" holds the downtime of each shard that had its leader on this store.
+	away   map[ident.ShardID]time.Duration
 	errors map[string]int64
 }
 
@@ -122,7 +126,8 @@ func (r *round) failures() (n int64) {
 	return n
 }
 
-// begin starts the probe writes to each shard, and the background load.
+// begin starts the background load. It also starts one goroutine per shard, which tests the shard's availability by
+// writing continuously.
 func (r *run) begin(ctx context.Context) error {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -135,8 +140,8 @@ func (r *run) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Open two connections, one for the probe writes and one for the background load. The background load's calls to
-	// a dead store then cannot delay the probe writes.
+	// Open two connections. One carries the background load. The other carries the probes, which are writes that
+	// measure each shard's downtime. On a shared connection, background calls to a dead store could delay the probes.
 	for range 2 {
 		kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: ready.Endpoints("miruvor"), Callers: r.Callers})
 		if err != nil {
@@ -186,7 +191,7 @@ func (r *run) close() {
 	}
 	r.busy.Wait()
 	for _, kv := range r.kv {
-		_ = kv.Close() // no request is in flight any more
+		_ = kv.Close() // An error from Close does not matter, because all requests have ended.
 	}
 	if r.pd != nil {
 		_ = r.pd.Close()
@@ -228,14 +233,15 @@ func (r *run) takeAway(ctx context.Context, store ident.StoreID) error {
 	return r.cluster.Kill(ctx, uint64(store))
 }
 
-// known is the range and the leader of a shard, as the placement driver reports them.
+// The type "known" holds what the placement driver knows about a shard: the shard's range and its leader's store.
 type known struct {
 	owns   partition.Range
 	leader ident.StoreID
 }
 
-// awaitStable waits for full replication and returns the shards with their leaders. The stores' reports are up to a
-// second old, so awaitStable also waits until the leaders have been unchanged for two seconds.
+// awaitStable waits until all shards are fully replicated, and no leader has changed for two seconds. It returns the
+// shards with their leaders. The two seconds are needed because the placement driver can learn of a new leader a
+// second late.
 func (r *run) awaitStable(ctx context.Context) (map[ident.ShardID]known, error) {
 	var last map[ident.ShardID]known
 	since := time.Now()
@@ -252,10 +258,12 @@ func (r *run) awaitStable(ctx context.Context) (map[ident.ShardID]known, error) 
 	return last, err
 }
 
-// reportAge bounds how old a store's report to the placement driver is.
+// reportAge is how far out of date the placement driver's view of a store can be, because stores report only
+// periodically.
 const reportAge = time.Second
 
-// look returns the shards with their leaders, or an error unless the cluster has fully recovered.
+// look returns the shards with their leaders. It fails unless the cluster is healthy, with all stores up and all
+// shards fully replicated.
 func (r *run) look(ctx context.Context) (map[ident.ShardID]known, error) {
 	status, err := r.pd.ClusterStatus(ctx)
 	if err != nil {

@@ -50,10 +50,12 @@ type study struct {
 	Elements, Clients int
 }
 
-// aimMicros is the target for the p99 latency of each small command, in microseconds.
+// aimMicros is the target for the p99 latency of cheap commands such as GET, in microseconds. It must hold even while
+// another user overloads the cluster.
 const aimMicros = 100_000
 
-// run measures each selected case on one cluster.
+// run measures how much one user's expensive commands delay another user's cheap commands. It tries each expensive
+// workload whose name contains s.Match, all on the same cluster.
 func (s *study) run(ctx context.Context) (*result.Study, error) {
 	running, err := s.StartMiruvor(ctx, s.PlaygroundFlags...)
 	if err != nil {
@@ -84,7 +86,8 @@ func (s *study) run(ctx context.Context) (*result.Study, error) {
 			"The aim is that no small command fails, and each has a p99 below 100 ms.", s.Window, smallPerSecond, report.Count(float64(s.Elements)))}}, ctx.Err()
 }
 
-// row returns the table row for one kind of heavy load. It also prints the last error of each command.
+// row returns the table row that shows how one user's expensive commands have affected another user's cheap ones. It
+// also prints the last error of each command.
 func row(out io.Writer, name string, heavy *tally, small []*tally) []string {
 	if heavy.lastErr != nil {
 		fmt.Fprintln(out, "  heavy:", heavy.lastErr)
@@ -110,8 +113,8 @@ func row(out io.Writer, name string, heavy *tally, small []*tally) []string {
 	return slices.Concat(counts, p99s, []string{report.Micros(slowest), aim})
 }
 
-// These are the names of the study's users. Each case with a quota has its own user, so that an earlier case cannot
-// have used up the quota.
+// These are the names of the benchmark's user accounts. The "limited" users have a quota. Each is used in only one
+// measurement, so that no measurement starts with a partly spent quota.
 const (
 	admin           = "admin"
 	light           = "light"
@@ -181,7 +184,8 @@ const (
 	largeList = "heavy/large"
 
 	smallPerSecond = 100
-	// refusalPause is how long a client in a loop waits after an error.
+	// refusalPause is how long a client waits after a failed command. It applies to the clients that send commands as
+	// fast as they can.
 	refusalPause = 100 * time.Millisecond
 )
 
@@ -201,8 +205,8 @@ var smallCommands = []struct {
 	{"EVAL", func() []any { return []any{"EVAL", "return redis.call('INCR', KEYS[1])", 1, key("light/n")} }},
 }
 
-// heavyUser describes a heavy load. Its command is sent either at a fixed rate, or by a number of clients that each
-// wait for a reply before they send again.
+// heavyUser describes a user who repeats an expensive command. If perSecond is set, the command is sent at that rate.
+// If "clients" is set, that many clients each send it again as soon as they get a reply.
 type heavyUser struct {
 	name, user string
 	command
@@ -228,8 +232,9 @@ func heavyUsers(clients int) []heavyUser {
 	}
 }
 
-// measure runs the heavy user and the small commands concurrently, and returns when all calls have ended. The second
-// result has a tally for each entry of smallCommands.
+// measure sends expensive commands as the user h, while another user sends cheap commands such as GET. When all calls
+// have ended, it returns the latencies and errors of both users. The second result has one element for each entry of
+// smallCommands.
 func measure(ctx context.Context, addr string, h heavyUser, duration time.Duration) (heavy *tally, small []*tally) {
 	heavyClient, lightClient := connect(ctx, addr, h.user), connect(ctx, addr, light)
 	defer heavyClient.Close()
@@ -252,7 +257,8 @@ func measure(ctx context.Context, addr string, h heavyUser, duration time.Durati
 	return heavy, small
 }
 
-// tally sends one kind of command repeatedly, and records the latencies and errors.
+// A tally holds the latencies and errors of one Redis command that the benchmark sends repeatedly. It also holds the
+// client that sends the command.
 type tally struct {
 	client *redis.Client
 	command

@@ -1,15 +1,15 @@
 // Package recording measures the extra cost of a put while its shard records changes for watches.
 //
-// Shards stop recording only after --feed-retain, so one cluster cannot switch recording on and off quickly. Instead,
-// four equal clusters run side by side, and take short turns under load:
+// A shard goes on recording for a while after its last watch ends (--feed-retain), so one cluster cannot switch
+// recording on and off quickly. Instead, four equal clusters run side by side, and take short turns under load:
 //
 //   - a cluster that does not record;
-//   - a second cluster that does not record, as the control;
+//   - a second cluster that does not record, which shows how much equal clusters differ by chance;
 //   - a cluster that records, but has no watch;
 //   - a cluster with a watch on keys that are never written.
 //
-// A cluster's CPU time is measured over all four turns, so that its trims and compactions count even outside its own
-// turn.
+// A cluster's CPU time is measured between its turns too, in order to count its background work: compactions, and the
+// deletion of old recorded changes.
 package recording
 
 import (
@@ -68,7 +68,13 @@ type study struct {
 
 const maxCallers = 1 << 16
 
-// These are the roles of the study's four clusters. The last constant is the number of roles.
+// These constants number the benchmark's four clusters:
+//   - "plain" does not record changes for watches.
+//   - "recording" records changes, but has no open watch.
+//   - "watched" records changes for an open watch.
+//   - "control" is set up like "plain", so any difference between the two is noise.
+//
+// The last constant is the number of clusters.
 const (
 	plain = iota
 	recording
@@ -77,22 +83,23 @@ const (
 	roles
 )
 
-// orders lists the orders in which the four clusters are measured. Across these orders, each cluster directly follows
-// each other cluster equally often.
+// The benchmark measures four clusters in turn, and one measurement can affect the next. To be fair, it cycles
+// through the sequences in "orders". Across these sequences, each cluster comes directly after every other cluster
+// exactly once.
 var orders = [][roles]int{{0, 1, 3, 2}, {1, 2, 0, 3}, {2, 3, 1, 0}, {3, 0, 2, 1}}
 
 // cost maps each kind of server to its CPU time per put, in microseconds. The key result.Total has the sum over all
 // servers.
 type cost map[string]float64
 
-// cell holds the measurements for one size of values and one number of callers.
+// cell holds the measurements for one combination of value size and number of concurrent clients.
 type cell struct {
 	valueBytes, callers int
 	rounds              [][roles]cost
 }
 
-// run starts the clusters, and measures each combination of value size and number of callers. The first repetition of
-// each combination is a warm-up.
+// run starts the clusters, and measures each combination of value size and number of concurrent clients. The first
+// repetition of each combination is a warm-up.
 func (s *study) run(ctx context.Context) (*result.Study, error) {
 	var sides [roles]*side
 	for role := range sides {
@@ -160,21 +167,23 @@ func (s *study) runRound(ctx context.Context, sides [roles]*side, one cell, orde
 }
 
 const (
-	// feedRetain is the shortest --feed-retain that stores allow. With this value, the stores begin to trim their
-	// recorded changes while the study still runs.
+	// feedRetain is the value of --feed-retain, which says how long the stores keep changes for watches. It is the
+	// shortest time allowed, so the stores start deleting old changes during the benchmark. The results thus include
+	// the cost of those deletions.
 	feedRetain = "1m"
-	// watchedPrefix is the key prefix that the study watches. The prefix has no hash tag, so the watch makes every
-	// shard record changes.
+	// watchedPrefix is the key prefix that the study watches. It has no hash tag, so its keys may lie in any shard,
+	// and every shard must record its changes for the watch.
 	watchedPrefix = "watched/"
 	watchTimeout  = 30 * time.Second
 )
 
-// side is one cluster and its client.
+// side is one of the four clusters that the study compares, together with its client.
 type side struct {
 	cluster *cluster.Cluster
 	kv      target.Watcher
 
-	watching context.Context // a context that ends when the watch ends
+	// The benchmark may keep a watch open on this cluster. The context "watching" ends when that watch ends.
+	watching context.Context
 	endWatch context.CancelCauseFunc
 	seen     chan struct{} // gets a signal when the watch has begun, and when an event arrives
 	running  sync.WaitGroup
@@ -200,7 +209,8 @@ func (s *side) stop() {
 	_ = s.kv.Close()
 }
 
-// watch starts a watch, which makes the shards record changes until side.stop is called.
+// watch opens a watch that lasts until side.stop is called. The shards must record their changes for it, which is the
+// cost that the study measures.
 func (s *side) watch() error {
 	signal := func() {
 		select {
@@ -214,8 +224,8 @@ func (s *side) watch() error {
 	return s.awaitWatch()
 }
 
-// checkWatch writes a watched key and waits for its event. That proves that the watch has kept up with all earlier
-// puts.
+// checkWatch checks that the watch has not fallen behind. It writes a watched key and waits for the event, which
+// arrives only after the earlier changes have been processed.
 func (s *side) checkWatch(ctx context.Context) error {
 	if err := s.kv.Put(ctx, []byte(watchedPrefix+"end"), nil); err != nil {
 		return err
@@ -234,7 +244,8 @@ func (s *side) awaitWatch() error {
 	}
 }
 
-// load puts random keys in a closed loop for the given duration, and returns the number of puts.
+// The method "load" writes random keys for the given duration, as fast as the cluster answers. It returns the number
+// of puts.
 func (s *side) load(ctx context.Context, one cell, keys int, turn time.Duration) (int64, error) {
 	values := make([][]byte, one.callers)
 	for i := range values {
@@ -248,22 +259,26 @@ func (s *side) load(ctx context.Context, one cell, keys int, turn time.Duration)
 	return int64(sample.Calls), err
 }
 
-// renewEvery is how often a short watch is opened to keep the shards recording changes. It is well below feedRetain,
-// after which the shards would stop.
+// renewEvery is how often a watch is opened briefly, so that the shards go on recording their changes. It must be
+// well below feedRetain, the time after which a shard without watches stops recording.
 const renewEvery = 25 * time.Second
 
-// unwatched keeps the shards of a cluster recording changes while no router fetches those changes. It does so by
-// opening a short watch from time to time. A router would go on fetching after its last watch has ended, so each
-// watch uses a temporary router that is stopped afterwards.
+// A watch has two costs: the shards record their changes, and a router delivers them. The type "unwatched" isolates
+// the first cost. It keeps the shards recording while no watch is open.
+//
+// Shards keep recording for a while after a watch ends. So it is enough to open a short watch from time to time. Each
+// such watch uses a temporary router, because a router that stayed up would keep fetching the changes.
 type unwatched struct {
 	cluster *cluster.Cluster
 	binDir  string
 	renewed time.Time
-	token   []byte // the resume token from the last call of the method renew
+	// token is the position at which the previous watch ended. The next watch resumes from there, to check that the
+	// shards have recorded all changes in between.
+	token []byte
 }
 
-// renew opens a short watch, which makes the shards record changes for one more period of --feed-retain. It fails if
-// the shards have not recorded all changes since the previous call.
+// After a watch ends, shards keep recording their changes for the time in --feed-retain. The method "renew" restarts
+// that period by opening a short watch. It fails if the recording has had a gap since the previous call.
 func (u *unwatched) renew(ctx context.Context) error {
 	u.renewed = time.Now()
 	return u.cluster.WithRouter(ctx, u.binDir, func(r cluster.Router) error {
@@ -281,8 +296,9 @@ func (u *unwatched) renew(ctx context.Context) error {
 	})
 }
 
-// awaitToken calls firstToken, and retries after a temporary refusal, as the client libraries do. Such refusals
-// happen because a shard may lack a leader on a busy machine.
+// awaitToken opens a watch just long enough to get a resume token, which marks the watch's position. On a busy
+// machine, a shard may briefly lack a leader. So awaitToken retries after temporary errors, as the client libraries
+// do.
 func (u *unwatched) awaitToken(ctx context.Context, kv kvpb.KVClient, resume []byte) (token []byte, err error) {
 	gaveUp := u.cluster.Await(ctx, watchTimeout, func(ctx context.Context) error {
 		token, err = firstToken(ctx, kv, resume)
@@ -294,7 +310,8 @@ func (u *unwatched) awaitToken(ctx context.Context, kv kvpb.KVClient, resume []b
 	return token, cmp.Or(gaveUp, err)
 }
 
-// firstToken starts a watch, returns the resume token from the watch's first message, and ends the watch.
+// firstToken opens a watch, reads its first message, and closes it. It returns that message's resume token, with
+// which a later watch can continue from the same position.
 func firstToken(ctx context.Context, kv kvpb.KVClient, resume []byte) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -306,7 +323,8 @@ func firstToken(ctx context.Context, kv kvpb.KVClient, resume []byte) ([]byte, e
 	return first.GetResumeToken(), err
 }
 
-// parts lists the groups of servers that each get a table in the report.
+// The report has one table of CPU times for each entry of "parts". The field "kind" selects the processes for that
+// table.
 var parts = []struct{ title, kind string }{{"All servers", result.Total}, {"Stores", "kvnode"}, {"Router", "router"}}
 
 func (s *study) report(cells []cell) *result.Study {
@@ -333,8 +351,8 @@ func (s *study) report(cells []cell) *result.Study {
 	return all
 }
 
-// mean formats the mean CPU time per put. Unlike a median, the mean reflects the rare measurements that include a
-// compaction.
+// The method "mean" returns the average CPU time per put, formatted for the report. A median would hide the cost of
+// compactions, because few measurements include one.
 func (c cell) mean(role int, kind string) string {
 	sum := 0.0
 	for _, round := range c.rounds {

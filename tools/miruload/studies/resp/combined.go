@@ -7,8 +7,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// combined compares two setups of Miruvor with a Kvrocks that syncs each write: the default cluster, and a cluster
-// with lease reads whose router runs in a store's process.
+// The method "combined" compares three setups:
+//   - Miruvor with the router inside a store's process, and with lease reads
+//   - Miruvor with its defaults
+//   - Kvrocks with a disk sync for each write
 func (s *study) combined(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "A combined process with leases", Numbers: 1,

@@ -22,8 +22,8 @@ type peer struct {
 	start         func(ctx context.Context, program string) (*cluster.Cluster, error)
 }
 
-// peers runs each workload on Miruvor and on the other Redis-compatible servers that are installed. No server syncs
-// before it answers.
+// peers runs each workload on Miruvor and on the other Redis-compatible servers that are installed. All are
+// configured to acknowledge writes without waiting for a disk sync.
 func (s *study) peers(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "Beside Kvrocks and Valkey", Numbers: 1,
@@ -48,7 +48,7 @@ func (s *study) peers(ctx context.Context) (result.Table, error) {
 
 	for _, r := range []struct {
 		work    work
-		variant *server // If set, this variant of Miruvor gets a further row.
+		variant *server // if set, the workload is also measured on this second setup of Miruvor
 	}{
 		{set, nil},
 		{get, nil},
@@ -59,7 +59,8 @@ func (s *study) peers(ctx context.Context) (result.Table, error) {
 		{alone(mset), namespaced},
 		{alone(limiter), namespaced},
 		{limiter, namespaced},
-		// These commands come last. They write the most, and their compactions would be charged to any later row.
+		// These commands come last, because they write the most. The compactions that they cause would add to the CPU
+		// time of any later measurement.
 		{hset, nil},
 		{lpush, nil},
 		{zadd, nil},
@@ -72,7 +73,8 @@ func (s *study) peers(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// syncedPeers compares Miruvor with Kvrocks and Valkey while all three sync each write, which is Miruvor's default.
+// syncedPeers compares Miruvor with Kvrocks and Valkey. All three systems are configured to sync every write to disk,
+// as Miruvor does by default.
 func (s *study) syncedPeers(ctx context.Context) (result.Table, error) {
 	table := result.Table{Title: "Beside Kvrocks and Valkey, all syncing each write", Numbers: 1, Intro: "Miruvor has wal.sync=always."}
 	theirs, err := s.startPeers(ctx, &table, s.syncedKvrocks(), s.valkey("always"))
@@ -105,7 +107,8 @@ func (s *study) valkey(fsync string) peer {
 	}}
 }
 
-// startPeers starts the Redis-compatible servers that are installed, and describes them in the table's introduction.
+// startPeers starts the systems to compare Miruvor with, such as Kvrocks and Valkey. It skips any system that is not
+// installed. It also adds a note about each system to the table's introduction.
 func (s *study) startPeers(ctx context.Context, table *result.Table, peers ...peer) (theirs []*server, _ error) {
 	notes := []string{table.Intro, "A peer has two replicas, and answers before they have a write."}
 	for _, p := range peers {
@@ -129,8 +132,8 @@ func (s *study) startPeers(ctx context.Context, table *result.Table, peers ...pe
 
 var versionNumber = regexp.MustCompile(`\d+\.\d+\.\d+`)
 
-// startPeer starts a Redis-compatible server and connects to it. The name of the result includes the server's
-// version.
+// startPeer starts a Redis-compatible server to compare Miruvor with, and connects to it. The report will show the
+// server's name together with its version.
 func (s *study) startPeer(ctx context.Context, p peer) (*server, error) {
 	text, err := exec.CommandContext(ctx, p.program, "--version").CombinedOutput()
 	if err != nil {
@@ -147,8 +150,8 @@ func (s *study) startPeer(ctx context.Context, p peer) (*server, error) {
 	return s.connect(ctx, fmt.Sprintf("%s %s", p.name, version), running, access.Credentials{})
 }
 
-// compareWithPeers adds a row that compares Miruvor with the other systems. If the argument variant is not nil, that
-// second setup of Miruvor gets a row too.
+// compareWithPeers measures a workload, and adds a table row that compares Miruvor with the other systems. The
+// optional "variant" is a differently configured Miruvor, which gets a second row.
 func (s *study) compareWithPeers(ctx context.Context, table *result.Table, w work, ours, variant *server, theirs []*server) error {
 	own := []*runner.Load{s.load(w, ours)}
 	own[0].Name = w.name

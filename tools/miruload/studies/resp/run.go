@@ -1,9 +1,9 @@
-// Package resp measures commands of the Redis protocol: in comparison with Kvrocks and Valkey (peers.go), with the
-// router in a store's process (combined.go), and with and without a setting (settings.go). The commands are in
-// work.go, and the clusters in server.go.
+// Package resp measures Redis commands. It compares Miruvor with Kvrocks and Valkey (peers.go). It also measures the
+// effect of running the router in a store's process (combined.go), and of single settings (settings.go). The commands
+// are in work.go, and the clusters in server.go.
 //
-// Each table starts its own clusters. The loads of a row are measured alternately, and each ratio compares
-// measurements from the same repetition.
+// Each table of the report gets its own clusters. The compared systems are measured in turn, several times, and each
+// ratio compares measurements from the same repetition.
 package resp
 
 import (

@@ -41,7 +41,8 @@ func (s *study) startMiruvor(ctx context.Context, name string, l cluster.Layout)
 	return s.connect(ctx, name, running, access.Credentials{})
 }
 
-// connect opens a pool of connections, and writes all keys.
+// connect opens a pool of Redis connections to a cluster. It then fills the cluster with the string keys that the
+// benchmark will use.
 func (s *study) connect(ctx context.Context, name string, to *cluster.Cluster, login access.Credentials) (*server, error) {
 	options := runner.RedisOptions(to.Endpoints("miruvor-redis")[0], s.Callers)
 	options.Protocol = 2
@@ -65,22 +66,24 @@ func (s *study) connect(ctx context.Context, name string, to *cluster.Cluster, l
 	return srv, nil
 }
 
-// inNamespace creates a namespace with one shard, and connects to that namespace through the given server's router.
+// inNamespace creates a single-shard namespace in the cluster of "root". It returns new connections to that cluster,
+// which are logged in to the namespace.
 func (s *study) inNamespace(ctx context.Context, root *server) (*server, error) {
 	token, secret := access.NewToken(namespace)
 	user := &pdpb.User{Name: namespace, Namespace: namespace, Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Read: true, Write: true}}}
 	if err := root.cluster.CreateNamespace(ctx, namespace, user); err != nil {
 		return nil, err
 	}
-	// Wait until the router knows the new user. Authentication is off, so until then the router would serve the root
-	// namespace to that user.
+	// Wait until the router knows the new user. Authentication is off, so logging in as an unknown user would
+	// succeed, but would put the connection into the root namespace.
 	if err := root.cluster.Await(ctx, time.Minute, func(ctx context.Context) error { return checkApart(ctx, root, token) }); err != nil {
 		return nil, err
 	}
 	return s.connect(ctx, "in a namespace", root.cluster, access.Credentials{User: namespace, Secret: token})
 }
 
-// checkApart succeeds if a new connection that logs in with the token does not see the keys of the root namespace.
+// checkApart logs in with the given token, and checks that the connection is confined to the benchmark's namespace.
+// It fails if the connection can see a key of the root namespace.
 func checkApart(ctx context.Context, root *server, token string) error {
 	options := runner.RedisOptions(root.client.Options().Addr, 1)
 	options.Username, options.Password = namespace, token

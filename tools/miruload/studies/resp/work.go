@@ -17,7 +17,7 @@ import (
 // work is the operation that is measured in one row of the table.
 type work struct {
 	name      string
-	pipelined int  // commands in one call; default 1
+	pipelined int  // the number of commands that each call sends in one pipeline; 0 means 1
 	alone     bool // true if a single client runs the operation
 	call      func(ctx context.Context, s *server) error
 }
@@ -28,7 +28,8 @@ const (
 	limiterTTL    = time.Hour
 )
 
-// These workloads follow `redis-benchmark -r`, which uses one collection of each type.
+// These workloads imitate `redis-benchmark -r`. Commands such as GET and SET pick a random key each time. HSET, LPUSH
+// and ZADD each use one fixed key, which all clients share.
 var (
 	set = work{name: "SET", call: func(ctx context.Context, s *server) error {
 		return s.client.Set(ctx, s.anyKey(), s.value, 0).Err()

@@ -51,13 +51,13 @@ that grows by more than --most-growth.`,
 	}
 }
 
-// run holds the flags and the measurements.
+// run holds the command-line flags and the results of `miruload scan`.
 type run struct {
 	*runner.Runner
 	Keys                 uint64
 	KeyBytes, ValueBytes int
-	// MostGrowth is how many bytes the router's memory may grow during a scan. The limit must allow for the garbage
-	// collector's slack and for the buffers of one scan.
+	// MostGrowth is how many bytes the router's memory may grow during a scan before the study fails. It must allow
+	// for the buffers of one scan, and for garbage that Go has not collected yet.
 	MostGrowth int64
 
 	cluster *cluster.Cluster
@@ -66,8 +66,8 @@ type run struct {
 	passes  []*pass
 }
 
-// measure loads a cluster and scans it by each protocol. If the router has grown too much, it returns the
-// report together with a [runner.CheckError].
+// measure fills a cluster with keys, and scans them through each client protocol. If the router's memory has grown by
+// more than r.MostGrowth, it returns the report together with a [runner.CheckError].
 func (r *run) measure(ctx context.Context) (_ *result.Study, err error) {
 	if r.cluster, err = r.StartMiruvor(ctx); err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func (r *run) load(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.stored++ // A playground starts with sample keys.
+		r.stored++ // count the sample keys that `miructl playground` creates, because the scans will find them too
 	}
 	begin := time.Now()
 	var next atomic.Uint64
@@ -155,7 +155,8 @@ func (r *run) write(ctx context.Context, kv *client.Client, keys workload.Keys, 
 	}
 }
 
-// Batches are idempotent, and are retried with backoff if the stores are overloaded.
+// These constants control the retries while the keys are loaded before the scans. A batch can fail if the stores are
+// overloaded, and writing it twice does no harm.
 const (
 	loadAttempts = 20
 	loadPause    = 50 * time.Millisecond
@@ -178,7 +179,7 @@ type sample struct {
 
 const lookEvery = 100 * time.Millisecond
 
-// scan reads all keys by one protocol, and samples the router meanwhile.
+// scan reads all keys through one client protocol, and samples the router's memory meanwhile.
 func (r *run) scan(ctx context.Context, w walk) (*pass, error) {
 	ready, err := r.cluster.Ready()
 	if err != nil {
@@ -252,7 +253,8 @@ func resident(processes []usage.Process) (sum int64, err error) {
 	return sum, err
 }
 
-// peak is the maximum resident memory while keys [first, end) were scanned.
+// peak returns the router's highest resident memory during one part of the scan: while the number of scanned keys was
+// in [first, end).
 func (p *pass) peak(first, end uint64) int64 {
 	most := p.before
 	for _, m := range p.seen {
@@ -266,7 +268,7 @@ func (p *pass) peak(first, end uint64) int64 {
 // growth returns the largest increase of the router's memory during the scan.
 func (p *pass) growth() int64 { return p.peak(0, p.keys+1) - p.before }
 
-// walk is a way to scan all keys through one protocol. Its function passes each key to a callback.
+// walk is a way to scan all keys through one protocol. The function "do" runs the scan, and calls "see" for each key.
 type walk struct {
 	name, target string
 	do           func(ctx context.Context, addr string, see func(key []byte) error) error
@@ -296,7 +298,8 @@ func byGRPC(ctx context.Context, addr string, see func([]byte) error) error {
 	return nil
 }
 
-// byHTTP sends one request, whose response has a line of JSON for each record.
+// byHTTP scans all keys with a single request to the HTTP API, and passes each key to the callback. The response has
+// one line of JSON per key.
 func byHTTP(ctx context.Context, addr string, see func([]byte) error) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/v1/scan", nil)
 	if err != nil {
@@ -310,7 +313,8 @@ func byHTTP(ctx context.Context, addr string, see func([]byte) error) error {
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
-		said, _ := io.ReadAll(io.LimitReader(answer.Body, maxLine)) // A part of the body is enough for the message.
+		// Ignore a read error, because even a partial body is good enough for the error message.
+		said, _ := io.ReadAll(io.LimitReader(answer.Body, maxLine))
 		return fmt.Errorf("%s: %s", answer.Status, said)
 	}
 	lines := bufio.NewScanner(answer.Body)

@@ -16,15 +16,21 @@ import (
 
 const (
 	queuePrefix = "queue/"
-	liveKeys    = 10_000 // the number of keys that are not deleted; they sort after the deleted keys
+	// The benchmark writes a range of keys, and then deletes keys from the start of the range. liveKeys is how many
+	// keys remain.
+	liveKeys    = 10_000
 	batchWrites = 1024
-	// These say how many scans are timed. The constant fewScans is used right after the deletions, and is so small
-	// that the scans end before the stores have compacted the tombstones.
+	// The benchmark deletes many keys, and then measures scans over their tombstones. Right after deleting, it makes
+	// only fewScans scans, to finish before compactions remove the tombstones. At other times it makes manyScans
+	// scans.
 	fewScans, manyScans = 5, 201
 )
 
-// deletions times a scan for the head of a queue: before most of the queue is deleted, right
-// afterwards, and when the stores have had time to compact.
+// The method "deletions" measures how much tombstones slow a scan. It deletes most keys from the start of a range, as
+// a queue would. The scan looks for the first remaining key, and is measured at three times:
+//   - before the deletions
+//   - right after them
+//   - after the stores have had time to compact
 func (r *run) deletions(ctx context.Context) error {
 	var before, atOnce, later result.Cell
 	pause := 2 * r.Window
@@ -59,7 +65,8 @@ func (r *run) deletionRound(ctx context.Context, pause time.Duration, before, at
 	}); err != nil {
 		return err
 	}
-	// Pause first. A flush that is still under way would slow the baseline, and make the ratio look too good.
+	// Time the scan before any deletions, as a baseline. Pause first, so that memtable flushes can finish. A flush
+	// would slow the baseline, and make the later scans look too good in comparison.
 	if err := timeFirstKey(ctx, kv, pause/4, manyScans, queueKey(0), before); err != nil {
 		return err
 	}
@@ -87,8 +94,8 @@ func writeAll(ctx context.Context, kv *client.Client, count int, op func(n int) 
 	return nil
 }
 
-// timeFirstKey pauses, and then times the given number of scans for the first key of the queue. It adds the scans'
-// median latency to the given results.
+// timeFirstKey pauses, and then repeatedly scans for the first key under queuePrefix. It fails if a scan does not
+// return the expected key. It adds the scans' median latency to the given results.
 func timeFirstKey(ctx context.Context, kv *client.Client, pause time.Duration, scans int, want []byte, into *result.Cell) error {
 	if err := runner.Sleep(ctx, pause); err != nil {
 		return err

@@ -15,14 +15,15 @@ import (
 
 const (
 	expiryTTL = 2 * time.Second
-	// expiryWarmup is longer than the TTL, so that keys are already expiring when the measurement begins.
+	// expiryWarmup is how long keys are written before the measurement begins. It exceeds the TTL, so that keys are
+	// already expiring by then.
 	expiryWarmup = expiryTTL + time.Second
 
 	pipelines, pipelineSets = 16, 32
 )
 
-// expiry compares SETs with and without a short TTL. Each load gets a new cluster, so that removing the expired keys
-// of one load does not add to the CPU time of another load.
+// expiry compares the CPU time of SETs with and without a short TTL. Each measurement gets a new cluster, so that it
+// does not pay for removing the expired keys of an earlier one.
 func (r *run) expiry(ctx context.Context) error {
 	cells := map[time.Duration]*result.Cell{0: {}, expiryTTL: {}}
 	for round := range r.Rounds {
@@ -40,8 +41,8 @@ func (r *run) expiry(ctx context.Context) error {
 	return nil
 }
 
-// costOfSet measures the CPU time of a SET. It writes only new keys, because a key that is overwritten before its TTL
-// ends would not expire.
+// costOfSet measures the servers' CPU time per SET, including the later removal of the expired key. Each SET writes a
+// new key, because overwriting a key would renew its TTL and avoid that removal.
 func (r *run) costOfSet(ctx context.Context, ttl time.Duration) (micros float64, _ error) {
 	running, err := r.StartMiruvor(ctx)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// comparison is one load that is measured on Miruvor and on other systems (peers). The table gets a row for each
-// peer.
+// comparison is a workload that is measured on Miruvor and on other systems, such as etcd. The report gets a row for
+// each system listed in "peers".
 type comparison struct {
 	name, text string
 	system     string
@@ -20,8 +20,8 @@ type comparison struct {
 	target     float64
 }
 
-// comparisons lists the rows that compare Miruvor with other systems. All clients of etcd connect to etcd's leader,
-// which is the cheapest setup for etcd. Oxia is measured both without and with batches.
+// comparisons lists the workloads on which Miruvor is compared with other systems. All clients of etcd connect to
+// etcd's leader, which is the cheapest setup for etcd. Oxia is measured both without and with batching.
 func comparisons() []comparison {
 	const stream, unary, put, get, many = bench.MiruvorStream, bench.MiruvorUnary, bench.Put, bench.Get, bench.Many
 	etcd, redis, oxia := []string{bench.EtcdLeader}, []string{bench.RedisEverysec}, []string{bench.OxiaUnbatched, bench.Oxia}
@@ -41,8 +41,9 @@ func comparisons() []comparison {
 	}
 }
 
-// peers measures all selected comparisons with other systems in one call of bench.Run. It runs before the scorecard's
-// other measurements.
+// The method "peers" compares Miruvor with etcd, Redis and Oxia. It runs only the workloads that the user has
+// selected. Call it before all other measurements, because it replaces the report's rows instead of appending to
+// them.
 func (r *run) peers(ctx context.Context) error {
 	selected := slices.DeleteFunc(comparisons(), func(c comparison) bool { return !r.Only.Has(c.name) })
 	if len(selected) == 0 {

@@ -14,14 +14,18 @@ import (
 // row is one line of the table of performance targets.
 type row struct {
 	name, work, against string
-	target              float64 // the target for the ratio, or 0 if there is none
-	atLeast             bool
+	// target is the goal for the ratio of the row's two results, "ours" divided by "theirs". For example, 2 means "at
+	// most twice as high", or "at least twice as high" if atLeast is set. Zero means that the row has no goal.
+	target  float64
+	atLeast bool
 
 	ours, theirs string
 	ratio        result.Spread
-	errors       bool   // some operations failed
-	instead      string // if set, this text is shown instead of the verdict
-	notes        []string
+	errors       bool // some operations failed
+	// A row normally says whether its target was met or missed. If "instead" is not empty, the row shows this text
+	// there, for example "skipped".
+	instead string
+	notes   []string
 }
 
 // quantity is the metric that a row compares, such as CPU time, with its unit.
@@ -42,8 +46,9 @@ var (
 	withLogs   = quantity{func(r *result.Run) float64 { return (result.Memory(r) + float64(r.LogBytes)) / mib }, "MiB"}
 )
 
-// compare returns the row with the figures of two results and their ratio. A nil result was not measured, and the row
-// is then marked as skipped.
+// compare returns a copy of the row with three figures filled in: our result, their result, and the ratio. The
+// argument q selects the metric, such as latency. If either result is nil, it was not measured, and the row is marked
+// as skipped.
 func (r row) compare(q quantity, ours, theirs *result.Cell) row {
 	r.ours = r.figure(q, ours)
 	r.theirs = r.figure(q, theirs)
@@ -55,8 +60,8 @@ func (r row) compare(q quantity, ours, theirs *result.Cell) row {
 	return r
 }
 
-// figure formats the median of repeated measurements. It adds a note to the row for anything that makes the figure
-// doubtful, such as failed operations.
+// The method "figure" returns the text for one table cell: the median of a metric over repeated measurements. If a
+// measurement is doubtful, for example because operations failed, it adds a warning to r.notes.
 func (r *row) figure(q quantity, c *result.Cell) string {
 	if c == nil {
 		return ""
@@ -85,7 +90,9 @@ func (r row) verdict() string {
 	switch median := r.ratio.Median; {
 	case r.instead != "":
 		return r.instead
-	case r.ratio.Min <= 0: // a measurement without any response gives a cost of 0
+	// If a ratio is 0, no operation was answered in one of the measurements. That must not count as meeting the
+	// target.
+	case r.ratio.Min <= 0:
 		return "failed"
 	case r.target == 0:
 		verdict = "no target"

@@ -1,8 +1,9 @@
-// Package scorecard measures all performance targets in one run, and puts them in one table.
+// Package scorecard checks all of Miruvor's performance targets in one run. It reports them in one table, with a row
+// for each target.
 //
 // The file peers.go lists the rows that compare Miruvor with other systems, and studies.go lists the remaining rows.
-// The packages bench, sweep, scripts, big and failover do most of the measuring. Studies run one after another, and a
-// study that fails does not stop the rest.
+// The packages bench, sweep, scripts, big and failover do most of the measuring. The measurements run one after
+// another, and one that fails does not stop the rest.
 package scorecard
 
 import (
@@ -18,8 +19,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Study declares the command `miruload targets`. The performance targets are defined for the default values of its
-// flags.
+// Study declares the command `miruload targets`. The performance targets assume that the command runs with its
+// default flags.
 func Study(base *runner.Runner) runner.Study {
 	r := &run{Runner: base}
 	return runner.Study{
@@ -47,7 +48,8 @@ and the row "disk" needs 22 GiB in it.`,
 	}
 }
 
-// maxKeys bounds the number of keys to load, because the keys are first sorted in memory.
+// maxKeys is the most keys that may be loaded for measuring reads from disk. A limit is needed because miruload sorts
+// all keys in memory before it writes them.
 const maxKeys = 1_000_000_000
 
 // rowNames lists the choices of --only, in the order of measurement.
@@ -61,7 +63,7 @@ func rowNames() (names []string) {
 	return slices.Compact(names)
 }
 
-// run holds the flags, and the rows that have been measured.
+// run holds the command-line flags of `miruload targets`, and the rows of its report so far.
 type run struct {
 	*runner.Runner
 	Etcd, Redis, Oxia       string
@@ -72,7 +74,8 @@ type run struct {
 	notes []string
 }
 
-// measureAll measures the selected rows. It returns the table so far even with an error.
+// measureAll measures the performance targets that --only has selected. Even with an error, it returns a report of
+// the completed measurements.
 func (r *run) measureAll(ctx context.Context) (*result.Study, error) {
 	err := r.measure(ctx, study{"peers", (*run).peers})
 	for _, s := range studies() {

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/sweep"
 )
 
-// These are the two numbers of shards that are compared. The cluster has three stores, so each store has a replica of
-// every shard.
+// fewShards and manyShards are the numbers of shards in the two clusters whose costs are compared. Each cluster has
+// three stores, so every store has a replica of every shard.
 const fewShards, manyShards = 16, 256
 
 // shards compares the cost of operations in a cluster of 256 shards with their cost in a cluster of 16 shards.
@@ -31,15 +31,18 @@ func (r *run) shards(ctx context.Context) error {
 	return nil
 }
 
-// addedReplicas is how many more replicas per store the larger of two compared clusters has. A store creates this
-// many column families in one batch, so the starts of the two clusters differ by exactly one batch.
+// To find the cost of creating a replica, the benchmark starts two clusters and compares their startup costs. The
+// larger cluster has addedReplicas more replicas per store.
+//
+// A store creates the RocksDB column families for its replicas in batches of the same size. The larger cluster
+// therefore needs exactly one more batch.
 const addedReplicas = 64
 
 var startSizes = []int{fewShards, fewShards + addedReplicas, manyShards - addedReplicas, manyShards}
 
-// create measures the cost of creating a replica. It starts new clusters with different numbers of shards, and takes
-// the difference between the costs of these starts. Dividing the cost of a single start by its number of shards would
-// mostly show the fixed cost of a start.
+// create measures the cost of creating a replica. It starts new clusters with different numbers of shards, and
+// subtracts one start-up cost from another. The subtraction removes the fixed cost of starting a cluster, which would
+// otherwise dominate.
 func (r *run) create(ctx context.Context) error {
 	starts := map[int]*result.Cell{}
 	for _, shards := range startSizes {
@@ -60,7 +63,8 @@ func (r *run) create(ctx context.Context) error {
 	return nil
 }
 
-// firstStart returns how long a new cluster takes to serve, and the mean CPU time of its stores.
+// firstStart starts a new cluster. It returns the time until the cluster was ready for requests, and the CPU time
+// that the start took per store.
 func (r *run) firstStart(ctx context.Context, shards int) (*result.Run, error) {
 	began := time.Now()
 	running, err := r.StartMiruvor(ctx, fmt.Sprintf("--shards=%d", shards))
@@ -69,7 +73,8 @@ func (r *run) firstStart(ctx context.Context, shards int) (*result.Run, error) {
 	}
 	defer running.Stop()
 	took := time.Since(began)
-	// A shard serves once two of its replicas exist. Wait for the third replica, so that its CPU time counts too.
+	// The cluster is ready once each shard has two replicas. Allow half a second for creating the third replicas, so
+	// that the measured CPU time includes that work.
 	if err := runner.Sleep(ctx, 500*time.Millisecond); err != nil {
 		return nil, err
 	}

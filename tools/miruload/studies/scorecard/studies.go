@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/scripts"
 )
 
-// study is one named measurement of the scorecard. Its function starts the clusters that it needs, and adds rows to
-// the table.
+// study is one measurement of `miruload targets`. Its function starts the clusters that it needs, and adds rows to
+// the table of performance targets.
 type study struct {
 	name    string
 	measure func(*run, context.Context) error
@@ -51,8 +51,8 @@ func (r *run) limiter(ctx context.Context) error {
 	return nil
 }
 
-// large compares puts of 1 MiB by few and by many callers. Each load gets a new cluster, so that the compactions from
-// one load do not slow another load.
+// The method "large" measures the throughput of 1 MiB puts, first with 8 concurrent clients and then with 200. Each
+// measurement gets a new cluster, so that leftover compactions cannot slow it.
 func (r *run) large(ctx context.Context) error {
 	few, many := &result.Cell{Callers: 8}, &result.Cell{Callers: 200}
 	for range r.Rounds {

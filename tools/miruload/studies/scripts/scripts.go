@@ -40,12 +40,12 @@ type study struct {
 	Callers int
 }
 
-// system is a running cluster and the addresses over which the callers are spread.
+// system is a running cluster under test, with the addresses that the benchmark's clients connect to.
 type system struct {
 	name    string
 	cluster *cluster.Cluster
 	addrs   []string
-	wait    bool // each call ends with WAIT 1
+	wait    bool // If "wait" is true, the client sends WAIT 1 after each call, so that Redis waits for one replica.
 }
 
 func (s system) String() string { return s.name }
@@ -56,7 +56,8 @@ func (s *study) introduce(context.Context) (*result.Study, error) {
 			"Redis has appendfsync everysec and gets WAIT 1 in the same round trip. No call failed, and the counters add up to the calls.", s.Callers, s.Window)}}, nil
 }
 
-// calls measures each workload once on each system.
+// The method "calls" measures the rate, latency and CPU cost of each workload. It compares three systems: Miruvor
+// with one router, Miruvor with two routers, and Redis.
 func (s *study) calls(ctx context.Context) (result.Table, error) {
 	table := result.Table{Title: "Calls", Numbers: 2}
 	ours, theirs, err := s.StartBesideRedis(ctx, s.Redis)
@@ -89,8 +90,8 @@ func (s *study) calls(ctx context.Context) (result.Table, error) {
 	return table, nil
 }
 
-// Limiter measures only the cost of the rate limiter script on many keys. It alternates between Miruvor with one
-// router and Redis.
+// Limiter measures the servers' CPU time for one call of the Lua script RateLimiter. Each call picks one of many keys
+// at random. Limiter returns the raw results for Miruvor with one router, and for Redis. It writes no report.
 func Limiter(ctx context.Context, r *runner.Runner, redisProgram string, callers int) (ours, theirs *result.Cell, _ error) {
 	miruvor, peer, err := r.StartBesideRedis(ctx, redisProgram)
 	if err != nil {
@@ -114,7 +115,8 @@ func Limiter(ctx context.Context, r *runner.Runner, redisProgram string, callers
 	return cells[miruvor], cells[peer], err
 }
 
-// workload is a call that increments a counter key, and gives the key a TTL that outlasts the run.
+// workload is one way to increment a counter and set its TTL, such as a script or a MULTI. The TTL is so long that no
+// counter expires during the measurement.
 type workload struct {
 	name string
 	keys int
@@ -149,7 +151,8 @@ func multi(ctx context.Context, p redis.Pipeliner, key string) {
 	p.Do(ctx, "EXEC")
 }
 
-// measure runs a workload on new keys, without a warm-up, and checks that no increment is lost.
+// The function "measure" runs a workload on new keys, without a warm-up. Each call of the workload increments one
+// key. At the end, the function checks that the keys' values add up to the number of calls.
 func measure(ctx context.Context, s system, w workload, callers int, window time.Duration) (*runner.Load, error) {
 	keys, prefix := make([]string, w.keys), rand.Uint32()
 	for i := range keys {

@@ -1,8 +1,9 @@
-// Package sweep shows how the servers' CPU time per operation grows with one parameter (an axis) at a time: callers,
-// shards, the size of a value, or the number of keys. A point is one value of that parameter.
+// Package sweep shows how the servers' CPU time per operation grows when one parameter is varied: the number of
+// concurrent clients, of shards or of keys, or the size of a value. The code calls that parameter an axis, and each
+// of its values a point.
 //
-// The noise on a machine varies over time. So all points of an axis are measured repeatedly, one after the other, and
-// the median of each point is reported.
+// The noise on a machine varies over time. So the benchmark makes several passes over all points, and reports the
+// median for each point.
 package sweep
 
 import (
@@ -54,16 +55,18 @@ keys, one of these at a time.`,
 	}
 }
 
-// Config says which workloads a sweep measures, and at which values of the varied parameter.
+// Config configures a sweep: a benchmark that repeats workloads while it varies one parameter, such as the number of
+// shards.
 type Config struct {
 	*runner.Runner
-	// Points, if set, replace the default values of the varied parameter.
+	// Points, if set, lists the values to try for the parameter that the benchmark varies. It replaces the default
+	// list.
 	Points []int
 	// Mixes are the workloads that are measured for each value of the varied parameter, in this order.
 	Mixes []string
-	// Callers, if set, replaces the default number of callers, unless that number is the varied parameter.
+	// Callers, if set, overrides the number of concurrent clients. It is ignored if the benchmark varies that number.
 	Callers int
-	// Most, if set, is the largest value of the varied parameter that is measured.
+	// Most, if set, is an upper limit for the parameter that the benchmark varies. Larger values are skipped.
 	Most int
 }
 
@@ -71,7 +74,8 @@ const maxRounds = 20
 
 var defaultMixes = []string{"put", "get"}
 
-// study holds the flags of `miruload sweep`, and the report that gets the charts for each varied parameter.
+// study holds the flags of `miruload sweep`, and its report. Charts are added to the report as each parameter is
+// measured.
 type study struct {
 	Config
 	report *result.Study
@@ -124,13 +128,15 @@ func (s *study) vary(ctx context.Context, a axis) (result.Table, error) {
 // Cells holds the repeated measurements of each workload at each value of the varied parameter.
 type Cells map[At]*result.Cell
 
-// At identifies one workload at one value of the varied parameter.
+// At is the key of one result in a sweep. A sweep measures workloads while it varies a parameter, such as the number
+// of shards. Mix names the workload, and Point is the parameter's value.
 type At struct {
 	Mix   string
 	Point int
 }
 
-// Measure sweeps the named parameter, such as "shards", and returns the figures instead of a report.
+// Measure runs the workloads at each value of the named parameter, such as "shards". It returns the figures instead
+// of a report.
 func Measure(ctx context.Context, c Config, varied string) (Cells, error) {
 	for _, a := range axes() {
 		if a.name == varied {
@@ -141,7 +147,7 @@ func Measure(ctx context.Context, c Config, varied string) (Cells, error) {
 	return nil, fmt.Errorf("there is no axis %q", varied)
 }
 
-// measurement holds the results of sweeping one parameter.
+// measurement holds the results of varying one parameter, such as the number of shards.
 type measurement struct {
 	Config
 	axis  axis
@@ -165,8 +171,9 @@ func newMeasurement(c Config, a axis) *measurement {
 	return &measurement{Config: c, axis: a, cells: Cells{}}
 }
 
-// measure measures every value of the varied parameter m.Rounds times. If each value needs its own cluster, the order
-// of the values rotates from one repetition to the next.
+// The method "measure" runs the whole sweep m.Rounds times. A sweep tries several values (points) of one parameter,
+// such as the number of shards. If each value needs its own cluster, the order rotates between rounds, so that no
+// value is always first.
 func (m *measurement) measure(ctx context.Context) error {
 	points := m.axis.points
 	for round := range m.Rounds {
@@ -187,7 +194,8 @@ func (m *measurement) measure(ctx context.Context) error {
 	return nil
 }
 
-// on starts one cluster, and uses that cluster to measure the given values of the varied parameter.
+// The method "on" starts a cluster with the given flags, and measures every workload at each of the given points. A
+// point is one setting of the parameter under study, such as 64 concurrent clients.
 func (m *measurement) on(ctx context.Context, flags []string, points []int) error {
 	running, err := m.StartMiruvor(ctx, flags...)
 	if err != nil {
@@ -269,8 +277,8 @@ func (m *measurement) table() result.Table {
 	return t
 }
 
-// verdict returns a text that says whether the growth of the cost is within the target. It returns "" if the varied
-// parameter has no target.
+// verdict returns a text for the report. It says how much the CPU time per operation grows with the varied parameter,
+// and whether that meets the performance target. It is "" if the parameter has no target.
 func (m *measurement) verdict() string {
 	asked := m.axis.asked
 	if asked == nil {
@@ -309,30 +317,42 @@ func (m *measurement) charts() []result.Chart {
 	return []result.Chart{cost, speed, tail}
 }
 
-// axis is the parameter that a sweep varies. The parameter belongs either to the load or to the playground's flags.
-// In the second case, each value (point) gets a cluster of its own.
+// axis is a parameter whose effect is measured, with the values to try (points). It is a parameter either of the
+// workload, like the value size, or of the cluster, like the number of shards. In the second case, each value gets a
+// cluster of its own.
 type axis struct {
 	name, unit string
 	points     []int
-	callers    int                     // the number of callers, or 0 if that number is the varied parameter
-	load       func(*load.Config, int) // adapts the load to a value; nil if the load is always the same
-	flags      func(int) []string      // returns the playground's flags for a value; nil if one cluster serves all
-	// asked, if set, is the target for the growth of the cost.
+	callers    int // callers is the number of concurrent clients. It is 0 if the benchmark varies that number.
+	// load sets the parameter that the benchmark varies, such as the value size, in the workload's configuration. It
+	// is nil if that parameter belongs to the cluster instead.
+	load func(*load.Config, int)
+	// The field "flags" is set if the benchmark varies a property of the cluster, such as the number of shards. It
+	// returns the flags of `miructl playground` for one value of that property. If it is nil, all measurements share
+	// one cluster.
+	flags func(int) []string
+	// The field "asked" is an optional performance target. It limits how much the CPU time per operation may grow as
+	// the varied parameter, such as the number of shards, increases.
 	asked *growth
 }
 
-// growth is an upper bound for the ratio of the costs at two values of the varied parameter.
+// growth is a performance target that limits how the CPU time per operation grows with a parameter. Take growth{from:
+// 8, to: 64, most: 1.5} for the number of shards. An operation may then cost at most 1.5 times as much with 64 shards
+// as with 8.
 type growth struct {
 	from, to int
 	most     float64
 }
 
-// Values of the parameters that are not varied.
+// These are the workload's default parameters. The benchmark varies one parameter at a time, and leaves the others at
+// these values.
 const (
 	keys       = 100_000
 	valueBytes = 100
 	callers    = 256
-	many       = 1024 // the number of callers when the shards are varied; enough to keep all shards busy
+	// many is the number of concurrent clients in the benchmark that varies the number of shards. It is enough to
+	// keep all shards busy.
+	many = 1024
 )
 
 func axes() []axis {
@@ -357,8 +377,8 @@ func axes() []axis {
 		{
 			name: "keys", unit: "keys", points: []int{10_000, 100_000, 1_000_000}, callers: callers,
 			load: func(c *load.Config, n int) { c.Keys = uint64(n) },
-			// Setting this field gives each number of keys its own cluster, which holds no data from other
-			// measurements.
+			// This function returns no flags, but setting it makes the benchmark start a new cluster for each key
+			// count. No keys are then left over from earlier measurements.
 			flags: func(int) []string { return nil },
 			asked: &growth{10_000, 1_000_000, 2},
 		},

@@ -73,7 +73,7 @@ func (s *study) hotKeys(ctx context.Context) (table result.Table, _ error) {
 	return table, runner.CheckSum(ctx, clients[0], accounts, 0)
 }
 
-// openRedis returns a pool with a connection for each caller, and without retries.
+// openRedis returns a Redis client that never retries. Its pool has a connection for each goroutine of the benchmark.
 func (s *study) openRedis(r cluster.Router) *redis.Client {
 	return s.ConnectRedis(runner.RedisOptions(r.Redis, max(s.Callers, s.HotCallers)))
 }
@@ -93,8 +93,8 @@ func numbered(prefix string, n int) []string {
 	return keys
 }
 
-// zipfian returns a function that draws a number in [0, n) with a zipfian distribution. Each caller has its own
-// random source.
+// zipfian returns a function that draws a number in [0, n) with a zipfian distribution. Each goroutine passes its own
+// index to that function, and so uses its own random source.
 func zipfian(callers int, n uint64) func(caller int) uint64 {
 	shape, _ := workload.NewDistribution("zipfian", n) // fails only for an unknown name
 	shapes, sources := make([]workload.Distribution, callers), make([]*rand.Rand, callers)

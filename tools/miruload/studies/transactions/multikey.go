@@ -17,8 +17,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Only half of the keys that MGET reads exist. Each caller of MSET has keys of its own, so that no MSET waits for a
-// lock.
+// readKeys is the number of keys from which MGET chooses; only half of them exist. writtenPerCaller is the number of
+// keys that each client writes with MSET. Clients do not share these keys, so no MSET waits for a lock.
 const (
 	readKeys         = 20_000
 	writtenPerCaller = 500

@@ -2,7 +2,8 @@
 // hash tag and with etcd (transfers.go). It also measures them on hot keys (hot.go), and as MGET and MSET
 // (multikey.go).
 //
-// The loads of a table are measured alternately, and each ratio compares measurements from the same repetition.
+// The compared workloads are measured in turn, several times, and each ratio compares measurements from the same
+// repetition.
 package transactions
 
 import (
@@ -42,14 +43,15 @@ MGET and MSET beside those per key. Fails if a transfer is lost or half applied.
 	}
 }
 
-// study holds the flags, and the cluster that all tables use.
+// study holds the command-line flags of `miruload transactions`, and the cluster that its measurements share.
 type study struct {
 	*runner.Runner
 	Etcd                string
 	Callers, HotCallers int
 
 	ours *cluster.Cluster
-	// routers are two routers with default flags. The field perKey is a router with --redis-multi-key=per-key.
+	// routers holds two extra routers for Redis clients, with default flags. perKey is a third, which runs multi-key
+	// commands key by key (--redis-multi-key=per-key).
 	routers [2]cluster.Router
 	perKey  cluster.Router
 }

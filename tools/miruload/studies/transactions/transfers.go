@@ -18,13 +18,17 @@ import (
 
 const pairsPerCaller = 16
 
-// pair is two accounts that only one caller uses, so that the caller always knows their balances.
+// A pair holds the keys of two bank accounts. The benchmark's transactions move money between the accounts. Each pair
+// belongs to one goroutine, so that goroutine knows both balances without reading them.
 type pair struct {
 	from, to []byte
 	moved    int64
 }
 
-// transfers compares three transactions: on two keys with the same hash tag, on keys in two shards, and on etcd.
+// The method "transfers" measures a transaction that updates two keys. It compares these cases:
+//   - Both keys have the same hash tag, so they are in one shard.
+//   - The keys are in two shards.
+//   - The transaction runs on etcd.
 func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 	kv, err := s.ConnectGo(ctx, s.ours)
 	if err != nil {
@@ -32,8 +36,8 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 	}
 	tagged := transferLoad("within a tag", s.ours, kv, s.Callers, withinTag)
 
-	// Measuring txn.sync=off needs a cluster with wal.sync=interval, because txn.sync has no effect with
-	// wal.sync=always.
+	// Start a second cluster, in which transactions do not wait for disk syncs (txn.sync=off). It needs
+	// wal.sync=interval, because wal.sync=always would sync every write anyway.
 	weak, err := s.StartSmall(ctx, cluster.Layout{WALSync: "interval"})
 	if err != nil {
 		return table, err
@@ -41,7 +45,7 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 	if err := weak.Set(ctx, "txn.sync", "off"); err != nil {
 		return table, err
 	}
-	time.Sleep(settingTakes) // Stores do not report that they have applied a setting.
+	time.Sleep(settingTakes) // There is nothing to poll: stores do not report that they have applied a setting.
 	weakKV, err := s.ConnectGo(ctx, weak)
 	if err != nil {
 		return table, err
@@ -92,8 +96,8 @@ func overShards(name string) pair {
 	return p
 }
 
-// Transfers returns a load of transfers between accounts in two shards, without conflicts. The load fails if a
-// transfer is lost.
+// Transfers returns a workload of transactions that each move money between two keys in different shards. The
+// transactions do not conflict with each other. The workload fails if one of them is lost.
 func Transfers(name string, on *cluster.Cluster, kv target.KV, callers int) *runner.Load {
 	return transferLoad(name, on, kv, callers, overShards)
 }
@@ -148,6 +152,6 @@ func (p *pair) transfer(ctx context.Context, kv target.Transactor) error {
 
 func number(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
 
-// settingTakes is how long a changed setting may take to reach all stores. Stores get settings in the responses to
-// their reports, so this time is longer than the report interval.
+// settingTakes is how long a changed setting may take to reach all stores. A store gets new settings when it sends
+// its periodic report to the placement driver, so this time must exceed the interval of those reports.
 const settingTakes = 1200 * time.Millisecond

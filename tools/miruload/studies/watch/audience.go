@@ -20,12 +20,13 @@ func wrongEvents(format string, args ...any) error {
 }
 
 const (
-	// opening bounds the watches that are being established at once.
+	// The constant "opening" limits how many watches are being set up at once. Each further watch starts when an
+	// earlier one is established.
 	opening = 200
-	// stripes is the number of histograms over which the watchers spread their recorded delays. Each histogram has
-	// its own lock.
+	// stripes is the number of histograms in which the watchers record how long events took to arrive. Each has its
+	// own lock, which reduces contention.
 	stripes = 16
-	// lookEvery is how often audience.await checks the number of received events.
+	// lookEvery is the polling interval while the benchmark waits for the watchers to receive all events.
 	lookEvery = 5 * time.Millisecond
 )
 
@@ -44,7 +45,7 @@ type audience struct {
 		micros *hdr.Histogram
 	}
 
-	ctx     context.Context // a context that ends when the first watcher fails
+	ctx     context.Context // a context that ends as soon as any watcher fails
 	fail    context.CancelCauseFunc
 	running sync.WaitGroup
 }
@@ -105,7 +106,8 @@ func (a *audience) watch(kv target.Watcher, n int, ready chan<- struct{}) {
 		}
 		seen[at]++
 		delays.Lock()
-		// The timeouts keep the delay within the histogram's range, so RecordValue cannot fail.
+		// RecordValue fails only for a delay above the histogram's limit of ten minutes. The benchmark would time out
+		// long before that.
 		_ = delays.micros.RecordValue((now - s.due).Microseconds())
 		delays.Unlock()
 		a.received.Add(1)
@@ -113,7 +115,8 @@ func (a *audience) watch(kv target.Watcher, n int, ready chan<- struct{}) {
 	a.fail(fmt.Errorf("watcher %d: %w", n, err))
 }
 
-// await waits until the watchers have received the events of the given number of further puts.
+// await waits until the watchers have received the events of all puts so far. The argument is the number of puts
+// since the previous call.
 func (a *audience) await(ctx context.Context, puts int) error {
 	if a.scenario.shared {
 		puts *= a.watchers

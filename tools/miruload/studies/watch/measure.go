@@ -11,21 +11,23 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// measurement is the result of one run of a scenario on one system.
+// measurement is the result of one watch benchmark on one system. It holds the cost of puts without and with
+// watchers, and the number and delay of the events.
 type measurement struct {
 	alone, watched phase
 	events         int64
 	delay          result.Latency
 }
 
-// phase holds a number of puts, and the CPU time and memory that the servers used for those puts.
+// A phase is the result of one part of the benchmark. It says how many puts were made, and how much CPU time and
+// memory the servers used.
 type phase struct {
 	puts int
 	runner.Cost
 }
 
-// The measuring time (Runner.Window) is divided by aloneDivisor for the phase without watchers, and by warmupDivisor
-// for each warm-up.
+// The main measurement lasts for Runner.Window, and the shorter steps divide that time by these constants.
+// aloneDivisor is for the measurement without watchers. warmupDivisor is for each warm-up.
 const (
 	aloneDivisor  = 2
 	warmupDivisor = 5
@@ -78,7 +80,8 @@ func (s *study) measure(ctx context.Context, sys system, sc scenario) (m measure
 	return m, nil
 }
 
-// charge runs the callback, and returns what the servers have spent meanwhile.
+// charge measures the servers' CPU time and memory while the callback runs. The result also holds the number of puts
+// that the callback reports.
 func charge(servers []usage.Process, work func() (puts int, err error)) (p phase, err error) {
 	p.Cost, err = runner.Charge(servers, func() (err error) {
 		p.puts, err = work()

@@ -24,12 +24,13 @@ func (s *study) columns() []column {
 	}
 }
 
-// eventMicros is the CPU time of all servers per event.
+// eventMicros returns the CPU time per watch event in microseconds, summed over all servers.
 func eventMicros(m measurement) float64 {
 	return float64(m.watched.CPU.Microseconds()) / float64(m.events)
 }
 
-// watchMicros is the CPU time per event beyond what the same puts cost without watchers.
+// watchMicros returns the CPU time that one watch event costs, in microseconds. It excludes the cost of the puts
+// themselves, which was measured without watchers.
 func watchMicros(m measurement) float64 {
 	puts := float64(m.alone.CPU.Microseconds()) * float64(m.watched.puts) / float64(m.alone.puts)
 	return (float64(m.watched.CPU.Microseconds()) - puts) / float64(m.events)
@@ -69,8 +70,9 @@ func (s *study) report(cells map[cell][]measurement) *result.Study {
 	return all
 }
 
-// compare returns the ratio of Miruvor's figure to the other system's figure, computed separately for each
-// repetition. A repetition is left out if noise has made a figure zero or negative.
+// compare divides Miruvor's figure by the other system's for each repetition, and returns the median and the range.
+// Some figures are differences of two measurements, which noise can make zero or negative. Such repetitions are left
+// out.
 func compare(col column, ours, theirs []measurement) runner.Cell {
 	var values []float64
 	for i, m := range theirs {

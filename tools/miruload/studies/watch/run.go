@@ -1,8 +1,8 @@
-// Package watch measures many watchers on one router, and on one server of etcd, in one run.
+// Package watch compares the cost of many watchers on one Miruvor router and on one etcd server.
 //
 // A measurement starts a cluster and writes at a constant rate, first without watchers and then with them. Each value
-// contains its key, its number among that key's puts, and the time at which the put was due. From that, a watcher can
-// tell the delay of an event, and whether an event is missing or out of order.
+// contains its key, a sequence number within that key, and the time for which the put was scheduled. A watcher can
+// therefore tell the delay of an event, and whether an event is missing or out of order.
 package watch
 
 import (
@@ -97,8 +97,8 @@ type cell struct {
 	scenario, system string
 }
 
-// run measures each scenario on each system, on a new cluster each time. It fails with a
-// [runner.CheckError] if a watcher does not get exactly its events.
+// run measures each scenario on each system, on a new cluster each time. It fails with a [runner.CheckError] if a
+// watcher misses an event, or gets an unexpected one.
 func (s *study) run(ctx context.Context) (*result.Study, error) {
 	if err := runner.CheckEtcd(s.Etcd); err != nil {
 		return nil, err

@@ -22,11 +22,14 @@ const (
 
 func keyOf(index int) []byte { return fmt.Appendf(nil, "%s%08d", keyPrefix, index) }
 
-// stamp is the content of a value. It lets a watcher check the order and the delay of an event.
+// stamp is what the writer encodes in each value. From it, a watcher can tell whether an event is in order, and how
+// long it took to arrive.
 type stamp struct {
 	key    int
-	number uint32        // The puts of each key are numbered from 1.
-	due    time.Duration // When the put was due, counted from writer.origin.
+	number uint32 // The puts of each key are numbered from 1.
+	// The field "due" is the scheduled time for sending the put. It is an offset from writer.origin, the time when
+	// the writer was created.
+	due time.Duration
 }
 
 func (s stamp) value() []byte {
@@ -47,8 +50,8 @@ func stampOf(value []byte) (s stamp, ok bool) {
 	return s, true
 }
 
-// writer puts the keys round-robin, at a constant rate. Each key is always written by the same goroutine (its lane),
-// so the puts of one key never overtake each other.
+// A writer produces the changes that the watchers receive. It cycles through the keys, and sends puts at a constant
+// rate. Each key belongs to one goroutine (its lane), so the puts of a key stay in order.
 type writer struct {
 	kv      target.KV
 	rate    int
@@ -87,8 +90,9 @@ func (w *writer) write(ctx context.Context, window time.Duration) (int, error) {
 	return puts, err
 }
 
-// put waits until the given time, and then writes a key. If the put is late because an earlier put was slow, that
-// lateness counts towards the event's delay. The lateness of a timer does not count.
+// put waits until the scheduled time, and then writes a key. The value holds a timestamp, from which watchers compute
+// the event's delay. Normally the timestamp is taken after the wait, so that an imprecise timer adds no delay. If the
+// put is already overdue, the timestamp is the scheduled time.
 func (w *writer) put(ctx context.Context, key int, due time.Time) error {
 	if wait := time.Until(due); wait > 0 {
 		if err := runner.Sleep(ctx, wait); err != nil {

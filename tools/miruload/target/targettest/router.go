@@ -26,8 +26,8 @@ type Router struct {
 	mu     sync.Mutex
 	rows   map[string][]byte
 	refuse kvpb.Reason // if set, every put is refused with this reason
-	// collection makes every scan behave as if its range had a collection. If this field is false, the router refuses
-	// the option with_types, as release 0.2 does.
+	// If "collection" is true, the fake pretends that every scanned range holds a collection, so a scan fails without
+	// the option with_types. If it is false, the fake imitates release 0.2, which rejects that option.
 	collection bool
 }
 
@@ -54,7 +54,8 @@ func (r *Router) Refuse(reason kvpb.Reason) {
 	r.refuse = reason
 }
 
-// AddCollection makes every later scan behave as if its range had a collection.
+// AddCollection makes the fake pretend that it holds a collection, such as a hash. Later scans then fail unless they
+// set the option with_types.
 func (r *Router) AddCollection() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,7 +88,7 @@ func (r *Router) Put(_ context.Context, q *kvpb.PutRequest) (*kvpb.PutResponse, 
 	return &kvpb.PutResponse{Applied: true}, nil
 }
 
-// Scan answers with one page.
+// Scan sends up to q.Limit keys in a single response, in order from q.Start.
 func (r *Router) Scan(q *kvpb.ScanRequest, to grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -106,7 +107,7 @@ func (r *Router) Scan(q *kvpb.ScanRequest, to grpc.ServerStreamingServer[kvpb.Sc
 	return to.Send(page)
 }
 
-// Stream answers each message of requests with one message of responses.
+// Stream receives batches of requests, and answers each with one batch of responses.
 func (r *Router) Stream(wire grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	for {
 		calls, err := wire.Recv()

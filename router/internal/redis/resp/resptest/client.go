@@ -16,17 +16,18 @@ import (
 // commands at spaces.
 const Increment = "return(redis.call('incr',KEYS[1]))"
 
-// CallArgs is a prefix for a command. With this prefix, the command is called from a script.
+// CallArgs makes a command run inside a script. Put it in front of the command, as in CallArgs + "get k".
 const CallArgs = "eval return(redis.call(unpack(ARGV))) 0 "
 
-// FieldExpiryCommands lists the hash commands that Redis has only since 7.4 or 8.0. They have a test of their own for
-// that reason.
+// FieldExpiryCommands lists the hash commands that Redis has added in 7.4 or 8.0. They are tested separately, because
+// older Redis servers lack them.
 var FieldExpiryCommands = strings.Fields("hexpire hpexpire hexpireat hpexpireat hpersist httl hpttl hexpiretime hpexpiretime hsetex hgetex hgetdel")
 
 // NotInScriptsOfRedis70 are the commands that scripts may call only since Redis 7.2.
 var NotInScriptsOfRedis70 = []string{"blmove", "blpop", "brpop", "brpoplpush", "bzpopmax", "bzpopmin", "wait"}
 
-// Exchange sends a pipeline, and compares the replies with the last argument, which has the form that Brief returns.
+// Exchange sends a pipeline of commands, which are separated by "; ". It shortens the replies to one line with the
+// function Brief, and fails the test unless that line equals "want".
 func Exchange(t *testing.T, c *redistest.Conn, commands, want string) {
 	t.Helper()
 	c.Send(Commands(commands))
@@ -41,7 +42,8 @@ func Exchange(t *testing.T, c *redistest.Conn, commands, want string) {
 
 var replyDetails = regexp.MustCompile(`(?m)^\$\d+\r\n|^(-\w+)[^\r]*`)
 
-// Brief puts replies on one line, without lengths and error messages.
+// Brief shortens RESP replies to one line, for comparing them in tests. It drops the lengths of strings, and the text
+// after each error code.
 func Brief(replies string) string {
 	return strings.Join(strings.Fields(replyDetails.ReplaceAllString(replies, "$1")), " ")
 }
@@ -83,8 +85,8 @@ func SubscribeTo(t *testing.T, addr, channel string) *redistest.Conn {
 	return c
 }
 
-// ExpectPushes reads the next messages of a connection, and compares them with the given ones, in the form that Brief
-// returns.
+// ExpectPushes checks that the next messages on a connection are the given ones. It first shortens each message to
+// one line with the function Brief.
 func ExpectPushes(t *testing.T, c *redistest.Conn, want ...string) {
 	t.Helper()
 	for _, push := range want {
@@ -105,12 +107,13 @@ func ExpectNoPush(t *testing.T, c *redistest.Conn) {
 
 var messagePush = regexp.MustCompile(`^[*>]\d\r\n\$\d\r\n[ps]?message\r\n`)
 
-// Received sends commands, and returns their replies followed by the messages that arrive before the reply to a PING.
-// It sorts the results whose order in Redis depends on a hash table.
+// Received returns the replies to the given commands, followed by any Pub/Sub messages. The caller must already have
+// sent the commands. Received sends PING to find the end of the output. It sorts the messages and any lists of
+// channels, because Redis sends those in no fixed order.
 func Received(c *redistest.Conn, commands string) []string {
 	var replies, messages []string
-	// Ping twice, because a message that the client has published itself may arrive after the replies of its
-	// pipeline.
+	// Read everything up to the reply to a PING, and do so twice. A message that this client has published itself may
+	// arrive only after the reply to the first PING.
 	for range 2 {
 		for r := c.Do("ping", "end"); !strings.HasSuffix(r, "\r\nend\r\n"); r = c.Answer() {
 			if messagePush.MatchString(r) {
@@ -127,7 +130,7 @@ func Received(c *redistest.Conn, commands string) []string {
 	return append(replies, messages...)
 }
 
-// GoRedis returns a client of the library go-redis that does not retry.
+// GoRedis returns a go-redis client with retries turned off.
 func GoRedis(t *testing.T, addr string, proto int) *redis.Client {
 	t.Helper()
 	c := redis.NewClient(&redis.Options{Addr: addr, Protocol: proto, MaxRetries: -1})

@@ -65,7 +65,8 @@ func Dial(t *testing.T, store resp.Store, change func(*resp.Config)) *redistest.
 	return redistest.Dial(t, addr)
 }
 
-// ServeMesh starts connected servers over one store.
+// ServeMesh starts n servers that share one fake store and forward Pub/Sub messages to each other. It returns their
+// addresses.
 func ServeMesh(t *testing.T, n int) (addrs []string) {
 	store := NewStore()
 	for _, p := range NewMesh(t, n) {
@@ -110,8 +111,9 @@ func NewMesh(t *testing.T, n int) (peers []MeshPeer) {
 	return peers
 }
 
-// InOneRound sends each pipeline on its own connection, in order, while the job queue of the hash tag {t} is blocked.
-// It returns the last reply to each pipeline, and the number of commits.
+// InOneRound makes the jobs of several pipelines run in one round. It blocks the job queue of the hash tag {t}, sends
+// the pipelines in order on separate connections, and then unblocks the queue. It returns the first word of each
+// pipeline's last reply, and the number of commits.
 func InOneRound(t *testing.T, m *Store, pipelines ...string) (last []string, commits int64) {
 	t.Helper()
 	blocked, open := make(chan struct{}), make(chan struct{})

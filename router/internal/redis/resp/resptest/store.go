@@ -18,16 +18,18 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Store stands in for a router with one shard, whose data is the real state machine. It checks no permissions.
+// Store is a fake router with one shard. It applies requests to the real state machine of a shard, and checks no
+// permissions.
 type Store struct {
 	// Data is the shard. A test may read and write it behind the server's back.
 	Data *fsmtest.Store
 	// Old simulates a cluster whose feature level is below level.Transactions.
 	Old atomic.Bool
-	// Locked simulates a locked key. It aborts every transaction whose options say to give up at the first lock.
+	// Locked simulates a key that another transaction has locked. While it is true, each transaction with the option
+	// MaxAborts set to 1 fails with a conflict.
 	Locked atomic.Bool
 
-	// Mu guards the fields below once the server has clients.
+	// Mu guards the fields below. A test need not hold it before the first client connects.
 	Mu sync.Mutex
 	// Skew is how far the shard's clock is ahead of the router's.
 	Skew time.Duration
@@ -84,8 +86,9 @@ func (s *Store) StartTxnInternal(r *kvpb.Request, o transact.Options, respond Re
 	s.Coordinate(s.StartInternal, r, o, respond)
 }
 
-// Coordinate sends a Txn as a LargeTxn, like the coordinator of a cluster with one shard. A type that wraps Store and
-// overrides Start passes its own method as the first argument.
+// Coordinate imitates the router's transaction coordinator in a cluster with one shard. It converts a Txn request to
+// a LargeTxn, which may use any keys of the shard. It sends the result through the given StartFunc. A test can pass
+// its own StartFunc to intercept the request.
 func (s *Store) Coordinate(start StartFunc, r *kvpb.Request, o transact.Options, respond RespondFunc) {
 	if s.Locked.Load() && o.MaxAborts == 1 {
 		respond(transact.Result{Response: Refuse(kvpb.Reason_REASON_BUSY, ""), Conflict: new(partition.Hash(0))})
@@ -113,8 +116,8 @@ func (s *Store) Coordinate(start StartFunc, r *kvpb.Request, o transact.Options,
 // TxnOf returns the Txn of a Txn or LargeTxn request, and nil for any other request.
 func TxnOf(r *kvpb.Request) *kvpb.TxnRequest { return cmp.Or(r.GetTxn(), r.GetLargeTxn().GetTxn()) }
 
-// ReadEach answers a Txn of gets by passing each get to the store's method Start. It is for a fake store that invents
-// its values, and whose Start responds before it returns.
+// ReadEach answers a read-only Txn by calling s.Start for each of its Get operations. Use it in a fake store that
+// generates values in Start instead of storing them. Start must call its callback before it returns.
 func ReadEach(s resp.Store, r *kvpb.Request, respond RespondFunc) {
 	result := &kvpb.TxnResponse{Succeeded: true, Applied: true}
 	for _, op := range r.GetTxn().ThenOps {
@@ -131,7 +134,8 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	switch {
 	// These requests are not checked, because only the router itself can send them (StartInternal).
 	case r.GetFetchNodes() != nil, r.GetScanPage() != nil:
-	// The commit of a job with very many keys is not checked either, because the router itself sends it.
+	// Skip the validation of a LargeTxn in a one-shard namespace. It may be the router's own commit of a job, which
+	// can have more keys than a client may send.
 	case r.GetLargeTxn() != nil && keyspace.InOneShard(request.Key(r)):
 	case r.GetLargeTxn() != nil:
 		d = write.CheckLargeTxn(r.GetLargeTxn())
@@ -188,7 +192,8 @@ type Intercepted struct {
 	Before func(*kvpb.Request) *kvpb.Response
 }
 
-// Intercept puts a function in front of a store.
+// Intercept wraps a Store, so that the given function sees each request first. If the function returns a response,
+// the request does not reach the Store.
 func Intercept(s *Store, before func(*kvpb.Request) *kvpb.Response) Intercepted {
 	return Intercepted{Store: s, Before: before}
 }
@@ -230,7 +235,7 @@ func (s *Store) StartWait(ctx context.Context, key []byte, seen uint64, respond 
 	}()
 }
 
-// Keys lists the full keys of the store.
+// Keys lists all stored keys, including their namespace and database prefixes.
 func (s *Store) Keys() (keys []string) {
 	for _, record := range s.Data.Scan(&kvpb.ScanRequest{KeysOnly: true}) {
 		keys = append(keys, string(record.Key))
@@ -238,7 +243,7 @@ func (s *Store) Keys() (keys []string) {
 	return keys
 }
 
-// KeysOfRequest returns the full keys that a request names.
+// KeysOfRequest returns the keys that a request names, including their namespace and database prefixes.
 func KeysOfRequest(r *kvpb.Request) (keys [][]byte) {
 	for key := range write.TxnKeys(TxnOf(r)) {
 		keys = append(keys, key)
@@ -252,8 +257,9 @@ func KeysOfRequest(r *kvpb.Request) (keys [][]byte) {
 	return keys
 }
 
-// ExpectOnlyKeysOf checks that all recorded requests stay in a namespace, and clears the record. It fails if there
-// are no requests, because a type that wraps the Store may have bypassed the recording.
+// ExpectOnlyKeysOf checks that the requests in s.Started use only keys of the given namespace, and then clears that
+// list. It also fails the test if the list is empty, because nothing would be checked. The list can be empty if a
+// wrapper of the Store has answered all requests itself.
 func ExpectOnlyKeysOf(t *testing.T, s *Store, n keyspace.Namespace) {
 	t.Helper()
 	s.Mu.Lock()
@@ -271,17 +277,18 @@ func ExpectOnlyKeysOf(t *testing.T, s *Store, n keyspace.Namespace) {
 	s.Started = nil
 }
 
-// IsCommit reports whether a request is a transaction, as the commit of a job is.
+// IsCommit reports whether a request is a Txn or a LargeTxn. Tests use it to recognize the commit of a job.
 func IsCommit(r *kvpb.Request) bool { return TxnOf(r) != nil }
 
-// sessions numbers the writes to a store, as a router does.
+// sessions is the state of the fake store that WithSessions returns. Like a real router, this store gives each
+// request a sequence number. A shard uses the number to recognize a retry.
 type sessions struct {
 	*Store
 	sequence uint64
 }
 
-// WithSessions returns a store that gives each write a session, so that the shard must keep the write's result for
-// retries.
+// WithSessions returns a fake store that gives each write a client ID and a sequence number. The shard must then keep
+// the write's result, to answer a retry with it.
 func WithSessions() Intercepted {
 	s := &sessions{Store: NewStore()}
 	var mu sync.Mutex

@@ -1,5 +1,5 @@
-// Command go checks Go libraries built on Redis. It acts as two instances of an application, one
-// on each port.
+// This program tests Go libraries that are built on Redis. It acts as two instances of an application, each of which
+// connects to one of the given ports.
 //
 //	go run . PORT PORT
 package main
@@ -100,7 +100,8 @@ func events() string {
 	return "events"
 }
 
-// tracking caches with rueidis on one router, and writes on the other.
+// The function "tracking" tests Redis's client-side caching with the library rueidis. A client caches keys that it
+// reads through one router. It must then see writes that go through a second router.
 func tracking() string {
 	for i, options := range [][]string{nil, {"BCAST", "PREFIX", "rueidis:"}} {
 		c := must(rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{"127.0.0.1:" + os.Args[2]}, ClientTrackingOptions: options}))

@@ -118,7 +118,8 @@ func (a application) await(task *asynq.TaskInfo, state asynq.TaskState) *asynq.T
 	return task
 }
 
-// strictLogger ends the program at an error, which asynq's background loops would only log.
+// strictLogger ends the program whenever asynq logs an error. Errors in asynq's background loops would otherwise go
+// unnoticed.
 type strictLogger struct{}
 
 func (strictLogger) Debug(...any)      {}

@@ -1,5 +1,5 @@
-// Command cluster appends rising numbers to the list $KEY in pipelines, until it is killed.
-// tools/lab/e2e/redis_cluster_test.go describes the environment.
+// Command cluster is a test client for Redis Cluster. It appends increasing numbers to the list $KEY with pipelined
+// commands, until it is killed. Its environment variables are described in tools/lab/e2e/redis_cluster_test.go.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command sentinel increments $KEY on the master and reads it from a replica, until it is killed.
-// tools/lab/e2e/applications_test.go describes the environment.
+// Command sentinel increments $KEY on the master and reads it from a replica, until it is killed. Its environment
+// variables are described in tools/lab/e2e/applications_test.go.
 //
 //	go run ./sentinel go-redis|rueidis
 package main
@@ -35,8 +35,8 @@ func main() {
 }
 
 func newGoRedis(replica bool) *redis.Client {
-	// DialTimeout also bounds the whole search for a Sentinel, so a single dial to an unresponsive Sentinel must time
-	// out sooner.
+	// go-redis applies its DialTimeout to the whole search for a Sentinel. Give each single dial a shorter timeout,
+	// so that one unresponsive Sentinel does not use up that time.
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: 3 * time.Second}, Config: encryption()}
 	return redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: name, SentinelAddrs: sentinels(), ReplicaOnly: replica,
