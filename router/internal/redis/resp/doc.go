@@ -19,7 +19,7 @@
 //
 //	to change                                   edit
 //	a default, limit or timeout                 limits.go, here or in wire, commands, eval or execute
-//	a setting; a metric                         server.go (Config); metrics.go
+//	a setting; a metric                         config.go; metrics.go
 //	default connections and memory limit        internal/process/memory/router.go
 //	how many SCAN cursors are kept              router/config.go
 //	the largest key or value                    shard/command/limits.go
