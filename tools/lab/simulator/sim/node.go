@@ -157,7 +157,6 @@ func (n *node) start() {
 		n.world.fail("store %v kept its log and cannot resume from it: %v", n.id, n.store.Rejoining())
 	}
 	n.world.pd.register(n)
-	n.world.pd.learn(n.store.Report())
 	n.checkRestart()
 	n.checkProvides(n.world.certain())
 	n.checkLogMove()

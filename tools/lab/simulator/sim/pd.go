@@ -31,8 +31,7 @@ type pd struct {
 	foreign  *foreignDriver // a driver of another cluster; nil if none runs
 	loss     etcdLoss
 
-	shards map[ident.PeerID]ident.ShardID // the shard of each replica ID
-	formed bool                           // formed is set while every serving shard has started its newest generation on all its members.
+	formed bool // formed is set while every serving shard has started its newest generation on all its members.
 	// While "moving" is set, the drivers move replicas at random, and a new driver sometimes takes over. "settling"
 	// ends both, and the drivers then only finish the moves that have begun.
 	moving, settling bool
@@ -50,7 +49,7 @@ type registered struct {
 }
 
 func newPD(w *World) *pd {
-	p := &pd{world: w, shards: map[ident.PeerID]ident.ShardID{}}
+	p := &pd{world: w}
 	p.loss.pd = p
 	for i, members := range w.shape.members {
 		s := &metapb.Shard{Id: uint64(i + 1), Version: 1}

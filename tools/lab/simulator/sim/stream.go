@@ -96,7 +96,6 @@ func (s *stream) send() {
 	report := &pdpb.StoreReport{Full: true, Replicas: s.node.store.Report(), Verify: s.node.store.Verifier.Report()}
 	report.Stats = &pdpb.StoreStats{Durability: s.node.store.Durability.Report()}
 	w.verification.observe(s.node, report.Verify)
-	w.pd.learn(report.Replicas)
 	for _, r := range report.Replicas {
 		s.node.replicaIDs[ident.PeerID(r.Peer)] = true
 	}

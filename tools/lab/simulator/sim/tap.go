@@ -3,7 +3,6 @@ package sim
 import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/localpb"
-	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
@@ -75,7 +74,6 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 	if err == nil || staged != nil && t.node.fault == nil && staged.Applied {
 		for _, row := range h.rows {
 			t.node.noteRow(ident.ShardID(row.Shard.Id), row)
-			t.node.world.pd.shards[ident.PeerID(row.Peer)] = ident.ShardID(row.Shard.Id)
 		}
 		if h.kept != nil {
 			t.node.world.kept.check(t.node, h.kept)
@@ -215,11 +213,4 @@ func (n *node) respondsFrom(id ident.ShardID) *progress {
 		return last
 	}
 	return p
-}
-
-// learn takes a store's reports on its replicas, and notes in p.shards which shard each replica ID belongs to.
-func (p *pd) learn(reports []*pdpb.ReplicaReport) {
-	for _, r := range reports {
-		p.shards[ident.PeerID(r.Peer)] = ident.ShardID(r.Shard)
-	}
 }
