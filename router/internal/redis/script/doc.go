@@ -26,6 +26,6 @@
 //	Lua patterns; numbers as text; tables        patterns.go; numbers.go; tables.go
 //	a form that gopher-lua gets wrong            rewrite.go or source.go, and testdata/same.txt
 //	which commands a script may call             package eval
-//	keys per script; how long it is retried      router/internal/redis/optimistic/limits.go; router/internal/redis/resp/server.go
+//	keys per script; how long it is retried      router/internal/redis/optimistic/limits.go; router/internal/redis/resp/config.go
 //	the size of the script cache                 router/internal/redis/eval/limits.go
 package script
