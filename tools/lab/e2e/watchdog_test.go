@@ -23,7 +23,10 @@ func TestEndToEndTheWatchdogSeesBackgroundWork(t *testing.T) {
 		"a table hangs":    {disk.Trouble{Calls: disk.Syncs, Files: "data/db/*.sst", Hang: true}, func(c *cluster) { c.writeIncompressible(24) }},
 		"a snapshot hangs": {disk.Trouble{Calls: disk.Writes, Files: staged, Hang: true}, func(c *cluster) { c.ctl("store", "drain", "1") }},
 		"a split hangs":    {disk.Trouble{Calls: disk.Writes, Files: staged, Hang: true}, split},
-		"a split is slow":  {disk.Trouble{Calls: disk.Writes, Files: staged, Delay: time.Second}, split},
+		"a split is slow": {disk.Trouble{Calls: disk.Writes, Files: staged, Delay: time.Second}, func(c *cluster) {
+			c.writeIncompressible(8) // RocksDB writes up to 1 MiB at a time, so the copy takes at least 8 s
+			split(c)
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := planCluster(t, 3, 1, "--memtable-bytes=33554432")
@@ -53,7 +56,7 @@ func TestEndToEndTheWatchdogSeesBackgroundWork(t *testing.T) {
 			began := time.Now()
 			eventually(t, 2*time.Minute, "the split", func() error { return lacksText(fmt.Sprint(len(c.shardList())), "2") })
 			if hangs := victim.metric(t, "miruvor_store_disk_hangs_total", ""); hangs > 0 || time.Since(began) < 7*time.Second {
-				t.Errorf("%v hangs in a copy of %v", hangs, time.Since(began))
+				t.Errorf("%v hangs in a copy of %v, want none in at least 7 s", hangs, time.Since(began))
 			}
 		})
 	}
