@@ -12,12 +12,12 @@ import (
 // the stream has accepted it.
 type notifier interface{ Notify(*kvpb.Response) bool }
 
-// announcer tells routers about transactions that have stayed unfinished on this store, so that the routers commit or
-// abort them. Each worker of the store lists its unfinished transactions, and each list goes to one router (X9).
+// announcer asks routers to commit or abort transactions that were left unfinished on this store. Each worker lists
+// its unfinished transactions, and each list goes to one router (X9).
 //
-// The routers take turns, because a router may be unable to help: an older release ignores the list, and a router may
-// not reach the shard that decides a transaction. The order is shuffled once every router has had a turn. Otherwise
-// one worker's lists could go to the same router every time.
+// Some routers cannot help, because they run an older release or cannot reach a shard. So the announcer cycles
+// through all routers. It shuffles them after each cycle, so that a worker's list does not always go to the same
+// router.
 type announcer struct {
 	mu      sync.Mutex
 	streams []notifier

@@ -40,22 +40,21 @@ type Config struct {
 	MetricsReach telemetry.Reach
 	// PDs are the placement drivers. Default 127.0.0.1:7510.
 	PDs []string
-	// RaftLogDir is the directory of the Raft log. With raft.log=memory the default is a directory under /dev/shm,
-	// where the log survives a process crash. Its path includes the OS user, the cluster and the store.
+	// RaftLogDir is the directory of the Raft log. With raft.log=memory, each store defaults to its own directory
+	// under /dev/shm, which survives a process crash. With raft.log=disk, the default is DataDir/raft.
 	//
-	// With raft.log=disk the default is DataDir/raft, and a directory on a tmpfs is not allowed. Given such a
-	// directory, the store refuses to start if the cluster was created with raft.log=disk. If the cluster switched to
-	// raft.log=disk later, the store uses the default directory instead.
+	// If the cluster was created with raft.log=disk, a RaftLogDir on a tmpfs makes the start fail. If the cluster
+	// switched to raft.log=disk later, the store ignores a RaftLogDir on a tmpfs and uses the default.
 	RaftLogDir string
 	// logSuffix is appended to the default RaftLogDir if DataDir is a clone, so that clone and original do not share
 	// a log. The node sets this field when it starts.
 	logSuffix string
-	// CopiedRaftLog says what a start does if the Raft log files on disk are copies of the original files. Such
-	// copies may lack the latest entries and votes.
+	// CopiedRaftLog says what the store does at startup if its Raft log files were copied, for example from a backup.
+	// Copied files may lack the latest entries and votes. The setting applies only to a log on disk.
 	CopiedRaftLog segment.CopyPolicy
-	// RestoreAs is for starting a new cluster from volume snapshots of the stores. It is a name from which the new
-	// cluster's ID is derived. The store moves its data directory into that cluster. The setting has no effect if the
-	// directory is empty or already belongs to the new cluster.
+	// RestoreAs names a new cluster that is being restored from volume snapshots. The store keeps its data, but takes
+	// a new cluster ID that is derived from this name. The setting has no effect if the data directory is empty or
+	// already has that ID.
 	RestoreAs string
 	// RetainBytes bounds the log entries that are kept for followers to catch up from. The daemon derives this limit
 	// from --memory (internal/process/memory/plans.go). Zero means 256 MiB. The files in RaftLogDir take up to twice
@@ -159,8 +158,8 @@ func (c Config) validate() error {
 		return fmt.Errorf("--workers is %d: the Raft log has room for the files of %d", c.Workers, segment.MaxWorkers(c.segmentBytes()))
 	case c.MaxClockSkew < 10*time.Millisecond:
 		return fmt.Errorf("--max-clock-skew is %v: it must be at least 10ms", c.MaxClockSkew)
-	// Require that changes are kept for at least a minute. The resume position of an idle watch can be 20 s old, and
-	// the watch can resume only if all changes since then are still kept.
+	// FeedRetain is how long changes of keys are kept for watches. A watch that has had no events may resume from a
+	// position that is 20 s old. So require at least a minute.
 	case c.FeedRetain < time.Minute:
 		return fmt.Errorf("--feed-retain is %v: it must be at least 1m", c.FeedRetain)
 	case c.SnapshotBytesPerSecond < 1<<20:

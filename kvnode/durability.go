@@ -7,9 +7,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// saveSettings gives a new store the cluster's settings for durability and reads, from the placement driver's
-// response. A store that has already joined keeps its settings. For such a store, saveSettings fails if the store and
-// the driver disagree on whether the cluster was created with read leases.
+// saveSettings gives a new store the cluster's settings from the placement driver's response. A store that has
+// already joined keeps its own settings. In that case, saveSettings only checks that the store and the driver agree
+// on the cluster's original value of reads.lease.
 func (n *Node) saveSettings(r *pdpb.RegisterResponse) error {
 	n.local.SetDurability(r.Settings.GetDurability(), r.Durability)
 	return n.local.SetReads(r.Settings.GetReads())

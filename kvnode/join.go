@@ -56,9 +56,8 @@ func (n *Node) join(ctx context.Context) error {
 // registerInBackground tells the placement driver that an existing store has booted again. The store's replicas start
 // once the driver or enough peers have accepted the boot (R1).
 //
-// Call it only after the store has opened successfully. If opening fails, this boot is left out of the data
-// directory's list of boots. If the driver knew of a boot that the list lacks, it would refuse the directory as an
-// outdated copy.
+// Call it only after the store has opened successfully, because the data directory forgets a boot that fails to open.
+// The driver would still remember that boot, and would mistake the directory for an outdated copy.
 func (n *Node) registerInBackground(ctx context.Context) {
 	n.loops.Go(func() {
 		if err := n.register(ctx); err != nil && ctx.Err() == nil {
@@ -144,8 +143,8 @@ func (n *Node) workers() int {
 
 // readers returns the number of goroutines that serve reads. The default is one per core, but at least 16.
 //
-// Each reader can hold one value that no memory limit counts yet. So the default exceeds 16 only if
-// Config.RequestBytes has 2 MiB for every reader.
+// Each reader needs memory for the value that it is reading, and no memory limit covers that value. So above 16, the
+// default allows only one reader per 2 MiB of Config.RequestBytes.
 func (n *Node) readers() int {
 	const requestBytesPerReader, forASlowDisk = 2 << 20, 16
 	if n.config.Readers > 0 {

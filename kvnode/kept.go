@@ -18,8 +18,9 @@ const (
 	keptAnswerTimeout = 10 * time.Second
 )
 
-// keptSources returns the two components that manage kept copies (old data that may hold writes which the cluster
-// lacks). One has the data of former replicas, and the other has the data directories of replaced stores.
+// keptSources returns the two components that manage kept copies. A kept copy is old data that the store could not
+// prove safe to delete. n.store.Kept manages the data of former replicas. n.aside manages the data directories of
+// replaced stores.
 func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept, n.aside} }
 
 // keptCalls is the queue of an administrator's requests to read or discard kept copies. A kept copy is old data that

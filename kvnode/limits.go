@@ -20,9 +20,9 @@ const (
 // Constants for detecting broken links to other stores (links.go).
 const (
 	linkCheckInterval = 250 * time.Millisecond
-	// maxSilentChecks is how many checks in a row may find no heartbeat from a store before the link to it counts as
-	// broken. A healthy store sends 20 heartbeats in that time. The limit counts checks, not elapsed time. Otherwise
-	// a pause of this process would make all its links look broken.
+	// The link to a store counts as broken after maxSilentChecks checks in a row have found no heartbeat. A healthy
+	// store sends 20 heartbeats during that many checks. With a timeout instead of a count, a pause of this process
+	// would make all its links look broken.
 	maxSilentChecks = 8
 )
 
@@ -35,9 +35,9 @@ const (
 
 // Time limits that apply when peers refuse this store's handshake (oldcopy_refusals.go).
 const (
-	// servingAfter is how long a store still counts as starting after the cluster has accepted its boot. A starting
-	// store stops as soon as one peer refuses its handshake. The exception is a peer whose own data seems outdated.
-	// Handshakes are retried at least every 3 s, so every running peer can answer in this time.
+	// A store that is still starting shuts down if even one trustworthy peer refuses its handshake. servingAfter is
+	// how long this strict rule lasts after the cluster has accepted the store's boot. Handshakes are retried at
+	// least every 3 s, so every running peer has time to answer.
 	servingAfter = 5 * time.Second
 	// refusalLifetime is how long this store remembers that a peer has refused its handshake. The time starts again
 	// whenever the peer refuses another attempt.
@@ -54,8 +54,8 @@ const (
 
 // Time limits of the checks at startup (preflight.go).
 const (
-	// preflightTimeout bounds each call with which a starting store checks its flags against the cluster's settings.
-	// If the placement driver does not answer in time, the store skips the check.
+	// At startup, a store fetches the cluster's settings from the placement driver to check its own flags.
+	// preflightTimeout limits each of these requests. After a timeout the store skips the check.
 	preflightTimeout = 2 * time.Second
 	// If the disk is too full to open the engine, a starting store waits for roomRetryInterval and tries again.
 	roomRetryInterval = time.Second
@@ -66,17 +66,16 @@ const (
 	// firstVerdictTimeout is how long a restarted store waits for a placement driver to say whether the store is
 	// ready. If no driver answers in this time, the store declares itself ready.
 	firstVerdictTimeout = 5 * time.Second
-	// unreadyAfter is how long a store stays ready after the placement driver last called it ready, even if the
-	// driver now reports a problem. This delay hides brief problems, such as an election or a burst of writes.
+	// unreadyAfter keeps brief problems, such as an election or a burst of writes, from making a store unready. After
+	// each "ready" verdict from the placement driver, the store ignores "not ready" verdicts for this long.
 	unreadyAfter = 5 * time.Second
 )
 
 // Limits for replacing a store whose data directory is unusable (replace*.go).
 const (
-	// If a store's data directory is unusable, the store asks to be removed from the cluster. replaceTimeout is how
-	// long it waits for the placement driver to agree. This is enough time for the shards to elect new leaders and
-	// report to the driver. After the timeout the process exits, and the next start tries to open the directory
-	// again.
+	// A store with an unusable data directory asks the placement driver to remove it from the cluster. The driver
+	// first waits for the store's shards to elect leaders elsewhere. replaceTimeout is how long the store waits for
+	// the driver to agree. After a timeout the process exits, and the next start tries the directory again.
 	replaceTimeout  = 10 * time.Second
 	replaceInterval = 250 * time.Millisecond
 	// When a store replaces another, it keeps the old store's files at first. rebuiltInterval is how often it asks

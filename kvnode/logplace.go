@@ -14,12 +14,13 @@ type logPlaces struct {
 	config  *Config
 	cluster ident.ClusterID
 	store   ident.StoreID
-	// mayHaveMoved is true if the Raft log may have moved between memory and disk since the cluster was created. The
-	// store cannot be sure, because raft.log shares one revision number with the settings wal.sync and reads.lease.
+	// mayHaveMoved is true if the Raft log may have moved between memory and disk since the cluster was created. A
+	// change of the setting raft.log causes such a move. But a change of wal.sync or reads.lease sets this field too,
+	// because the store cannot tell which setting has changed.
 	//
-	// If the field is true although the log has not moved, there are two minor effects:
-	//   - The store searches for leftover log files, and finds none.
-	//   - If --raft-log-dir wrongly names a tmpfs, the store reports this instead of refusing to start.
+	// A false alarm has only minor effects:
+	//   - The store searches in vain for leftover log files.
+	//   - If --raft-log-dir wrongly names a tmpfs, the store reports a problem instead of refusing to start.
 	mayHaveMoved bool
 }
 
@@ -67,8 +68,9 @@ type logPlace struct {
 	obstacle, ignoredDir string
 }
 
-// choose decides whether this boot keeps the Raft log in memory or on disk, following the cluster's setting raft.log
-// (R53). If the new directory is unusable, the log stays where it was, so that the store can still start.
+// choose decides whether this boot keeps the Raft log in memory or on disk. It follows the cluster's setting raft.log
+// (R53). If that would move the log to an unusable directory, the log stays where it was, so that the store can still
+// start.
 func (p logPlaces) choose(plan *metapb.DurabilityPlan, wasOnDisk bool) logPlace {
 	place := logPlace{disk: plan.Assigned.LogOnDisk()}
 	if place.disk != wasOnDisk {

@@ -300,8 +300,8 @@ func (n *Node) close() error {
 	if n.local != nil {
 		n.local.Close()
 	}
-	// After a fault the engine is left open, as in a crash. Closing RocksDB would write to the disk, and a write that
-	// follows a failed write aborts the process.
+	// If the store has failed, leave the engine open, as a crash would. Closing it would write to the disk, and
+	// RocksDB aborts the process if it writes again after a failed write.
 	if n.engine != nil && (n.store == nil || !n.store.Failed()) {
 		err = errors.Join(err, n.engine.Close())
 	}

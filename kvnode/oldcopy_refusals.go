@@ -66,8 +66,9 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 
 	starting := p.accepted.IsZero() || now.Sub(p.accepted) < servingAfter
 	outvoted := p.credible() > max(1, peers/2)
-	// "reverted" is true if the peer has seen this same boot with more synced data than the store has now. The store
-	// must then have lost data while running. This holds even if the peer's own data directory is outdated.
+	// "reverted" is true if this store has lost data while running. The proof is that the peer has seen more synced
+	// data from the current boot than the store has now. Even a peer with an outdated data directory can be believed
+	// on this point.
 	reverted := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT && r.OldCopy.GetSeenBoot() == boot
 	return starting && !r.Mutual || outvoted || reverted
 }
@@ -107,8 +108,8 @@ func (p *peerRefusals) problems(now time.Time) []*pdpb.StoreProblem {
 	}}
 }
 
-// withConflicts wraps a store, and extends the list of problems that the store reports. It adds a problem if there is
-// a conflict with a peer, meaning that the peer refuses the store's handshake.
+// withConflicts wraps a store to extend its list of problems. It adds a problem while a peer refuses the store's
+// handshake.
 type withConflicts struct {
 	*store.Store
 	refusals *peerRefusals

@@ -69,8 +69,9 @@ func (f witnessFile) encode(marks map[ident.StoreID]*metapb.BootMark) []byte {
 	return binary.LittleEndian.AppendUint32(content, crc32.ChecksumIEEE(content))
 }
 
-// addTo reads the file f, and merges its content into the map "known". The map says how far each peer has synced, as
-// a boot and an engine sequence number. addTo raises a peer's number if the file has a higher one for the same boot.
+// addTo updates the map "known" from the file f. For each peer, the map holds a boot and the engine sequence number
+// that the peer has synced. If the file has a higher sequence number for the same boot, that number replaces the one
+// in the map.
 func (f witnessFile) addTo(known map[ident.StoreID]*metapb.BootMark) error {
 	content, err := os.ReadFile(f.path)
 	if err != nil {

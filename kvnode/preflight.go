@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// openEngineWhenRoom opens the engine, and waits while the disk is too full for that. A new store fails instead of
-// waiting, because it has probably been given the wrong directory.
+// openEngineWhenRoom opens the engine. If the disk is too full, it retries until there is room. A new store fails at
+// once instead, because a full disk at the first start suggests a wrong --data-dir.
 func (n *Node) openEngineWhenRoom(ctx context.Context) error {
 	files, _ := os.ReadDir(filepath.Join(n.config.DataDir, "db")) // opening the engine reports any error
 	for attempt := 0; ; attempt++ {
@@ -57,8 +57,8 @@ func (n *Node) warnOfUnreadLabels(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, preflightTimeout)
 	defer cancel()
-	// Fetch the cluster's settings, to warn about each --label that placement does not use. If this fails, only the
-	// warnings are lost, and "miructl cluster health" still reports those labels.
+	// Fetch the setting placement.labels, which lists the labels that affect where replicas go. Ignore an error: it
+	// only suppresses the warnings below, and "miructl cluster health" also reports unused labels.
 	config, _ := n.pd.Placement().GetConfig(ctx)
 	for _, s := range config.GetSettings() {
 		if s.Name != "placement.labels" {

@@ -12,18 +12,18 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// fillingName is an empty marker file in the data directory. A store is "filling" while it receives the replicas of
-// an earlier store at the same address. The file exists for as long as this store might be filling.
+// fillingName is an empty marker file in the data directory. A store is "filling" if it replaces another store whose
+// replicas are not all rebuilt yet. The file keeps such a store unready across restarts.
 const fillingName = "FILLING"
 
-// readiness holds the placement driver's verdict on whether the store is ready. Ready means that the store's shards
-// can rely on it (R76). The verdict affects only /readyz: the store serves in any case.
+// readiness holds the placement driver's verdict on whether the store is ready (R76). The verdict affects only the
+// response of /readyz. An unready store still serves requests.
 //
-// While no driver answers, the last verdict stays in force. If the process has never received a verdict, it becomes
-// ready after a short wait.
+// While no driver answers, the last verdict stays in force. A process that has had no verdict yet becomes ready after
+// a short wait.
 //
-// A store is "filling" while it receives the replicas of a store that it replaces. A filling store never becomes
-// ready without a verdict. A marker file lets the store remember across a restart that it is filling.
+// The exception is a store that replaces another and may still lack replicas ("filling"). It stays unready until a
+// driver says otherwise, even across restarts.
 type readiness struct {
 	dir dataDir
 	log *slog.Logger
@@ -44,8 +44,9 @@ type readinessHold struct {
 	until time.Time
 }
 
-// markFilling records on disk that this store may still have to receive the replicas of a store that it replaces.
-// Every new store must call it before registering, because it cannot know yet whether it replaces another store.
+// markFilling records on disk that this store may be "filling": it replaces another store, and still lacks that
+// store's replicas. A new store learns only later whether it is a replacement. So every new store must call
+// markFilling before it registers.
 func (r *readiness) markFilling() error {
 	if err := durable.WriteFile(r.dir.path(fillingName), nil, 0o600); err != nil {
 		return fmt.Errorf("record that the store is empty: %w", err)

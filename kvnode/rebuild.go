@@ -24,10 +24,8 @@ const (
 // drivers (R51).
 type driverRecords struct {
 	*pdcopy.Copy
-	// seenTerm is the placement driver's term in the latest heartbeat response.
-	//
-	// "answered" is set by each heartbeat response, and cleared by a periodic check. If the check sees it unset, no
-	// driver is responding.
+	// Each heartbeat response sets both fields. seenTerm is the leadership term of the placement driver that
+	// responded. A periodic check clears "answered". If it is still false at the next check, no driver is responding.
 	seenTerm atomic.Uint64
 	answered atomic.Bool
 }
@@ -40,11 +38,11 @@ func (n *Node) keepDriverRecords(ctx context.Context) *driverRecords {
 	return d
 }
 
-// admit handles a heartbeat response, and returns the instructions that the store may follow. The response can also
-// carry an update of the placement driver's metadata, which the store must first save in its local copy.
+// admit returns those instructions of a heartbeat response that the store may follow. First it saves any update of
+// the placement driver's records, because the instructions may depend on that update.
 //
-// If the update is not saved in time, admit returns only the leader transfers. They do not depend on the metadata,
-// and they take load off a slow disk. The driver sends the other instructions again later.
+// If saving takes longer than copyTimeout, admit returns only the leader transfers. These do not depend on the
+// records, and they relieve a slow disk. The driver repeats the other instructions later.
 func (d *driverRecords) admit(o *pdpb.Orders) (instructions []*pdpb.Order, saved bool) {
 	d.seenTerm.Store(o.Term)
 	d.answered.Store(true)

@@ -22,16 +22,16 @@ import (
 
 // A store whose data directory is unusable is replaced by a new store at the same address (R48):
 //
-//  1. When the store fails to start, it asks the placement driver to remove it from the cluster. If the driver
-//     agrees, the store records that on disk. The process then exits, whatever the answer. If the driver has not
-//     agreed, the next start tries the files again, so a transient error needs no administrator.
-//  2. If the driver has agreed, the next start moves the old files to a subdirectory. The process joins as a new
-//     store, and receives replicas.
-//  3. The new store deletes the old files if it is proven that other stores have all their writes. Otherwise it keeps
-//     the files for an administrator (replace_aside.go).
+//  1. The store fails to start, asks the placement driver to remove it from the cluster, and exits. If the driver
+//     agrees, the store records the agreement on disk before exiting. Without an agreement, the next start tries the
+//     directory again, in case the error was transient.
+//  2. After an agreement, the next start moves the old files to a subdirectory. The process joins as a new store, and
+//     receives replicas.
+//  3. The new store deletes the old files if other stores provably have every write in them. Otherwise it keeps the
+//     files for an administrator (replace_aside.go).
 //
-// A crash may lose the record that the driver has agreed. The next start then fails too, at the latest when the
-// driver refuses the removed store. The store asks again, and gets the same response.
+// It is harmless if a crash loses the record of the agreement. A removed store cannot rejoin, so step 1 repeats, and
+// the driver agrees again.
 
 // isUnusable reports whether the store has failed to start because of the content of its data directory. It returns
 // false if the cause is a setting, a permission, a full disk or the software version. Note that engine.ErrNoSpace

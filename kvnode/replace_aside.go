@@ -18,11 +18,11 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// keptName is a marker file in the old directory of a replaced store. If the file exists, the directory must be kept,
-// and the file's text says why.
+// The placement driver decides whether the old directory of a replaced store may be deleted. If it must be kept, the
+// store writes the reason to the file keptName in that directory.
 //
-// The store never asks the placement driver about such a directory again. The driver might have forgotten the reason
-// by then, and wrongly allow the deletion.
+// The file makes the decision final. If asked again, the driver might have forgotten the reason, and might allow the
+// deletion.
 const keptName = "KEPT"
 
 // asideDirs manages the subdirectories that hold the files of earlier stores, which this store has replaced. It keeps
@@ -34,16 +34,16 @@ type asideDirs struct {
 	log     *slog.Logger
 	ask     func(context.Context, *pdpb.CheckRebuiltRequest) (*pdpb.CheckRebuiltResponse, error)
 
-	// The directory of a replaced store may be kept for an administrator to inspect. kept lists these directories.
-	// The list is replaced atomically, so heartbeats need not take the lock a.files, which is held during disk I/O.
+	// This field lists the directories of replaced stores that are kept for an administrator to inspect. It is atomic
+	// so that heartbeats need not wait for the mutex a.files, which is held during disk I/O.
 	kept atomic.Pointer[[]*pdpb.KeptCopy]
 	// files is locked while the directory of a replaced store is read or changed.
 	files  sync.Mutex
 	reader asideReader
 }
 
-// openAsideDirs sets up n.aside, which manages the old directories of replaced stores. It lists the directories at
-// once, so that the first heartbeat can report those that must be kept. Call startMonitor first.
+// openAsideDirs sets up n.aside, which manages the old directories of replaced stores. It reads the list of those
+// directories before it returns, because the first heartbeat needs the list. Call startMonitor before openAsideDirs.
 func (n *Node) openAsideDirs() {
 	n.aside = &asideDirs{dir: n.dir, cluster: n.local.Identity.Cluster, log: n.config.Log}
 	n.aside.reader.openEngine = func(dir string) (engine.Engine, error) { return n.config.OpenEngine(dir, nil) }

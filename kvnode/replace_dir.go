@@ -25,14 +25,13 @@ const (
 	// becomes unreadable.
 	ownerName = "STORE"
 	// The files of a replaced store are moved to a numbered directory, such as "set-aside.1". setAsideName is the
-	// prefix of that name. The number protects the files after a downgrade: releases up to 0.5 delete only a plain
-	// "set-aside".
+	// prefix of that name. Releases up to 0.5 delete a directory named just "set-aside", so the number protects the
+	// files after a downgrade.
 	//
-	// The files stay inside the data directory, which is often a mount point. A rename could not move them to another
-	// file system.
+	// The numbered directory is inside the data directory, because a rename cannot cross file systems.
 	setAsideName = "set-aside"
-	// partialName is a temporary directory that collects the files of a replaced store. It is renamed once it has all
-	// the files. If a start finds this directory, the old store has already been removed from the cluster.
+	// partialName is a temporary directory that collects the files of a replaced store. It is created only after that
+	// store has been removed from the cluster. It gets its final name once it holds all the files.
 	partialName = "set-aside.partial"
 	// trashName is the name to which a directory is renamed before it is deleted. A crash thus leaves no half-deleted
 	// directory under the original name.
@@ -147,8 +146,8 @@ func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger
 		return err
 	}
 	if owner, err := partial.owner(); err == nil {
-		// Save the Raft log beside the replaced store's other files. Do not use the usual quarantine directory for
-		// damaged files, because old copies are deleted from there as new ones arrive.
+		// Move the Raft log to a directory beside the replaced store's other files. The store's usual directory for
+		// copies of corrupt files is unsuitable, because it keeps only the newest few copies.
 		copies := quarantine.In(partial.path("raft"), log)
 		if err := ignoreMissing(segment.MoveFiles(logDir(owner), copies, "the store was replaced", log)); err != nil {
 			return err

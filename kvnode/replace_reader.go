@@ -40,9 +40,9 @@ func (r *asideReader) open(dir dataDir) (err error) {
 	if err != nil {
 		return err
 	}
-	// Sort the copies of shard data by priority, because a key is read from the first copy that has it. Copies with
-	// c.Kept come first: they were kept because the cluster may lack their writes. A shard that has ended in a split
-	// comes last, because its children have newer data.
+	// Sort the copies of shard data by priority, because a key is read from the first copy that has it. Data that may
+	// hold writes unknown to the cluster (c.Kept) comes first. The parent of a finished split (c.Ended) comes last,
+	// because its children have newer data.
 	rank := func(c localspace.Copy) int {
 		switch {
 		case c.Kept:

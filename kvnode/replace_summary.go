@@ -26,22 +26,21 @@ const (
 	summaryFormat = 1
 )
 
-// summaryWriter maintains the SUMMARY file, which lists a data directory's boots and shards. After a store was
-// replaced, the placement driver decides from this file whether the old directory may be deleted (R66). The database
-// itself is often unreadable by then.
+// summaryWriter maintains the SUMMARY file, which lists a data directory's boots and shards. When a store is
+// replaced, its database is often unreadable. The placement driver therefore uses this file to decide whether the old
+// directory may be deleted (R66).
 //
-// Each boot is added to the list at startup. It is removed again at shutdown if it was passive, meaning that no
-// replica took part in its Raft group. For example, a store may boot on an outdated copy of its directory, and then
-// be refused by the cluster. If that boot stayed in the list, the copy would seem to hold new writes.
+// The driver assumes that every listed boot may have added writes. A boot is passive if no replica took part in Raft,
+// for example because the cluster refused the store. A passive boot adds no writes, so it is taken off the list at
+// shutdown.
 //
 // The methods "begin", "update" and "end" never run concurrently.
 type summaryWriter struct {
 	dir dataDir
 	// written is what was last written to the SUMMARY file. It is nil until the begin method has run.
 	written *metapb.DirectorySummary
-	// A boot is passive if no replica takes part in its Raft group, so that the boot adds no writes. The field
-	// "passive" is what to write to the SUMMARY file at shutdown in that case. Its list of boots omits the current
-	// boot.
+	// passive is a version of the SUMMARY file whose list of boots omits the current boot. It is written at shutdown
+	// if no replica has taken part in Raft, because such a boot has added no writes.
 	passive *metapb.DirectorySummary
 	acted   atomic.Bool
 }
@@ -73,10 +72,10 @@ func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, conten
 	return w.write(contents)
 }
 
-// Both the SUMMARY file and the database list the data directory's past boots. knowsBetter reports whether the file's
-// list should be preferred. That is so in two cases:
-//   - The last boot was passive: no replica took part in its Raft group. Such a boot added no writes and should not
-//     count, but only the file omits it.
+// knowsBetter reports whether the SUMMARY file has a more accurate list of past boots than the database. There are
+// two such cases:
+//   - In the last boot, no replica took part in Raft. The list is meant for boots that may have added writes, so the
+//     file rightly omits that boot.
 //   - Corruption has erased whole boots from the database (R39).
 func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, found *metapb.BootMark) bool {
 	if len(file.GetBoots()) == 0 || len(ancestors) == 0 {
@@ -101,9 +100,8 @@ func (w *summaryWriter) update(contents *metapb.DirectorySummary) error {
 	return w.write(contents)
 }
 
-// end is called at shutdown, after all replicas have stopped. If no replica has taken part in its Raft group, this
-// boot has added no writes. In that case the boot is removed from the SUMMARY file. Otherwise the directory would
-// seem to hold new writes.
+// end is called at shutdown, after all replicas have stopped. If no replica has taken part in Raft, it removes this
+// boot from the SUMMARY file. Listing such a boot would wrongly suggest that the data directory holds new writes.
 func (w *summaryWriter) end() error {
 	if w.written == nil || w.acted.Load() {
 		return nil
@@ -145,9 +143,11 @@ func (n *Node) beginSummary() error {
 	return n.summary.begin(n.local.Boot, n.local.Found, n.contents())
 }
 
-// updateSummary keeps the SUMMARY file, which describes the data directory's contents, up to date until ctx ends. If
-// an update fails, the file is removed. That is safe: the file only serves to decide whether the directory of a
-// replaced store may be deleted, and without the file the directory is kept.
+// updateSummary periodically updates the SUMMARY file, which describes the data directory's contents. It runs until
+// ctx ends.
+//
+// If this store is ever replaced, the file decides whether its directory may be deleted. So after a failed update,
+// the outdated file is removed. A directory without the file is always kept.
 func (n *Node) updateSummary(ctx context.Context) {
 	tick := time.NewTicker(summaryInterval)
 	defer tick.Stop()
@@ -176,8 +176,8 @@ func (n *Node) contents() *metapb.DirectorySummary {
 	}
 	s := &metapb.DirectorySummary{
 		Witnessed: map[uint64]*metapb.BootMark{}, Generations: map[uint64]uint32{},
-		// This call must come after n.store.Report above. At any time, a replica may be removed and its data moved to
-		// n.store.Kept. With the calls in the opposite order, both could miss that data.
+		// Kept.List must be called after n.store.Report above. A replica may be removed between the two calls, and
+		// its data moved to n.store.Kept. In the opposite order, neither call would see that data.
 		HasKeptCopies: len(n.store.Kept.List()) > 0,
 		ReliesOnLog:   (n.log.disk || n.local.LogWasOnDisk()) && n.durabilityReport().GetRunning().GetWalSync() != metapb.WalSync_WAL_SYNC_ALWAYS,
 	}

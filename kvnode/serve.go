@@ -145,8 +145,8 @@ func (s *shardsServer) start(ctx context.Context, calls []*kvpb.Request, answers
 	batch := make([]*store.Request, len(calls))
 	for i, call := range calls {
 		batch[i] = &requests[i]
-		// Allocate a Wait request separately, because it can stay open for a long time. As an element of "requests",
-		// it would keep the whole array in memory, including the other requests' values.
+		// A Wait request stays open until a key changes, which can take long. Allocate it separately, so that it does
+		// not keep the whole "requests" slice and its values in memory.
 		if call.GetWait() != nil {
 			batch[i] = &store.Request{}
 		}

@@ -42,6 +42,6 @@ func (n *Node) ReadNow(call *kvpb.Request) *kvpb.Response {
 	return n.store.LocalReads.Read(call)
 }
 
-// serves reports whether the node is serving requests. n.phase is empty in that state. After a true result, the
-// caller may read the node's store and identity without a lock. Both are set before n.phase is cleared.
+// serves reports whether the node is serving requests, which an empty n.phase indicates. The node sets up its store
+// and identity before it empties n.phase. So if serves returns true, the caller may read them without a lock.
 func (n *Node) serves() bool { return *n.phase.Load() == "" }

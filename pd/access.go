@@ -128,8 +128,8 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 		if _, err := current.Resolve(p.identity, time.Now()); err != nil {
 			return nil, meta.Refuse("%v", err)
 		}
-		// Drop unknown protobuf fields, which the size limit does not cover. The policy is sent to routers in route
-		// updates, and such fields could make an update too large to send.
+		// Drop unknown protobuf fields from the password, because nothing limits their size. The password becomes
+		// part of the access policy, which could otherwise grow too large to send to the routers.
 		req.Password.ProtoReflect().SetUnknown(nil)
 		next := proto.CloneOf(current.Record())
 		access.Find(next.Users, p.identity.User).Passwords = []*pdpb.Secret{req.Password}

@@ -47,8 +47,8 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 		f.sent, f.sentAt, f.sentDurability = policy, at, durability
 		update.Access = policy.Record()
 		if !f.trusted {
-			// This router is not trusted with password hashes, so send it the policy without users. If authentication
-			// is enabled, it will refuse all requests.
+			// This router is not trusted with password hashes, so remove the users from its copy of the policy. If
+			// authentication is enabled, the router will then refuse all requests.
 			update.Access = withoutUsers(update.Access)
 		}
 		update.Access = proto.CloneOf(update.Access)

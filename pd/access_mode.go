@@ -14,17 +14,16 @@ import (
 type accessChange struct {
 	from, to *pdpb.AccessPolicy
 	by       principal
-	// A standby cluster copies its users from its primary, and refuses other edits of users. "local" is false for
-	// such a copied change, and true for an edit made directly in this cluster. The client sends the flag. Clients of
-	// release 0.4 never set it, so a standby treats all their changes as copied.
+	// local is true for an edit made directly in this cluster, and false for an edit that a standby cluster copies
+	// from its primary. A standby refuses most local edits of users. The value comes from the client, and is always
+	// false for clients of release 0.4.
 	local bool
 }
 
 const changeThePrimary = ": change them there, or first run miructl standby promote; miructl cluster mode checks the mode"
 
-// modeRules lists the changes of the access policy that are refused in each cluster mode. All other changes are
-// allowed. For example, a read-only cluster can revoke a user. A standby can turn authentication on, because it does
-// not copy that setting from its primary.
+// modeRules lists the changes of the access policy that a read-only cluster or a standby cluster refuses. All other
+// changes are allowed. For example, a read-only cluster can revoke a user, and a standby can turn authentication on.
 var modeRules = []struct {
 	mode    string
 	matches func(accessChange) bool
@@ -65,20 +64,21 @@ func (c accessChange) altersCopiedNamespacesOrQuota() bool {
 	})
 }
 
-// altersCopiedUsers reports whether a standby cluster must refuse the change. A standby copies its users and roles
-// from its primary, so they must not be edited directly.
+// altersCopiedUsers reports whether the change edits users or roles that a standby cluster copies from its primary. A
+// standby refuses such a change.
 //
-// There are two exceptions:
-//   - A caller with the certificate of a cluster process may edit anything, so that a lost password can be reset.
-//   - Administrators may change their own credentials, because the account that runs the standby is not copied.
+// Two kinds of change do not count:
+//   - Any edit by a caller with the certificate of a store, router or driver. This allows resetting a lost password.
+//   - An administrator's edit of their own credentials. The user who runs the copying is not copied from the primary,
+//     so that user's credentials can be changed only here.
 func (c accessChange) altersCopiedUsers() bool {
 	return c.local && !c.by.owner && c.alters(func(p *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 		part := proto.CloneOf(&pdpb.AccessPolicy{Users: p.Users, Roles: p.Roles})
 		if own := access.Find(part.Users, c.by.identity.User); own != nil && c.by.user != nil && c.by.user.Administers() {
 			own.Passwords, own.Certificates = nil, nil
-			// On a standby cluster, administrators may change their own tokens, so ignore those when comparing the
-			// old and new policy. Tokens for a namespace are the exception. Such a token blocks the removal of its
-			// namespace, so the standby could not copy that removal from its primary.
+			// Leave the administrator's own tokens out of the comparison, so that a standby cluster allows changes to
+			// them. But keep comparing the tokens that are limited to a namespace. A new token of that kind would
+			// keep the standby from removing the namespace when its primary does.
 			own.Tokens = slices.DeleteFunc(own.Tokens, func(s *pdpb.Secret) bool { return s.Namespace == "" })
 		}
 		return part

@@ -95,9 +95,9 @@ func (a *admin) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequ
 			case ended || shard == 0:
 				return meta.Refuse("operation %d is not running: miructl op ls shows those that are", req.Number)
 			case op != nil && op.By != "admin":
-				// The requested operation number is unknown, so a previous leading driver may have assigned it. Only
-				// operations started by an administrator carry over to a new leader. The shard's current operation
-				// was started automatically, so the caller cannot mean it. Leave it running.
+				// Leave the shard's current operation running, because the caller cannot mean it. The caller has
+				// given an unknown operation number, perhaps from a previous leading driver. Only an administrator's
+				// operations survive a change of leader, and this operation was started automatically.
 				op = nil
 			}
 		}

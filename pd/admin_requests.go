@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// An administrator's request to change a shard stays in etcd until it is fulfilled, is cancelled or expires. It thus
-// survives a change of the leading driver. The "admin" scheduler starts an operation for each request that has no
-// running operation.
+// This file handles an administrator's requests to change a shard. The scheduler named "admin" starts an operation
+// for each request that has none running. A request is stored in etcd, so that it survives a change of the leading
+// driver. It stays there until it is fulfilled, is cancelled or expires.
 
 // startRequest handles an administrator's request to change a shard. It saves the request in etcd, and starts the
 // operation that carries it out.

@@ -99,9 +99,9 @@ func (c *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operation.Opera
 	return c.placing.controller.ByNonce(req.Nonce)
 }
 
-// resumeChange handles the retry of a request to change a shard's replicas or leader. It returns true if an earlier
-// attempt has already completed the change. It also sets req.To to the target store of that attempt. Otherwise the
-// retry could choose another store, and cause a second move.
+// resumeChange handles the retry of a request to change a shard's replicas or leader. It sets req.To to the store
+// that the first attempt chose, so that the retry cannot start a second move. It returns true if the change is
+// already complete.
 func (c *coordinator) resumeChange(ctx context.Context, sh *cluster.ShardInfo, req *pdpb.ChangeShardRequest) (done bool, err error) {
 	to, repeated, err := c.metaTerm.ReadCallTarget(ctx, req.Nonce)
 	if !repeated {
@@ -173,8 +173,8 @@ func warnOfLocality(in schedule.Input, sh *cluster.ShardInfo, to ident.StoreID) 
 		"to prevent that, pause it (miructl scheduler pause locality)", sh.Leader.Store())}
 }
 
-// chooseHost returns the store for a new replica of the shard. If "to" names a store, it checks that this store can
-// take the replica. Otherwise it picks the best store.
+// chooseHost returns the store for a new replica of the shard. If "to" is zero, chooseHost picks the best store.
+// Otherwise it returns "to", or an error if that store cannot take the replica.
 func chooseHost(pc *placement.PlanContext, sh *cluster.ShardInfo, from, to ident.StoreID) (ident.StoreID, error) {
 	q := &placement.Question{Shard: sh, Urgent: true}
 	for i := range sh.Peers {

@@ -100,9 +100,8 @@ func undrain(info *cluster.StoreInfo, dryRun bool) ([]string, func(*metapb.Store
 		func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_UP) }
 }
 
-// setState changes the state in a store's record, unless that record says that the store was removed. The caller's
-// cluster snapshot cannot be trusted for this check: if etcd's response to a removal was lost, the snapshot does not
-// show the removal.
+// setState changes the state in a store's etcd record. It refuses if the store was removed. The caller cannot rule
+// out a removal from its in-memory data, because etcd's response to the removal may have been lost.
 func setState(s *metapb.Store, to metapb.StoreState) error {
 	if s.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return meta.Refuse("store %d was removed permanently", s.Id)
@@ -120,20 +119,20 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 	if info.Connected() && !left.Empty {
 		return nil, nil, meta.Refuse("store %v runs and has %s: drain it first (miructl store drain %v)", info.ID, plural.Of(left.ReplicasLeft, "replica"), info.ID)
 	}
-	// Refuse while the store has kept copies, which are replica data set aside for an administrator. After the
-	// removal, no command could read or discard them.
+	// Do not remove a store that still holds replica data set aside for an administrator (KeptCopies). After the
+	// removal, no command could read or discard that data.
 	if info.Connected() && info.KeptCopies > 0 {
 		return nil, nil, meta.Refuse("store %v keeps %s that may hold writes which the cluster lacks: see `miructl kept ls`, and discard what it lists first",
 			info.ID, plural.Choose(info.KeptCopies, "copy", "copies"))
 	}
-	// Refuse while the cluster's state is uncertain. For example, a running store looks stopped to a new leading
-	// driver until the store has reported.
+	// Do not remove a store with replicas while the driver knows too little about the cluster. For example, a new
+	// leading driver cannot tell whether the store is running until the store has reported.
 	if why := c.placing.snapshot.Obstacle; why != "" && !left.Empty {
 		return nil, nil, meta.Refuse("store %v may have replicas, and it is not known yet whether it is running or they are needed: %s", info.ID, why)
 	}
 	for i := range c.placing.snapshot.Shards {
-		// Refuse if a shard without a leader may need the store. The members of such a shard may be unknown, because
-		// only leaders report them. So every store in the shard's record counts as a member.
+		// Do not remove the store if it may be a member of a shard that has no leader. Only leaders report a shard's
+		// members, so they may be unknown. To be safe, treat every store in the shard's record as a member.
 		sh := &c.placing.snapshot.Shards[i]
 		if sh.Generation == 0 {
 			continue // the shard has never started, so it has no data
@@ -174,8 +173,9 @@ func relabel(info *cluster.StoreInfo, rules placement.Rules, labels map[string]s
 				s.GivenLabels = map[string]string{}
 			}
 			if value == "" && s.Labels[name] == "" {
-				// An empty value is stored only to hide a label that the store sets with --label. The store does not
-				// set this label, so delete the entry instead.
+				// An empty value asks to remove the label. This label does not come from the store's --label flag, so
+				// deleting the entry is enough. For a label from that flag, the else branch stores the empty value as
+				// an override.
 				delete(s.GivenLabels, name)
 			} else {
 				s.GivenLabels[name] = value

@@ -11,14 +11,15 @@ import (
 // This file makes administrative calls safe across a change of the leading driver (R79). Clients retry until a leader
 // answers, which causes two problems.
 //
-// First, a new leader may not have the stores' reports yet. Its refusals are then only temporary.
+// First, a new leader may refuse a call only because the stores have not reported yet. So it marks its refusals as
+// temporary.
 //
-// Second, a call may run twice. That is harmless for most calls, which only set a value. A call that picks a store or
-// removes something first saves its ID and target in etcd. So its retry does not pick a second store, or fail because
-// the target is gone.
+// Second, a call may run twice. That is harmless for most calls, which only set a value. But a repeated move could
+// pick a second store, and a repeated removal would fail. So before such a call acts, it saves its ID and target in
+// etcd, where the retry finds them.
 
-// deferRefusal turns a refusal into an error that the client retries, while this leader still lacks reports from the
-// stores. The missing reports may be the cause of the refusal.
+// deferRefusal turns a refusal into a retryable error if this driver has only just become leader. Such a driver still
+// lacks the stores' reports, and may have refused for that reason alone.
 func (t *term) deferRefusal(err error) error {
 	if errors.As(err, new(meta.Refusal)) && !t.informed.Load() {
 		return client.NotYet("for now, " + err.Error())

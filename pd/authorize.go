@@ -51,8 +51,8 @@ func (s *Server) authorizeUnary(ctx context.Context, req any, info *grpc.UnarySe
 	if info.FullMethod == pdpb.Placement_ReportBackup_FullMethodName {
 		return resp, err
 	}
-	// This request reads one page of keys. Keep its page cursor out of the audit log. The cursor contains a key, and
-	// would make the entry for each page different.
+	// Remove the page cursor from a ReadKeptCopy request before it goes to the audit log. The cursor contains a
+	// user's key. It would also keep the log from recognising the pages of one read as a repeated action.
 	if read, ok := req.(*pdpb.ReadKeptCopyRequest); ok {
 		req = &pdpb.ReadKeptCopyRequest{Store: read.Store, Name: read.Name}
 	}

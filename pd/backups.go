@@ -18,7 +18,7 @@ import (
 )
 
 // A continuous backup sends a report after each incremental backup that it writes. The leading driver raises a health
-// issue if the reports stop. It stores them in etcd, so that the next leader can do the same.
+// issue if the reports stop. The latest reports are stored in etcd, so that this check survives a change of leader.
 
 const (
 	maxBackups         = 16
@@ -81,8 +81,8 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 		Newest: reportedTime(r.NewestMs, now), LacksBase: r.LacksBase, Error: plainText(r.Error),
 		Broken: reportedTime(r.BrokenMs, now), BrokenBy: plainText(r.BrokenBy), Standby: r.Standby,
 	}
-	// A standby cluster replays the backups from one location, and reports its progress like a backup. If this is
-	// such a report, drop the reports about any location that the standby followed before.
+	// Reports also come from a standby cluster, which replays the backups from a single location. If this is a
+	// standby's report, drop the standby's reports about other locations, which it no longer follows.
 	all = slices.DeleteFunc(slices.Clone(all), func(known meta.Backup) bool {
 		return b.Standby && known.Standby && known.Location != b.Location
 	})
@@ -91,8 +91,8 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 		return nil, meta.Refuse("%d backups have reported: end those that have stopped with miructl backup forget", maxBackups)
 	case i < 0:
 		all = append(all, b)
-	// Do not let the time of the newest backup go backwards: keep the stored report, and update only its error. A
-	// backup process reports too old a time until it has found the existing backups.
+	// If the new report would move the time of the newest backup backwards, take only its error. This happens when a
+	// backup process has not found the existing backups yet.
 	case b.Newest.Before(all[i].Newest) && !b.Standby:
 		all[i].Error = b.Error
 	default:

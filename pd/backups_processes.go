@@ -18,8 +18,8 @@ const (
 	maxBackupProcessBytes = 8 << 10
 )
 
-// backupProcesses holds the recent reports of backup processes, including spare processes that wait to take over. The
-// reports only show what runs now, so they are not stored in etcd. A report does not change once it is in the list.
+// backupProcesses holds the recent reports of backup processes, including spare processes that wait to take over.
+// Each report is immutable. The reports are not stored in etcd, because they only show what is running now.
 type backupProcesses struct {
 	mu  sync.Mutex
 	all []*pdpb.BackupProcess // the oldest first
@@ -34,9 +34,8 @@ func (b *backupProcesses) note(p *pdpb.BackupProcess, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.all = slices.DeleteFunc(b.all, func(known *pdpb.BackupProcess) bool {
-		// Delete the previous report of the same process. The name alone may not identify the process, because two
-		// containers can have the same host name and process ID. Reports with different encryption keys count as
-		// different processes, so that both stay listed.
+		// Delete the previous report of the same process. Processes in two containers can have the same name, so
+		// compare the IDs of their encryption keys too. If the keys differ, both processes stay listed.
 		return known.Location == p.Location && known.Name == p.Name && slices.Equal(known.KeyIds, p.KeyIds) && known.WrittenMs <= p.WrittenMs
 	})
 	b.all = append(b.all, p)

@@ -58,8 +58,9 @@ func (c Config) checkFirstPassword() error {
 	case password != strings.TrimSpace(password):
 		c.Log.Warn("the password in --admin-password-file begins or ends with a space, which counts as part of it")
 	}
-	// Refuse if other machines can reach this driver and it cannot tell clients from cluster processes. Clients could
-	// then bypass authentication. Only an IP address is checked here; pd.New checks a host name after resolving it.
+	// Reject a configuration in which remote clients could bypass authentication. Without TLS.RequireRole, the driver
+	// cannot distinguish clients from stores and routers, so it should listen only on loopback. If Addr has a host
+	// name instead of an IP address, pd.New makes this check later.
 	addr, err := netip.ParseAddrPort(c.Addr)
 	if exposed := err == nil && !addr.Addr().IsLoopback() || c.Addr[0] == ':'; exposed && !c.TLS.RequireRole && !c.Insecure {
 		return errors.New("--admin-password-file: clients could bypass users: " + needsRoles)

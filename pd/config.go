@@ -73,8 +73,8 @@ type Config struct {
 	// It is the initial value of the setting reads.lease.
 	ReadsLease bool
 
-	// LeaseTTL is how long the other drivers wait before they replace a silent leader, at least 1 s. Default 3 s. A
-	// shorter time speeds up failover, but also deposes a leader whose disk stalls for that long.
+	// LeaseTTL is how long the leading driver may be silent before another driver takes over. The default is 3 s, and
+	// the minimum is 1 s. A shorter time speeds up failover, but a brief disk stall can then cause a needless one.
 	LeaseTTL time.Duration
 
 	// AdminPasswordFile makes a new cluster start with authentication, and holds the password of

@@ -14,21 +14,21 @@ import (
 
 // coordinator does the leading driver's background work: it creates, starts, recovers and schedules shards.
 //
-// Each of these tasks reads the cluster.View, makes a decision, and writes a record to etcd. No two decisions may
-// interleave, but the write is too slow to hold the view's lock across it. One goroutine therefore makes all
-// decisions. In its term, only this goroutine writes shard records and the scheduler config. Admin calls that need
-// the coordinator's state run on the same goroutine (term.runOnCoordinator).
+// Each task reads the cluster.View, makes a decision, and writes a record to etcd. Decisions must not interleave, but
+// an etcd write is too slow to hold the view's lock. One goroutine therefore makes all decisions, and is the only
+// writer of shard records and the scheduler config. Admin calls that need its state run on it too
+// (term.runOnCoordinator).
 //
 // A timer or an urgent report triggers runOnce, which takes these steps:
 //
-//  1. loadRecords reads etcd again if a write has failed. That write may have taken effect, so the cached revisions
-//     cannot be trusted.
-//  2. bootstrap writes the initial shards, and form starts their first generations.
-//  3. advanceSplits advances the splits. resolve advances the recovery of shards that cannot elect a leader.
-//  4. raiseLevel raises the feature level. Then reserveDueKeyspaces and advanceDurability run.
-//  5. place advances the running operations, then lets the schedulers start new ones. completeSuccessions removes the
-//     stores whose address another store has taken, once no shard needs them.
-//  6. advanceVerification advances the comparison of replicas, and storeRoster saves the list of routers.
+//  1. Reload the records if an etcd write has failed, because that write may have taken effect (loadRecords).
+//  2. Create and start the initial shards (bootstrap, form).
+//  3. Advance splits and recoveries (advanceSplits, resolve).
+//  4. Advance changes of the feature level, the reserved key prefixes and the durability settings (raiseLevel,
+//     reserveDueKeyspaces, advanceDurability).
+//  5. Advance the running operations, and schedule new ones (place). Remove replaced stores that no shard needs
+//     (completeSuccessions).
+//  6. Advance the comparison of replicas, and save the list of routers (advanceVerification, storeRoster).
 //
 // Step 1 must be first. Step 5 must see the records that steps 2 and 3 have written, so that it sends nothing to a
 // shard whose recovery has just begun. After an error, the remaining steps are skipped.

@@ -71,9 +71,11 @@ func (s *Server) findIgnoredFlags(t *term) (issues []health.Issue) {
 	return issues
 }
 
-// ignoredFlags checks one driver's flags that take effect only when a cluster is created. It returns a health issue
-// for each flag that differs from the cluster's actual setting. Most of these issues are only notices. Action is
-// required if the flag would protect writes from a power failure, and the actual setting does not.
+// ignoredFlags returns a health issue for each flag of a driver that contradicts the cluster's actual setting. This
+// can happen because some flags apply only when a cluster is created.
+//
+// The issue is normally just a notice. It requires action if the flag promises protection from power failures, but
+// the cluster has none.
 func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *metapb.DurabilityPlan) (issues []health.Issue) {
 	target := plan.Target
 	ignored := func(flag, actual string) health.Issue {

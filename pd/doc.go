@@ -1,19 +1,21 @@
-// Package pd is the placement driver's server. It connects the gRPC services to pd/meta, which
-// stores records in etcd, to pd/cluster, which holds the state that stores report, and to the
-// schedulers of pd/schedule. The coordinator (coordinator.go) does the background work. A decision
-// that needs no I/O belongs in pd/cluster or pd/schedule, and an issue about stores or shards in pd/health.
+// Package pd is the placement driver's server. It serves the gRPC calls, and does the background work in the
+// coordinator (coordinator.go). Package pd/meta keeps its records in etcd. Logic that needs no I/O belongs in these
+// packages:
+//   - pd/cluster holds the state from the stores' reports.
+//   - pd/schedule has the schedulers.
+//   - pd/health finds issues with stores and shards.
 //
-// Every Server accepts calls, but only the leader has state. Streams, the view and the right to
-// write belong to a term and end with it. Other servers forward calls to the leader or return
-// a leader hint.
+// Every Server accepts calls, but only the leader has state. The other servers forward calls to the leader, or return
+// its address. One period as leader is called a term. When a term ends, the server loses its streams, its view of the
+// cluster and its right to write.
 //
-// Goroutines of a Server: one campaigns and, while it leads, runs the coordinator; one follows
-// the election; one watches the embedded etcd; two accept calls and metrics; one waits for the
-// end. gRPC adds one per call. Each heartbeat, router or forwarded stream has one more that
-// receives. A term's view is guarded by a mutex that is never held during I/O.
+// Goroutines of a Server: one campaigns and, while it leads, runs the coordinator; one follows the election; one
+// watches the embedded etcd; two accept calls and metrics; one waits for the end. gRPC adds one per call. Each
+// heartbeat, router or forwarded stream has one more that receives. A term's view is guarded by a mutex that is never
+// held during I/O.
 //
-// It calls no store: instructions travel in heartbeat responses. No client read or write waits
-// for it. It must not import kvnode, router or shard beyond shard/partition.
+// The driver never calls a store: instructions travel in heartbeat responses. No client read or write waits for the
+// driver. This package must not import kvnode, router, or any shard package except shard/partition.
 //
 //	to change                                          edit
 //	a fixed limit, timeout or interval                 limits.go

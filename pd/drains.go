@@ -33,8 +33,8 @@ func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 			d.ReplicasLeft++
 			d.BytesLeft += sh.Bytes
 		}
-		// The drain is not finished while this shard's record in etcd lists the store. That holds even if the replica
-		// is gone, because a recovery of the shard would still involve the store.
+		// Count the store as empty only when no shard's record in etcd lists it. Having no replica is not enough,
+		// because a shard's recovery involves every listed store.
 		for _, host := range sh.Hosts {
 			d.Empty = d.Empty && host != store
 		}

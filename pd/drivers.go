@@ -12,10 +12,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Replacing a placement driver removes one etcd member and then adds another. If the second step fails, the smaller
-// cluster looks complete, because etcd forgets removed members. To detect this, the leader stores how many drivers
-// there should be. It raises that number whenever etcd grows to a larger, odd number of members. Only an
-// administrator can lower the number, or make it even.
+// The leader records how many placement drivers there should be, so that it can report a missing one. etcd's list of
+// members is not enough for that. A driver is replaced by removing one member and adding another. If the addition
+// fails, the shorter list looks complete.
+//
+// The expected number rises automatically when etcd grows to a larger, odd number of members. Any other change needs
+// an administrator.
 
 // driverCount caches etcd's record of how many placement drivers the cluster should have. Only the coordinator
 // changes that record.
@@ -35,8 +37,8 @@ func (d *driverCount) of(t *term) int {
 	return 0
 }
 
-// update raises the expected number of drivers after drivers have been added. It does so only if the actual number,
-// "members", is odd. The first call in each leadership term loads the expected number from etcd.
+// update maintains the number of drivers that cluster health expects. It raises that number to "members", etcd's
+// current size, if that is larger and odd. On its first call after an election, it loads the number from etcd.
 func (d *driverCount) update(t *term, members int) error {
 	n := d.of(t)
 	if n == 0 {

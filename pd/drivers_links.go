@@ -29,8 +29,9 @@ type driverLinks struct {
 	// states holds the latest test result of each connection with another driver. Only the goroutine of watchLinks
 	// uses it.
 	states map[link]*linkState
-	// report says which connections between this driver and the others are broken. A failing connection counts as
-	// broken only after the delay linkFailedAfter. During that delay the result is uncertain, and the report is nil.
+	// The field "report" lists the broken connections between this driver and the others. A connection counts as
+	// broken once it has been failing for linkFailedAfter. The field is nil while no connection is broken, but some
+	// are still in doubt.
 	report atomic.Pointer[pdpb.DriverLinks]
 	// silent names the drivers whose reports do not reach this driver. It applies only while this driver leads.
 	silent atomic.Pointer[[]string]
@@ -42,8 +43,8 @@ type link struct {
 	name string
 	kind linkKind
 	port etcd.Port
-	// candidacy identifies the other driver's entry in the election. It changes when that driver restarts, so that
-	// results from before the restart do not count.
+	// candidacy identifies the other driver's entry in the leader election, and changes when that driver restarts.
+	// After a restart the link thus counts as new, and its old test results are dropped.
 	candidacy uint64
 }
 
@@ -52,8 +53,9 @@ type linkKind int
 const (
 	toEtcd linkKind = iota
 	toDriver
-	// fromDriver tests that the other driver's reports arrive at this driver, which is the leader. A driver that
-	// cannot reach the leader has no way to report that failure itself.
+	// fromDriver is the connection from another driver to this one, the leader. The leader tests it by watching for
+	// that driver's status reports. The other driver could not report a failure, because the report would need the
+	// same connection.
 	fromDriver
 )
 
@@ -66,8 +68,8 @@ type linkState struct {
 func (s *Server) watchLinks(ctx context.Context) error {
 	member := s.member.Load()
 	if member == nil {
-		// This driver uses an external etcd, whose quorum does not depend on the connections between drivers. Skip
-		// the tests, and publish an empty report.
+		// With an external etcd, there is no need to test the connections between drivers, because etcd's quorum does
+		// not depend on them. Report that none is broken.
 		s.links.report.Store(&pdpb.DriverLinks{})
 		return nil
 	}

@@ -40,17 +40,18 @@ func (s *Server) checkCall(ctx context.Context, method string) error {
 		return t.checkCaller(s.memberOf(ctx))
 	}
 	if needsLeader(method) {
-		// Only the leader can check the caller's cluster ID, so refuse the call. Otherwise this driver could become
-		// the leader before the handler runs, and serve the call unchecked.
+		// This driver does not lead, so it cannot check the caller's cluster ID. Refuse the call right here. If that
+		// were left to the handler, the driver could become the leader in between, and serve the call unchecked.
 		return s.notLeader()
 	}
 	return nil
 }
 
-// checkStore refuses a store of another cluster, as checkCaller does. It is needed for stores of older releases,
-// which name their cluster only in their RegisterRequest. Such a store would exit on the error from checkCaller.
-// checkStore therefore changes the gRPC code to Unavailable, which makes the store log the cause and try its next
-// placement driver.
+// checkStore refuses a store whose RegisterRequest has another cluster's ID. Stores of older releases send the ID
+// only there, so the general check of all calls misses them.
+//
+// The error has the gRPC code Unavailable, which makes the store log the cause and try its next driver. The usual
+// code from checkCaller would make such a store exit.
 func (t *term) checkStore(identity *pdpb.RegisterRequest) error {
 	err := t.checkCaller(client.Caller{Cluster: ident.ClusterID(identity.GetCluster()), Member: "store at " + identity.GetAddr()})
 	if err != nil {
@@ -76,9 +77,8 @@ func (t *term) checkCaller(c client.Caller) error {
 	return (&client.ForeignError{Driver: t.cluster.ID, Caller: c.Cluster}).Refusal()
 }
 
-// checkNotLost runs before the driver sends routes to a router. It fails if the driver may have lost its data, or if
-// its records are outdated. The error makes the router try another driver. Otherwise a starting router could wait
-// here for ever for its first route table.
+// checkNotLost fails if this driver may have lost its data, or has outdated records. It runs when a router asks for
+// routes. The error sends the router to another driver, instead of letting it wait here for ever.
 func (t *term) checkNotLost() error {
 	var lost bool
 	t.withView(func(v *cluster.View) { lost = v.MayHaveLostData() })

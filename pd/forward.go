@@ -149,8 +149,9 @@ func (f *forwarder) stream(srv any, in grpc.ServerStream, info *grpc.StreamServe
 	}
 }
 
-// pass forwards the client's messages to the leader. If the client's stream fails, pass ends the stream to the
-// leader. If the stream to the leader fails, the goroutine that receives from it reports the error.
+// The function "pass" copies messages from a client's stream to the stream to the leader. When the client's stream
+// ends or fails, it closes or cancels the leader's stream. It does not report send errors, because the goroutine that
+// receives from the leader reports the failure.
 func pass(in grpc.ServerStream, out grpc.ClientStream, newRequest func() proto.Message, cancel func()) {
 	for {
 		m := newRequest()

@@ -59,8 +59,8 @@ func actionRequired(status *pdpb.ClusterStatusResponse) (n int) {
 }
 
 // refresh updates the cluster snapshot and the health issues before the driver answers a query, such as `miructl
-// cluster health`. It does nothing if the last refresh was too recent. This limits refreshes to a tenth of the
-// coordinator's time.
+// cluster health`. Frequent queries must not hold up the driver's other work. So if a refresh takes 10 ms, for
+// example, calls within 100 ms of its start do nothing.
 func (c *coordinator) refresh() {
 	if snap := c.placing.snapshot; snap == nil || !snap.Settled {
 		// Skip the refresh while a newly elected driver is still waiting for the stores' first reports. The snapshot

@@ -16,8 +16,8 @@ type heartbeatStream struct {
 	*term
 	stream  pdpb.PD_HeartbeatServer
 	session cluster.Session
-	// heard wakes the sending goroutine when a report arrives. The value is the report's StoresVersion, which tells
-	// whether the store needs a newer list of all stores. Only the latest value is kept.
+	// The channel "heard" wakes the sending goroutine when a report arrives from the store. It carries the version of
+	// the store's list of all stores, so that an outdated list can be replaced. Only the latest value is kept.
 	heard chan uint64
 	feed  *copyFeed
 }
@@ -106,9 +106,9 @@ func (h *heartbeatStream) handleReport(report *pdpb.StoreReport) (err error) {
 	return nil
 }
 
-// respond is the sending loop of a heartbeat stream. It sends a response after each report from the store, and
-// whenever records in etcd change. A response holds the store's instructions, and the list of stores if that has
-// changed. The loop ends without an error when this driver stops leading.
+// respond is the sending loop of a heartbeat stream. It answers each report from the store. It also sends a response
+// when h.instructions signals a change, if there is anything to send. A response holds the store's instructions, and
+// the list of stores if that has changed. The loop ends without an error when this driver stops leading.
 func (h *heartbeatStream) respond(received <-chan error) error {
 	var known, sentRevision uint64
 	for {

@@ -30,10 +30,10 @@ func (s *Server) internalStream(srv any, in grpc.ServerStream, info *grpc.Stream
 }
 
 // checkInternal guards the calls that only stores and routers may make. If a CA is configured, the caller needs a
-// valid certificate. With --tls-require-role, it must be a node certificate.
+// valid certificate. With --tls-require-role, it needs a node certificate.
 //
-// A refusal has the gRPC code Unavailable, so that the caller retries. A permanent error would make a running store
-// or router exit before it has been given its certificate.
+// A refusal has the gRPC code Unavailable, so the caller keeps running and retries. That gives an administrator time
+// to install the certificate. A permanent error would make the caller exit.
 func (s *Server) checkInternal(ctx context.Context, method string) error {
 	if client.AudienceOf(method) != client.ForProcesses || s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
 		return nil

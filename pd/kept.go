@@ -20,17 +20,16 @@ const (
 	// maxKeptCalls limits how many such calls may be waiting at once, over all stores. Each answer can hold about 1
 	// MiB of data.
 	maxKeptCalls = 8
-	// keptCallTimeout is how long the driver waits for a store to answer an administrator's request that it has
-	// relayed. The administrator's client may set an earlier deadline.
+	// keptCallTimeout is how long the driver waits for a store's answer, after relaying a request to read or discard
+	// a kept copy. The administrator's client may set an earlier deadline.
 	keptCallTimeout = 30 * time.Second
 )
 
-// keptCalls relays an administrator's requests to read or discard a kept copy (R65). That is data which a store no
-// longer serves, but which may hold writes that the cluster lacks.
+// keptCalls relays an administrator's requests to read or discard a kept copy on a store (R65).
 //
 // The driver never dials a store. It sends the request on the heartbeat stream, and the store answers by calling
-// AnswerKeptCall. The driver neither persists nor resends a request: reading and discarding are idempotent, and the
-// administrator's client retries them.
+// AnswerKeptCall. If a request is lost, the driver does not resend it. The administrator's client retries, which is
+// safe because both kinds of request are idempotent.
 type keptCalls struct {
 	mu      sync.Mutex
 	waiting []*keptCall

@@ -4,8 +4,8 @@ import "time"
 
 // Limits for changing users, roles and quotas (access.go).
 const (
-	// maxNonces is how many recent changes of the access policy are remembered, to recognise their retries. The retry
-	// of an older change is treated as a conflict.
+	// maxNonces is how many request IDs (nonces) the access policy keeps from its latest changes. The driver uses
+	// them to recognise retries. The retry of an older change is treated as a conflict.
 	maxNonces = 64
 )
 
@@ -51,8 +51,8 @@ const (
 	// measured within seconds.
 	followerReportInterval = 2 * time.Second
 	followerReportTimeout  = 5 * time.Second
-	// passReportTimeout is how long a driver that does not lead may take to forward a store's or router's report to
-	// the leader. It is short, because the sender of the report is waiting for an answer meanwhile.
+	// passReportTimeout limits the time for forwarding a status report to the leading driver. It is short, because
+	// the store or router that sent the report is waiting for an answer.
 	passReportTimeout     = 500 * time.Millisecond
 	maxProcessReports     = 1024
 	maxProcessReportBytes = 4096
@@ -87,8 +87,8 @@ const (
 
 // Limits for answering a request for the cluster's status (health.go).
 const (
-	// reviewTimeout bounds how long a status request waits for the coordinator, which may be blocked on etcd. After
-	// the timeout, the status shows the issues that the coordinator computed last.
+	// reviewTimeout is how long a status request waits for up-to-date health issues. The goroutine that computes them
+	// may be blocked on etcd. After the timeout, the response uses the previous issues.
 	reviewTimeout = 250 * time.Millisecond
 )
 
@@ -120,8 +120,8 @@ const (
 
 // Limits on the history of splits (split.go).
 const (
-	// A new attempt to split a shard replaces the record of the previous attempt in etcd. The driver keeps the
-	// replaced records in memory, up to maxReplacedSplits for the whole cluster.
+	// maxReplacedSplits is how many abandoned split attempts the driver keeps in memory for the history of
+	// operations. The limit is for the whole cluster. etcd holds only the latest attempt of each shard.
 	maxReplacedSplits = 100
 )
 
@@ -137,23 +137,24 @@ const (
 	// If the drivers lose their records in etcd, each store offers its own copy of these records. offerLifetime is
 	// how long the driver remembers such an offer. Stores repeat the offer every 2 s.
 	offerLifetime = 10 * time.Second
-	// When the drivers have lost etcd's records, stores offer their own copies of those records. These constants
-	// limit the number and size of the offers. With 4,096 shards of five replicas each, the offers take about 5 MiB.
+	// If etcd is lost, each store offers its backup copy of etcd's records to the driver. These constants limit the
+	// number and the total size of all offers. With 4,096 shards of five replicas each, the offers add up to about 5
+	// MiB.
 	maxOffers     = 4096
 	maxOfferBytes = 32 << 20
 )
 
 // Timing for detecting that a store or driver runs on an old copy of its data directory (oldcopy.go).
 const (
-	// witnessInterval is how often the driver saves in etcd the RocksDB sequence number that each store has synced to
-	// disk. A store that restarts with a lower number runs on an old copy of its data. After a failover or power
-	// failure, the saved numbers are out of date by at most this interval.
+	// witnessInterval is how often the driver saves the stores' synced RocksDB sequence numbers in etcd. If a store
+	// restarts with a lower number, its data directory is an old copy. The saved numbers lag by at most this
+	// interval.
 	witnessInterval = 3 * time.Second
-	// Each store keeps a copy of etcd's records. If a copy has changes that etcd lacks, either etcd is outdated, or
-	// the store belongs to a copy of this cluster. A newly elected driver assumes that etcd is outdated. After the
-	// delay servingAfter, it trusts etcd, and refuses the store instead.
+	// servingAfter decides whom the driver blames if a store's backup copy of the records is newer than etcd. Before
+	// this delay is over, the driver marks etcd as outdated. Afterwards, it assumes that the store belongs to a clone
+	// of this cluster. The store is refused in both cases.
 	//
-	// The delay starts once enough stores have confirmed that etcd is up to date. It is long enough for every running
-	// store to call the new leader.
+	// The delay starts once enough stores have confirmed that etcd is up to date. It gives every running store time
+	// to call a newly elected driver.
 	servingAfter = 5 * time.Second
 )

@@ -46,10 +46,10 @@ func (m *reportedMode) get() meta.Mode {
 	return m.newest
 }
 
-// store writes the cluster's mode (read-write, read-only or standby) to etcd if it has changed.
+// The method "store" saves the cluster's mode (read-write, read-only or standby) in etcd if it has changed.
 //
-// A standby cluster keeps applying another cluster's incremental backups, and each one raises the counter Mode.Epoch.
-// To avoid an etcd write per backup, a change of only this counter is ignored in standby mode.
+// It writes nothing while the cluster remains a standby. A standby raises the counter Mode.Epoch with every
+// incremental backup that it applies, which would cause too many writes.
 func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	newest := m.get()
 	if newest == m.stored || newest.Name == pdpb.ModeStandby && m.stored.Name == pdpb.ModeStandby {

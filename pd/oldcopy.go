@@ -12,11 +12,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// This file detects that etcd has been restored from old data (R70). Each store keeps a copy of etcd's records, and
-// the checks here compare that copy with etcd. A store that they refuse keeps running, and tries again.
+// This file detects that etcd has been restored from old data (R70). It compares etcd with each store's backup copy
+// of etcd's records. If a check fails, the store is refused, but keeps running and tries again.
 //
-// These checks must run before the usual checks of a store's identity. The usual checks blame any mismatch on the
-// store, and make it exit. That would be wrong if etcd is the outdated side.
+// These checks must run before the checks of a store's identity. An outdated etcd could fail those too, which would
+// make a healthy store exit.
 
 // checkRegistration runs before a store registers. It refuses the store if its copy of etcd's records is newer than
 // etcd, or if the same store may still be running at another address.
@@ -54,13 +54,13 @@ func (t *term) recordOf(caller *pdpb.RegisterRequest) (record *metapb.Store) {
 	return record
 }
 
-// refuseNewerRecords refuses a store whose copy of etcd's records has changes that etcd lacks. Either etcd is
-// outdated, or the store belongs to a copy of this cluster. The driver marks etcd as outdated, and steps down, only
-// if all of these hold:
-//   - The driver has not yet served for the duration servingAfter.
+// refuseNewerRecords refuses a store whose backup copy of etcd's records has changes that etcd lacks. Either etcd is
+// outdated, or the store belongs to a clone of this cluster.
+//
+// The driver blames etcd, marks it as outdated and steps down if all of these hold:
+//   - The driver has been serving for less than servingAfter.
 //   - The store has not been removed from the cluster.
-//   - The store runs at its recorded address. This is waived if the drivers' own addresses have changed since the
-//     store last registered.
+//   - The store runs at its recorded address, or that address is in doubt because the drivers have moved.
 func (t *term) refuseNewerRecords(caller *pdpb.RegisterRequest) (err error) {
 	record, vouched := t.recordOf(caller), t.copies.vouched.Load()
 	isOwn := record.GetState() != metapb.StoreState_STORE_STATE_REMOVED && (record.GetAddr() == caller.Addr || t.relocation.Doubts(record))
@@ -69,11 +69,10 @@ func (t *term) refuseNewerRecords(caller *pdpb.RegisterRequest) (err error) {
 		t.withView(func(v *cluster.View) { err = v.RefuseUnknownRecords(caller, time.Now()) })
 		return err
 	}
-	// The store has newer records than etcd. Mark etcd as outdated, and step down, so that the next leader starts
-	// with that knowledge.
+	// The store has newer records than etcd. Mark etcd as outdated and step down. The next leader finds the mark.
 	//
-	// The newer records could also come from a driver that has just taken over as leader. No false mark results,
-	// because the former leader's writes fail.
+	// The records may instead come from a new leader that has replaced this driver. That is harmless, because this
+	// driver then cannot write the mark.
 	err = errors.Join(errors.New("a store has newer records than this placement driver"), t.metaTerm.MarkOutdated(t.ctx))
 	t.end(err)
 	return err

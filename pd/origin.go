@@ -39,9 +39,11 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 		return client.Origin{}
 	}
 	sender, o := tlsconfig.PeerFrom(ctx), client.PeerOrigin(ctx)
-	// Decide whether the sender counts as a cluster process, which may read password hashes and act for users. A node
-	// certificate is always enough. Without --tls-require-role, passing the TLS checks is enough on loopback, or with
-	// --insecure. That adds no risk, because such a sender could read and write etcd directly anyway.
+	// Decide whether to trust the sender as a cluster process, which may read password hashes and act for users.
+	// Always trust a node certificate.
+	//
+	// Without --tls-require-role, also trust a sender that passes the TLS checks, provided that it is on loopback or
+	// --insecure is set. Such a sender could read and write etcd directly anyway.
 	o.Trusted = sender.Node || s.config.TLS.AdmitsAsNode(sender) && (s.config.Insecure || isLoopback(from.Addr))
 	if users := metadata.ValueFromIncomingContext(ctx, client.UserKey); o.Trusted && len(users) > 0 {
 		// A router is calling on behalf of a client, so use the client's identity. If the client has no user name,
@@ -54,9 +56,9 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 // noUser stands for a router's client that has no user name. No real user can have this name.
 const noUser = "-"
 
-// memberOf returns the cluster ID and the process name that the caller has sent. With --tls-require-role, it clears
-// the name unless the caller has a node certificate. Otherwise any client could appear as a store or router in
-// cluster health.
+// memberOf returns the cluster ID and the process name that the caller has sent. With --tls-require-role, the name is
+// accepted only from a caller with a node certificate. This keeps ordinary clients from posing as stores or routers
+// in cluster health.
 func (s *Server) memberOf(ctx context.Context) client.Caller {
 	c := client.CallerOf(ctx)
 	if s.config.TLS.RequireRole && !s.originOf(ctx).Node {

@@ -26,22 +26,22 @@ type placing struct {
 	ignored map[string]error
 	// snapshot is the latest snapshot of the cluster.
 	snapshot *cluster.Snapshot
-	// looked is when the coordinator last began to check the running operations, and "cost" is how long that took.
-	// The coordinator uses both to limit these checks to a tenth of its time.
+	// The field "looked" is the start time of the last check of the running operations. The field "cost" is the
+	// duration of that check. They are used to keep these checks below a tenth of the time.
 	looked time.Time
 	cost   time.Duration
 	passed time.Time
-	// nextRefresh is the earliest time at which a client's query may cause a new snapshot of the cluster. It limits
-	// the time that the coordinator spends on such snapshots.
+	// nextRefresh limits how often queries, such as `miructl cluster health`, take a new snapshot of the cluster.
+	// Until this time, they reuse the existing snapshot.
 	nextRefresh time.Time
 	// pendingRemovals holds, for each shard, the stores that are leaving it. Each entry also has the fence that the
 	// shard must apply before these stores are dropped from its record.
 	pendingRemovals map[ident.ShardID]pendingRemoval
 	// drains records how much data each draining store held when this driver first saw it draining.
 	drains map[ident.StoreID]drain
-	// hostsChanged is set if the list of stores in a shard's record has changed, and the heartbeat streams have not
-	// been notified yet. The coordinator sends one notification for many changes, because each notification makes
-	// every stream scan all replicas of its store.
+	// hostsChanged means that stores must still be told of a change to a shard's list of stores. Telling them is
+	// expensive, because the driver then scans all replicas of every store. The flag lets many changes share one
+	// notification.
 	hostsChanged bool
 	// splitting says that a split is under way.
 	splitting bool
@@ -51,8 +51,8 @@ type placing struct {
 	locality schedule.Locality
 }
 
-// pendingRemoval lists the stores that are about to be dropped from a shard's record. Before they are dropped, the
-// shard must apply the fence. It then rejects any delayed instruction that would add one of these stores back.
+// pendingRemoval lists the stores that are about to be dropped from a shard's record in etcd. First the shard must
+// raise its fence to the value given here. After that, no delayed instruction can add one of these stores back.
 type pendingRemoval struct {
 	fence  *metapb.Fence
 	stores []ident.StoreID
@@ -73,8 +73,8 @@ func newPlacing() placing {
 	}
 }
 
-// due reports whether it is time to check the progress of running operations, removals and splits. It spaces the
-// checks so that they take at most a tenth of the coordinator's time.
+// The method "due" reports whether it is time to check the progress of running operations, removals and splits. To
+// limit the cost, the interval between checks is at least ten times the duration of the last check.
 func (p *placing) due(now time.Time) bool {
 	return now.Sub(p.looked) > 10*p.cost && (len(p.controller.Running()) > 0 || len(p.pendingRemovals) > 0 || p.splitting)
 }
@@ -161,8 +161,9 @@ func (c *coordinator) advanceRemovals(ctx context.Context, instructions map[iden
 		if !known || slices.ContainsFunc(leavers, func(s ident.StoreID) bool { return !slices.Contains(f.stores, s) }) {
 			c.withView(func(v *cluster.View) { f.fence = v.NextFence() })
 		}
-		// Forget the stores that are no longer leaving the shard. If one of them rejoins and later leaves again, the
-		// check above must issue a new fence. The old fence would not block the instructions sent in between.
+		// Remember only the stores that are leaving now. A store that rejoins and leaves a second time then gets a
+		// new fence from the check above. The old fence would not block a delayed copy of the instruction that let it
+		// rejoin.
 		f.stores = leavers
 		c.placing.pendingRemovals[sh.ID] = f
 		gone, err := c.dropHosts(ctx, sh, f, leavers)

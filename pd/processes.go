@@ -109,9 +109,8 @@ func (s *Server) noteProcess(ctx context.Context, req *pdpb.DiscoverRequest) {
 	}
 }
 
-// passReportOn forwards the status report of a store, router or driver to the leading driver. A process may be
-// connected to a driver that does not lead. It keeps sending its reports there while that connection lasts, so the
-// leader would otherwise never see them.
+// passReportOn forwards the status report of a store, router or driver to the leading driver. This is needed because
+// a process reports to whichever driver it is connected to, even if that driver does not lead.
 func (s *Server) passReportOn(ctx context.Context, req *pdpb.DiscoverRequest, own ident.ClusterID) {
 	caller := client.CallerOf(ctx)
 	conn, _ := s.forward.leader()

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// roleMarker names an empty file in the data directory. The file exists if the driver last ran with
-// --tls-require-role. The next start uses it to detect that the flag was dropped by mistake. A key in etcd would be
-// read too late, because etcd would already be accepting ordinary client certificates.
+// roleMarker names an empty file in the data directory, which exists if the driver last ran with --tls-require-role.
+// It lets the next start detect that the flag was dropped by mistake. The marker cannot be an etcd key, because it
+// must be checked before etcd starts to accept clients.
 const roleMarker = "tls-require-role"
 
 // checkRoleKept refuses to start without --tls-require-role if the driver last ran with that flag. Without the flag,
@@ -34,7 +34,8 @@ func (c Config) checkRoleKept() error {
 }
 
 // recordRole creates a marker file if --tls-require-role is set, and removes the file otherwise. The next start can
-// thus detect that the flag was dropped. The embedded etcd must already hold the lock of the data directory.
+// thus detect that the flag was dropped. The file is in the data directory, so call recordRole only after the
+// embedded etcd has locked that directory.
 func (c Config) recordRole() error {
 	marker := filepath.Join(c.DataDir, roleMarker)
 	if c.TLS.RequireRole {

@@ -22,9 +22,9 @@ import (
 
 var (
 	errRebuilt = errors.New("the records are being rebuilt from the stores")
-	// errNotOwner refuses a request to rebuild etcd's records if the caller lacks the cluster's own credentials, such
-	// as a node certificate. A password is not enough, because the driver's list of users is lost or outdated at that
-	// point.
+	// errNotOwner refuses a request to rebuild etcd's records. The caller must prove that it owns the cluster,
+	// normally with a node certificate. A password cannot be checked, because the user accounts are among the lost or
+	// outdated records.
 	errNotOwner = status.Error(codes.PermissionDenied, "only the cluster's owner may recover the placement drivers: "+
 		"call a placement driver with a node certificate (--tls-cert, --tls-key), or over loopback if the cluster has none")
 )

@@ -24,13 +24,13 @@ var outdatedIssue = health.Issue{
 // Each store keeps a copy of etcd's records, so that a lost or outdated etcd can be detected and rebuilt (R51).
 // storeCopies tracks the state of these copies while this driver leads.
 type storeCopies struct {
-	// history lists the drivers' recent leadership terms. The driver needs it to tell whether a store's copy of
-	// etcd's records is newer than etcd. The field "outdated" is true if an earlier leader has found such a copy.
-	// Neither field changes while this driver leads.
+	// history lists the drivers' recent periods as leader. With it, the driver can recognise that a store's backup
+	// copy of the records is newer than etcd. The field "outdated" is true if an earlier leader has found such a
+	// copy. Neither field changes while this driver leads.
 	history  meta.History
 	outdated bool
-	// vouched is the time when enough stores had confirmed that etcd is up to date. It is nil until then. Each store
-	// keeps a copy of etcd's records, and counts as a confirmation if etcd has everything in that copy.
+	// vouched is the time at which this driver became sure that etcd is up to date, or nil before that. The driver is
+	// sure once it has compared etcd with the backup copies of enough stores, and found nothing missing.
 	vouched atomic.Pointer[time.Time]
 
 	mu sync.Mutex
@@ -38,10 +38,9 @@ type storeCopies struct {
 	// Stores that keep no copy of the records are left out.
 	saved   map[*copyFeed]uint64
 	changed notifier
-	// Each store keeps a copy of etcd's records, and the driver checks that the copy is not newer than etcd. checked
-	// holds the IDs of the stores that have passed. The value is false if the copy was unexpectedly empty, and so
-	// proves nothing about etcd. One check per store is enough, because all later updates of its copy come from this
-	// driver.
+	// The map "checked" has an entry, by ID, for each store whose backup copy of the records is not newer than etcd.
+	// The value says whether this counts as evidence that etcd is up to date. An empty copy normally does not. Each
+	// store is checked only once, because its later updates all come from this driver.
 	checked map[uint64]bool
 }
 
@@ -63,10 +62,10 @@ func (c *storeCopies) checkCurrent() error {
 	return nil
 }
 
-// awaitVouched waits until the driver knows whether etcd was restored from old data. To find out, the driver compares
-// etcd with the copies of the records that stores keep.
+// awaitVouched waits until the driver knows whether etcd was restored from old data. The driver finds that out by
+// comparing etcd with the stores' backup copies.
 //
-// Call it before sending the access policy to a router. An old policy could have authentication off, or accept a
+// Call it before sending the access policy to a router. An old policy could turn authentication off, or accept a
 // revoked password.
 func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 	for {
@@ -74,8 +73,8 @@ func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 		var hasShards bool
 		t.withView(func(v *cluster.View) { hasShards = v.Bootstrapped() })
 		if !hasShards || c.outdated || c.vouched.Load() != nil {
-			// Stop waiting once the driver knows whether etcd's records are up to date. A new cluster without shards
-			// need not wait at all. Outdated records are no error here, because checkCurrent reports them separately.
+			// Stop waiting if the cluster is new, or if etcd is known to be either up to date or outdated. Return nil
+			// even if it is outdated, because checkCurrent reports that error.
 			return nil
 		}
 		select {
@@ -100,8 +99,8 @@ func (c *storeCopies) await(ctx context.Context, t *term) {
 	defer cancel()
 	snapshot, err := t.metaTerm.Snapshot(ctx)
 	if err != nil {
-		// If etcd cannot be read, do not wait for the stores to save its records. They will still get the records
-		// with their next heartbeats.
+		// If etcd cannot be read, the version to wait for is unknown, so give up. The stores' backup copies will
+		// still be updated with their next heartbeats.
 		return
 	}
 	t.instructions.notify()
@@ -136,9 +135,9 @@ func (c *storeCopies) covers(store uint64, saved *pdpb.RecordsCopy) bool {
 	return checked && saved.GetTermNonce() == 0 || c.history.Covers(saved)
 }
 
-// note remembers which version of etcd's records a store has saved. The caller must have checked that the store's
-// copy is not newer than etcd. When enough stores have passed that check, etcd counts as up to date, and c.vouched is
-// set.
+// The method "note" saves the version of a store's backup copy of etcd's records. The caller must have checked that
+// the copy is not newer than etcd. Once enough stores have passed that check, the method sets c.vouched to declare
+// etcd up to date.
 func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,9 +150,9 @@ func (c *storeCopies) note(f *copyFeed, saved *pdpb.RecordsCopy) {
 	}
 	t := f.term
 	t.withView(func(v *cluster.View) {
-		// The store's copy of the records is not newer than etcd. Count that as a confirmation that etcd is up to
-		// date, unless the copy is empty. Releases up to 0.4 make no copies, so always count the store if it or the
-		// cluster is that old.
+		// Decide whether this store counts as evidence that etcd is up to date. Normally it needs a non-empty backup
+		// copy of etcd's records. Releases up to 0.4 make no such copies. So no copy is required if the store's
+		// release or the cluster's feature level is from that time.
 		if !checked {
 			c.checked[f.store.Store] = saved == nil || saved.Version != 0 || v.Level() <= level.Namespaces
 		}
@@ -176,12 +175,12 @@ type copyFeed struct {
 	wanted atomic.Bool // set if the store keeps a copy of etcd's records, and so needs updates
 }
 
-// Each store keeps a copy of etcd's records, and reports the copy's version in its heartbeats. observe records that
-// version, and enables updates of the copy. It fails if the copy is newer than etcd, because such a copy must not be
-// overwritten.
+// observe handles the part of a heartbeat that describes the store's backup copy of etcd's records. It saves the
+// copy's version, and starts sending updates. It fails if the copy is newer than etcd, because such a copy must not
+// be overwritten.
 //
-// Call observe before handling the rest of the heartbeat. Otherwise the store could get an instruction without the
-// records on which it is based.
+// Call it before handling the rest of the heartbeat. The store must get no instruction before its copy receives
+// updates.
 func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
 	t, c := f.term, &f.term.copies
 	if !c.covers(f.store.Store, saved) {
@@ -193,9 +192,8 @@ func (f *copyFeed) observe(saved *pdpb.RecordsCopy) error {
 	return nil
 }
 
-// close is called when the store's heartbeat stream ends. After some changes, the driver waits until all connected
-// stores have saved a copy of etcd's records. close removes this store from that set. Do not call f.observe
-// afterwards.
+// close must be called when the store's heartbeat stream ends. The driver then no longer waits for this store to
+// update its backup copy of etcd's records. Do not call f.observe afterwards.
 func (f *copyFeed) close() {
 	c := &f.term.copies
 	c.mu.Lock()
@@ -204,11 +202,11 @@ func (f *copyFeed) close() {
 	c.changed.notify()
 }
 
-// next returns the etcd records that have changed since the last response to this store. The store uses them to
-// update its copy. The result may be empty.
+// The method "next" returns an update for the store's backup copy of etcd. The update holds the records that have
+// changed since the last heartbeat response, and may be empty.
 //
-// Choose the response's instructions before calling next. The store then gets each instruction together with the
-// records on which it is based.
+// Call it after choosing the response's instructions, so that the update includes all records behind those
+// instructions.
 func (f *copyFeed) next() (*pdpb.RecordsCopy, error) {
 	if !f.wanted.Load() {
 		return &pdpb.RecordsCopy{}, nil

@@ -31,9 +31,9 @@ func (s *service) OfferRecords(_ context.Context, offer *pdpb.OfferRecordsReques
 		return nil, status.Error(codes.Unavailable, "this placement driver does not need these records")
 	}
 	if t.copies.outdated && len(offer.Replicas) == 0 && t.copies.history.Covers(offer.Copy) {
-		// etcd was restored from old data, and will be rebuilt from the newest copy of its records on any store. But
-		// this store is new, and got its copy from the outdated etcd. That copy may still have the highest version
-		// number. Treat it as empty, so that the rebuild does not choose it.
+		// This store has no replicas, and got its backup copy of the records from the outdated etcd. Treat the copy
+		// as empty, so that etcd is not rebuilt from it. It could otherwise look like the newest copy, because the
+		// outdated etcd has kept raising its version numbers.
 		offer.Copy = &pdpb.RecordsCopy{Term: offer.Copy.Term}
 	}
 	wanted, err := t.offers.add(offer, time.Now())
@@ -48,16 +48,16 @@ func (t *term) needsRecords() bool {
 	return empty || t.copies.outdated
 }
 
-// If the drivers lose their records in etcd, each store offers its own copy of these records. storeOffers collects
-// the recent offers. It keeps the actual records of the newest copy only.
+// storeOffers collects the input for rebuilding a lost etcd. Each store has a backup copy of etcd's records, and
+// sends an offer that describes it. Only the newest copy is fetched in full.
 type storeOffers struct {
 	mu sync.Mutex
-	// byAddr holds the latest offer of each store. An offer says which version of etcd's records the store could
-	// supply, but does not include the records. The key is the store's address, because two processes may report the
-	// same store ID.
+	// byAddr holds each store's latest offer to help rebuild etcd. An offer gives the version of the store's backup
+	// copy, but not its contents. The map uses addresses instead of store IDs, because two processes may claim the
+	// same ID.
 	byAddr map[string]receivedOffer
-	// At first, stores report only the version of their copy of etcd's records. The store with the newest copy then
-	// sends the whole copy, which is kept in "whole". wholeOf is the ID of that store's cluster.
+	// The field "whole" holds the full contents of the newest backup copy of etcd that any store has sent. A lost
+	// etcd is rebuilt from it. wholeOf is the cluster ID of the sending store.
 	whole   *pdpb.RecordsCopy
 	wholeOf uint64
 }
@@ -117,8 +117,8 @@ func (s *storeOffers) recent(now time.Time) (offers []*rebuild.Offer) {
 	return offers
 }
 
-// get returns the input for rebuilding a lost etcd. The first result lists the stores' recent offers of their copies
-// of etcd's records. The second holds the records of the newest copy, or is nil if they have not arrived yet.
+// get returns the input for rebuilding a lost etcd. Each offer describes one store's backup copy of etcd. "records"
+// holds the contents of the newest copy, or is nil if they have not arrived yet.
 func (s *storeOffers) get(now time.Time) (offers []*rebuild.Offer, records map[string][]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -24,8 +24,8 @@ func (s *Server) pendingRelocation() *etcd.Relocation {
 	return nil
 }
 
-// dropFormerCandidates deletes all candidates from the drivers' leader election if this driver has moved to a new
-// address. Their keys in etcd still hold the old addresses, and clients would be redirected there. Call it before
+// dropFormerCandidates clears the drivers' leader election if this driver has moved to a new address and kept its
+// etcd data. The election's keys still hold the old address, and clients would be redirected there. Call it before
 // this driver enters the election.
 func (s *Server) dropFormerCandidates(ctx context.Context) error {
 	if r := s.pendingRelocation(); r == nil || r.NewEtcd || !s.waitForMember(ctx) {
@@ -47,12 +47,11 @@ func (s *Server) importFormerEtcd(ctx context.Context, t *meta.Term) error {
 	return s.member.Load().FinishRelocation()
 }
 
-// recordRelocation notes in etcd that this driver has started at a new address, if it has. It always returns etcd's
-// current Relocation record.
+// recordRelocation saves any pending change of this driver's address in etcd. With or without a change, it returns
+// the current Relocation record.
 //
-// Call it after ExtendHistory, which notes the version of etcd's records at the start of the term. etcd counts as
-// outdated if a store has saved a later version. Writing before ExtendHistory would raise the noted version, and
-// could hide that etcd is outdated.
+// Call it after ExtendHistory. That method notes etcd's version, which is later compared with the stores' backup
+// copies. An earlier write would raise the version, and could make an outdated etcd look up to date.
 func (s *Server) recordRelocation(ctx context.Context, t *meta.Term) (meta.Relocation, error) {
 	if s.pendingRelocation() != nil {
 		if err := t.Relocate(ctx); err != nil {

@@ -43,9 +43,9 @@ func (s *service) ReplaceStore(ctx context.Context, req *pdpb.ReplaceStoreReques
 	})
 }
 
-// A store with an unusable data directory is normally replaced by an empty store automatically. A second replacement
-// within 6 hours suggests a common cause, and needs an administrator's approval (R67). approveReplacement records
-// that approval for one store.
+// approveReplacement records an administrator's approval to replace a store whose data directory is unusable.
+// Normally an empty store takes over automatically. Approval is needed if any store was replaced in the last 6 hours,
+// because two failures suggest a common cause (R67).
 func (c *coordinator) approveReplacement(id ident.StoreID, dryRun bool) (statement []string, err error) {
 	c.withView(func(v *cluster.View) { err = v.Replacements().Approve(id, dryRun) })
 	if err != nil {

@@ -44,8 +44,8 @@ type Server struct {
 	// goroutines started by useEtcd.
 	etcd *clientv3.Client
 
-	// The embedded etcd may have to wait for the other drivers before it can enter their etcd cluster. entryErr holds
-	// the reason for that wait, and is nil at other times.
+	// entryErr says why this driver's embedded etcd is still waiting to join the etcd cluster. It is nil if etcd is
+	// not waiting.
 	entryErr atomic.Pointer[error]
 
 	// term holds the state that only the leading driver has. It is nil while this driver does not lead.

@@ -61,11 +61,11 @@ func newService(s *Server, creds credentials.TransportCredentials) *grpc.Server 
 	return g
 }
 
-// trust chooses the resource limits for a caller. A node of the cluster gets high limits, and any other caller gets
-// low ones.
+// The method "trust" chooses the resource limits for a caller. A node of the cluster gets high limits, and any other
+// caller gets low ones.
 //
-// Passwords are ignored here, because trust runs on every driver and only the leader can check them. So
-// administrators with a password get the low limits, which are enough for their small calls.
+// A password does not raise the limits, because only the leading driver could check it. The low limits are enough for
+// administrators, whose calls are small.
 func (s *Server) trust(ctx context.Context) untrusted.Trust {
 	if s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
 		return untrusted.Node
@@ -90,8 +90,8 @@ func (s *service) Register(ctx context.Context, req *pdpb.RegisterRequest) (*pdp
 	t.withView(func(v *cluster.View) {
 		_, resp.Stores = v.Stores()
 		resp.Stores = t.relocation.Confirmed(resp.Stores)
-		// Tell the store the current durability settings. The store cannot miss a change that begins right
-		// afterwards. Every registered store must confirm such a change, and this store is already registered.
+		// Tell the store the current durability settings. It is safe if they change right afterwards: the store is
+		// already registered, so the change will wait for its confirmation.
 		resp.Durability = v.Durability().Stored()
 	})
 	return resp, nil
@@ -210,8 +210,8 @@ func (s *service) askLeader(ctx context.Context) (*pdpb.DiscoverResponse, error)
 	return pdpb.NewPDClient(conn).Discover(ctx, &pdpb.DiscoverRequest{}, grpc.WaitForReady(true))
 }
 
-// leading returns the current term, which holds the state that only the leading driver has. If this driver does not
-// lead, the result is a "not leader" error for the client.
+// The method "leading" returns the state that only the leading driver has (the type "term"). If this driver does not
+// lead, it returns a "not leader" error for the client.
 func (s *service) leading() (*term, error) {
 	if t := s.server.leading(); t != nil {
 		return t, nil

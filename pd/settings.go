@@ -120,11 +120,11 @@ func survival(voters int) string {
 	return "a shard with " + replicas + " survives the failure of " + plural.Of((voters-1)/2, "store")
 }
 
-// inputWithSetting returns the input that the schedulers would get after a setting is changed. It is used to preview
-// the change.
+// inputWithSetting prepares a preview of what the schedulers would do if a setting were changed. It returns the input
+// that they would get.
 //
-// The preview includes paused schedulers, because pauses are temporary. It leaves out the scheduler "admin". That
-// scheduler only carries out administrators' requests, and no setting affects it.
+// In the preview even paused schedulers run, because pauses are temporary. Only the scheduler "admin" does not run,
+// because its work comes from administrators' requests and not from settings.
 func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Input, error) {
 	in := c.input()
 	in.Paused = func(name string) bool { return name == "admin" }
@@ -144,9 +144,9 @@ func (c *coordinator) inputWithSetting(req *pdpb.SetConfigRequest) (schedule.Inp
 	}
 	rules, _ := placement.RulesOf(settings)
 	in.Rules = rules.For(in.Snapshot)
-	// The preview needs the cluster's state as it would be under the proposed settings. For example, the settings
-	// decide which stores count as lost. So apply the proposed settings, copy the state, and restore the real
-	// settings.
+	// Take a snapshot of the cluster's state as it would be under the proposed settings. The settings affect that
+	// state, for example which stores count as lost. So apply them just for the snapshot, and then restore the real
+	// ones.
 	c.withView(func(v *cluster.View) {
 		c.applyRules(v, settings)
 		in.Snapshot = v.Snapshot(in.Snapshot.At)

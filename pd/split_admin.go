@@ -21,8 +21,8 @@ import (
 func (a *admin) SplitShard(ctx context.Context, req *pdpb.SplitShardRequest) (*pdpb.SplitShardResponse, error) {
 	resp := &pdpb.SplitShardResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
-		// c.stale means that a write to etcd has failed, but may still have taken effect. An earlier attempt of this
-		// call may thus have begun the split. Reload the shards' records to find out.
+		// If a write to etcd had an unknown outcome (c.stale), reload the shards' records. This call may be a retry,
+		// and that write may already have begun the split.
 		if c.stale {
 			if err := c.loadRecords(ctx); err != nil {
 				return err
@@ -76,8 +76,8 @@ func splitStatement(parent *metapb.Shard) []string {
 	}
 }
 
-// copyTime estimates the shortest time in which a store can copy a shard of the given size. It assumes the default
-// limit on the copy rate, because stores do not report their configured limit.
+// copyTime estimates the least time that a store needs to copy a shard's data for a split. Stores limit the speed of
+// such copies, but do not report their limit. So copyTime assumes the default.
 func copyTime(bytes uint64) time.Duration {
 	const bytesPerSecond = 64 << 20
 	return time.Duration(max(1, bytes/bytesPerSecond)) * time.Second
@@ -85,8 +85,8 @@ func copyTime(bytes uint64) time.Duration {
 
 func hashesInWords(r *metapb.HashRange) string { return fmt.Sprintf("%08x-%08x", r.First, r.Last) }
 
-// describedSplit converts a shard's split to a pdpb.Operator, the form in which the API shows operations. A split
-// from a dry run has the operation number zero, and is shown without progress.
+// describedSplit converts a shard's split to a pdpb.Operator, the form in which the API shows operations. If the
+// split is only a dry run, its operation number is zero, and the result shows no progress.
 func (c *coordinator) describedSplit(parent *metapb.Shard) *pdpb.Operator {
 	split := parent.Split
 	o := &pdpb.Operator{
@@ -132,8 +132,9 @@ func (c *coordinator) addSplits(resp *pdpb.ListOperatorsResponse, history int) {
 	resp.History = resp.History[:min(history, len(resp.History))]
 }
 
-// cancelSplit cancels the split that the request names. It returns false if the split is unknown, or has already
-// completed or failed. Cancelling a split twice by its operation number succeeds.
+// cancelSplit cancels a split, which the request identifies by its operation number or by its shard. It returns false
+// if no such split is running. As an exception, it returns true for the number of an already cancelled split, so that
+// a retry succeeds.
 func (c *coordinator) cancelSplit(ctx context.Context, req *pdpb.CancelOperatorRequest) (found bool, err error) {
 	all := c.splitRecords()
 	i := slices.IndexFunc(all, func(parent *metapb.Shard) bool {

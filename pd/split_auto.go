@@ -13,9 +13,8 @@ import (
 
 // splitAutomatically begins the splits that the scheduler chooses.
 //
-// It first adds the current load to a history, because the scheduler looks at past load too. For example, more shards
-// make scans slower, so the scheduler checks the last day for scans. The history is updated even while the setting
-// split.auto is off, so that it is complete when the setting is turned on.
+// It first records the current load, because the scheduler also considers past load. It records the load even while
+// the setting split.auto is off, so that the history is ready when the setting is turned on.
 func (c *coordinator) splitAutomatically(ctx context.Context) error {
 	c.placing.history.Observe(c.placing.snapshot, c.placing.rules)
 	for _, s := range schedule.Splits(c.input()) {

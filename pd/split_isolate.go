@@ -17,14 +17,14 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// IsolateNamespace gives a namespace its own shard. That can take two splits, and each call begins at most one, so
-// the client calls it repeatedly. Each call plans again from the current shards, so no plan is lost if another driver
-// becomes the leader (S30). It implements pdpb.PlacementServer.
+// IsolateNamespace gives a namespace its own shard, which can take two splits. One call begins at most one split, so
+// the client must repeat the call until the work is done. The driver keeps no plan between calls, so a newly elected
+// driver can carry on (S30).
 func (a *admin) IsolateNamespace(ctx context.Context, req *pdpb.IsolateNamespaceRequest) (*pdpb.IsolateNamespaceResponse, error) {
 	resp := &pdpb.IsolateNamespaceResponse{}
 	err := a.do(ctx, func(c *coordinator) error {
-		// c.stale means that a write to etcd has failed, but may still have taken effect. An earlier attempt of this
-		// call may thus have begun a split. Reload the shards' records to find out.
+		// If a write to etcd had an unknown outcome (c.stale), reload the shards' records. This call may be a retry,
+		// and that write may already have begun a split.
 		if c.stale {
 			if err := c.loadRecords(ctx); err != nil {
 				return err
@@ -38,8 +38,8 @@ func (a *admin) IsolateNamespace(ctx context.Context, req *pdpb.IsolateNamespace
 	return resp, err
 }
 
-// checkIsolable returns an error if a namespace cannot be given its own shard. A read-only or standby cluster is no
-// obstacle for an existing namespace, because splitting a shard changes no key.
+// checkIsolable returns an error if a namespace cannot be given its own shard. Even a read-only or standby cluster
+// may split shards, because a split changes no key. On a standby, however, the namespace must already exist.
 func checkIsolable(req *pdpb.IsolateNamespaceRequest, policy *access.Policy, mode string) error {
 	if err := keyspace.CheckName(req.Name); err != nil {
 		return meta.Refuse("%v", err)
@@ -62,8 +62,8 @@ func checkIsolable(req *pdpb.IsolateNamespaceRequest, policy *access.Policy, mod
 	return nil
 }
 
-// checkCreatable returns an error if creating a namespace with this name would fail. An administrator can give a
-// namespace its own shard before creating the namespace. Without this check, such a shard might never be used.
+// checkCreatable returns an error if no namespace with this name could be created. An administrator may ask for a
+// namespace's own shard in advance. The check avoids making a shard for a namespace that can never exist.
 func checkCreatable(name string, policy *access.Policy) error {
 	next := proto.CloneOf(policy.Record())
 	next.Namespaces = append(next.Namespaces, &pdpb.Namespace{Name: name, Id: max(1, rand.Uint64())})
@@ -104,8 +104,8 @@ func (c *coordinator) isolate(ctx context.Context, req *pdpb.IsolateNamespaceReq
 	}
 	record, err := c.beginSplit(ctx, id, cluster.SplitOrigin{By: "admin", Why: "to isolate namespace " + req.Name, Cut: plan.Cuts[0]})
 	switch {
-	// If beginSplit has refused, tell the client what the split is waiting for. A refusal is possible even after
-	// maySplit has passed, because reports from stores can change the shard's state at any time.
+	// A refusal only means that the shard cannot split yet, so report it as a reason to wait. beginSplit can refuse
+	// although maySplit has passed, if a store's report has arrived in between.
 	case errors.As(err, new(meta.Refusal)):
 		resp.Waits = err.Error()
 	case err != nil:

@@ -12,11 +12,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A standby cluster is a read-only copy of a primary cluster. A separate process keeps it current by applying the
-// primary's incremental backups. That process reports its progress to the standby's placement driver, in the same
-// format as a backup process does.
+// This file shows the progress of a standby cluster, which is a read-only copy of a primary cluster. A separate
+// process applies the primary's incremental backups to the standby. It reports its progress to the standby's
+// placement driver, reusing the message for backup reports.
 //
-// The driver only displays these reports. The shards themselves keep the standby read-only.
+// The driver does not act on these reports. It is the shards that refuse ordinary writes.
 
 // standbyIssue describes the state of a standby cluster, which is a read-only copy of another cluster. Even a healthy
 // standby gets a notice, so that the health report and the console always show that the cluster is a standby.

@@ -9,10 +9,11 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// completeSuccessions finishes the replacement of old stores by their successors. A successor is a new store that has
-// taken over an old store's address. Once no shard needs the old store, it is marked as removed and replaced (R75).
-// If a process later starts on the old store's data directory, it moves the files aside and joins as a new store
-// (R48).
+// completeSuccessions removes each old store that has a successor, once no shard needs the old store (R75). A
+// successor is a new store that has taken over the old store's address.
+//
+// The old store's record also gets the flag Replaced. If that store is ever started again, the flag makes it move its
+// files aside and join as a new store (R48).
 func (c *coordinator) completeSuccessions(ctx context.Context) error {
 	var completed []ident.StoreID
 	c.withView(func(v *cluster.View) { completed = v.CompletedSuccessions(time.Now()) })

@@ -13,8 +13,9 @@ import (
 	"github.com/miruvor/miruvor/pd/meta"
 )
 
-// term holds the state that this driver has only while it leads the placement drivers. That state includes the right
-// to write to etcd, and the in-memory model of the cluster. Each election that the driver wins creates a new term.
+// The type "term" holds a placement driver's state for one period of leadership. It includes the in-memory model of
+// the cluster, and the handle through which the leader writes to etcd. The driver creates a new term each time it
+// wins an election.
 type term struct {
 	// ctx is cancelled when this driver stops leading. Calling term.end cancels ctx, and so gives up the leadership.
 	ctx context.Context
@@ -23,15 +24,17 @@ type term struct {
 	metaTerm *meta.Term
 	cluster  meta.Cluster
 	// relocation says whether the placement drivers have started with their old data at new addresses. If so, they
-	// may be running on copied disks, and the recorded store addresses cannot be trusted. The field is read from etcd
-	// and never modified. If the driver changes the record in etcd, it steps down.
+	// may be running on copied disks, and the recorded addresses of stores cannot be trusted.
+	//
+	// The field is constant. After changing the value in etcd, the driver steps down, and the next leader reads the
+	// new value.
 	relocation meta.Relocation
 	log        *slog.Logger
 	metrics    *metrics
 
-	// registry is a lock for changing store records. It ensures that the in-memory copy (term.view) gets the changes
-	// in the same order as etcd. The lock is held during writes to etcd, so a wait for it can be long. It is a
-	// channel instead of a mutex, so that such a wait can be cancelled.
+	// registry is the lock that must be held while changing the record of a store. It makes etcd and the in-memory
+	// copy (term.view) get the changes in the same order. Waiting for it can take as long as a write to etcd. So the
+	// lock is a channel, which lets a waiter give up.
 	registry chan struct{}
 	// policy is the access policy that etcd stores. It changes only while the lock term.registry is held.
 	policy atomic.Pointer[access.Policy]
@@ -68,8 +71,8 @@ type term struct {
 	routerStates notifier
 }
 
-// openTerm builds the state of a newly elected driver from the records in etcd. It carries over no reports from
-// stores. So the driver's instructions and shard recoveries rely only on reports that arrive after its election.
+// openTerm loads the state of a newly elected driver from etcd. That state has no reports from stores yet. So the
+// driver bases its instructions and recoveries only on reports that arrive after its election.
 func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaTerm *meta.Term) (*term, error) {
 	if err := metaTerm.Prepare(ctx); err != nil {
 		return nil, err
@@ -116,8 +119,8 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 	t.verifier = cluster.NewVerifier(t.view, verifications)
 	t.timing = s.config.timing
 	t.view.SetTiming(t.timing)
-	// Read the durability settings here, without waiting for the coordinator's goroutine to load them. A new store
-	// may register before then, and needs the settings in the response.
+	// Load the durability settings before any call is served. A store may register at once, and the response must
+	// contain them.
 	durability, err := metaTerm.ReadDurability(ctx)
 	if err != nil {
 		return nil, err

@@ -21,11 +21,11 @@ func (a *admin) VerifyShards(ctx context.Context, req *pdpb.VerifyShardsRequest)
 	return askVerifier(ctx, a, (*cluster.Verifier).Request, req)
 }
 
-// RebuildReplica replaces a replica's data with a fresh copy. Each copy of the data has an ID. req.Copy names the
-// copy to replace, and zero means the current copy.
+// RebuildReplica replaces a replica's data with a fresh copy. req.Copy is the ID of the data to replace, which keeps
+// a retried call from replacing the fresh copy too.
 //
-// A retried call must not replace the fresh copy too. So if req.Copy is zero, the first attempt saves the current
-// copy's ID in etcd, and retries use that ID.
+// If req.Copy is zero, the driver looks up the current ID. It saves that ID in etcd, for use by retries of the same
+// call.
 func (a *admin) RebuildReplica(ctx context.Context, req *pdpb.RebuildReplicaRequest) (*pdpb.RebuildReplicaResponse, error) {
 	if req.Copy == 0 {
 		// Clone the request, because chooseCopy modifies it on the coordinator's goroutine, possibly after this call
@@ -71,9 +71,9 @@ func (t *term) withVerifier(do func(*cluster.Verifier)) {
 	t.withView(func(*cluster.View) { do(t.verifier) })
 }
 
-// advanceVerification takes the next step in comparing the data of each shard's replicas. It runs on the
-// coordinator's goroutine, and saves the progress in etcd. Losing the latest progress is harmless: the next leading
-// driver just compares some keys again.
+// advanceVerification continues the background check that all replicas of a shard hold the same data. It saves the
+// progress in etcd. If some progress is lost, the next leading driver just compares some keys again. Only the
+// driver's main loop (the coordinator) calls it.
 func (t *term) advanceVerification(ctx context.Context) error {
 	var instructs bool
 	var unsaved map[ident.ShardID]*pdpb.VerifyRecord

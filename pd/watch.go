@@ -18,8 +18,8 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 		if err := t.copies.awaitVouched(stream.Context(), t); err != nil {
 			return s.statusOf(t, err)
 		}
-		// Confirm with etcd that this driver still leads. A deposed leader could send an outdated access policy. A
-		// newly started router would accept it, because the router has no other policy to compare it with.
+		// Confirm with etcd that this driver still leads, before sending the access policy. A deposed leader may have
+		// an outdated policy. A router that has just started knows no newer one, and would accept it.
 		if err := t.metaTerm.Confirm(stream.Context()); err != nil {
 			return s.statusOf(t, err)
 		}

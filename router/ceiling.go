@@ -74,12 +74,11 @@ func (c *ceiling) run(stopping <-chan struct{}) {
 		case <-collected:
 			collected = memory.NextCollection()
 		case <-time.After(remeasureAfter):
-			// If the router is refusing work for lack of memory, force a garbage collection. Such a router makes
-			// little garbage, so Go might not collect for a long time. Without a collection the refusals would go on,
-			// for two reasons:
+			// Force a garbage collection if the memory budgets are frozen or have refused requests. A router that
+			// refuses work makes little garbage, so Go might not collect for a long time. But the router may need a
+			// collection to recover:
 			//   - Only a collection measures the live heap again.
-			//   - If a connection breaks, its unsent responses count against the memory budget until they are
-			//     collected (see vtcodec.Charged).
+			//   - The unsent responses of a broken connection stay charged to a budget until they are collected.
 			if c.Frozen() || c.denials() > denials {
 				runtime.GC()
 			}

@@ -32,24 +32,23 @@ type Placement interface {
 // Off is the address that disables a listener.
 const Off = "off"
 
-// minAccessAge is the lowest value allowed for Config.MaxAccessAge. That setting makes a router refuse clients if the
-// placement driver has not recently confirmed the router's list of users. Confirmations come once a second, so this
-// minimum tolerates a few late ones.
+// minAccessAge is the lowest value allowed for Config.MaxAccessAge. The placement driver confirms the router's list
+// of users once a second. With a lower value, a few late confirmations could make the router refuse all clients.
 const minAccessAge = 5 * time.Second
 
-// maxWriteInterval is the highest value allowed for Config.WriteInterval. That setting delays writes in order to
-// batch them.
+// maxWriteInterval is the highest value allowed for Config.WriteInterval, which delays writes in order to batch them.
 //
-// The limit protects watches. The router polls shard leaders for changes, and the setting delays those polls too.
-// After a longer delay, a leader might no longer have the changes in memory (F6).
+// WriteInterval also delays the requests with which the router polls shard leaders for watched changes. If a poll
+// came too late, the leader might no longer have those changes in memory (F6).
 const maxWriteInterval = 20 * time.Millisecond
 
 // maxWatchTimeout is how long a shard may be unavailable before the watches on its keys end. Their clients then learn
 // of the outage, and try another router.
 const maxWatchTimeout = 5 * time.Second
 
-// remeasureAfter is how long a router with full memory waits before it forces a garbage collection. Only the garbage
-// collector measures the live heap. Until it runs, the router cannot notice that memory is free again.
+// remeasureAfter is how long a router that is out of memory waits for a garbage collection before it forces one. The
+// router learns the size of its live heap only from a collection. Without one, it could not notice that memory is
+// free again.
 const remeasureAfter = 2 * time.Second
 
 // memoryWarningEvery is the shortest time between two warnings that the router's memory is full.
@@ -61,13 +60,13 @@ const memoryWarningEvery = time.Minute
 // line computes these defaults from its memory limit (see internal/process/memory/router.go). Other routers, such as
 // those in tests, use N.
 type Config struct {
-	// Memory holds the router's overall memory limit. It caps the combined use of the separate budgets below, such as
-	// MaxHeldBytes. DivideMemory sets it. If it is nil, there is no overall limit.
+	// Memory limits the sum of the separate memory budgets below, such as MaxHeldBytes. The field is set by
+	// DivideMemory. Nil means that the sum is not limited.
 	Memory *memory.Router
 	// Addr is the address of the gRPC listener. Default 127.0.0.1:7400.
 	Addr string
-	// MaxClients bounds the number of gRPC connections. On any further connection, the router answers calls with BUSY
-	// and then closes the connection. Default: derived from --memory, or 10,000.
+	// MaxClients bounds the number of gRPC connections. A connection over the limit gets BUSY for its calls, and is
+	// then closed. Default: derived from --memory, or 10,000.
 	MaxClients int
 	// MaxHeldBytes bounds the total memory of large responses that gRPC clients have not received yet. Beyond the
 	// limit, new reads fail with BUSY. Default: derived from --memory, or 256 MiB.
@@ -99,18 +98,18 @@ type Config struct {
 	// RedisKeyspaceEvents is the value of notify-keyspace-events for namespaces that have not set their own. Default:
 	// no events.
 	RedisKeyspaceEvents string
-	// SentinelAddr is the address at which the router answers the discovery commands of Redis Sentinel. The default,
-	// Off, disables it. It requires RedisAddr to be enabled. The limit RedisMaxClients applies separately to this
-	// port.
+	// SentinelAddr is the address at which the router answers the discovery commands of Redis Sentinel. The default
+	// is Off. This port can be enabled only together with RedisAddr. Each of the two ports accepts up to
+	// RedisMaxClients connections.
 	SentinelAddr string
-	// SentinelMasterAddr is an extra Redis port, which Sentinel announces as the master instead of RedisAddr. This
-	// port calls itself a master on only one router at a time. Clients thus send all writes to that router, which
-	// keeps the writes in order.
+	// SentinelMasterAddr is an extra Redis port, which Sentinel clients are given as the master instead of RedisAddr.
+	// Only one router at a time reports the role "master" on this port. So all clients write through the same router,
+	// and their writes stay in order.
 	//
 	// The setting requires SentinelAddr. The default is Off, because a firewall might block the extra port.
 	SentinelMasterAddr string
-	// SentinelReplicaAddr is an extra address that serves the Redis protocol. Clients that ask SentinelAddr for
-	// replicas get this address. It requires SentinelAddr. The default, Off, disables it.
+	// SentinelReplicaAddr is an extra Redis port, which Sentinel clients are given when they ask for replicas. The
+	// setting requires SentinelAddr. The default is Off.
 	SentinelReplicaAddr string
 	// SentinelNoPassword lets clients without credentials use the Sentinel port.
 	SentinelNoPassword bool
@@ -121,8 +120,8 @@ type Config struct {
 	// HTTPMaxBodyBytes bounds the total memory for HTTP request and response bodies. Default: derived from --memory,
 	// or 256 MiB.
 	HTTPMaxBodyBytes int64
-	// HTTPHosts, unless empty, restricts the host names that the HTTP listener accepts. The name localhost and the
-	// names in the field ConsoleHosts are accepted too.
+	// HTTPHosts lists the names that HTTP requests may have in their Host header. IP addresses, localhost and the
+	// names in ConsoleHosts need not be listed. An empty list allows every name.
 	HTTPHosts []string
 	// NoConsole turns off the console, which the HTTP listener otherwise serves at /console/.
 	NoConsole bool
@@ -172,8 +171,8 @@ type Config struct {
 	// MaxInflightPerStream bounds the requests in flight on one client's gRPC stream. Default 4,096. At the limit,
 	// the router stops reading from that stream.
 	MaxInflightPerStream int
-	// MaxInflightPerStore bounds the requests in flight to one store. If the router has several streams to the store,
-	// each stream gets this limit. Default 8,192.
+	// MaxInflightPerStore bounds the requests in flight on each stream to a store. The router has one such stream per
+	// store, unless StreamsPerStore is raised. Default 8,192.
 	MaxInflightPerStore int
 	// StreamsPerStore is how many streams the router opens to each store, from 1 to 4. Default 1.
 	StreamsPerStore int

@@ -32,9 +32,8 @@ func (r *Router) registerRoutes(registry *prometheus.Registry) error {
 	return nil
 }
 
-// registerLinks registers a gauge for the number of stores that this router cannot reach directly. The router also
-// reports those stores to the placement driver. The gauge has the advantage of working while the driver is
-// unreachable too.
+// registerLinks registers a gauge for the number of stores that this router cannot reach directly. Unlike the
+// router's reports to the placement driver, the gauge is available even if the driver is unreachable.
 func (r *Router) registerLinks(registry *prometheus.Registry) error {
 	for _, relayed := range []bool{false, true} {
 		gauge := prometheus.NewGaugeFunc(prometheus.GaugeOpts{

@@ -46,8 +46,9 @@ func (r *Router) readPage(ctx context.Context, req *diagpb.GetPageRequest) (*dia
 	return r.telemetry.Pages().Read(ctx, req)
 }
 
-// relay is the gRPC service that other routers call, for example to forward Pub/Sub messages. The Mesh does the work.
-// This wrapper labels each calling connection as a router's, to tell it apart from clients' connections.
+// relay is the gRPC service that other routers call, for example to forward Pub/Sub messages. The embedded
+// pubsub.Mesh handles the calls. The wrapper only marks their connections, so that the list of clients shows which
+// ones come from routers.
 type relay struct{ *pubsub.Mesh }
 
 func (r relay) Forward(ctx context.Context, request *relaypb.ForwardRequest) (*relaypb.ForwardResponse, error) {

@@ -126,9 +126,8 @@ func (s redisStore) Status() resp.Status {
 	return st
 }
 
-// StartTxn starts a transaction or an atomic batch, whose keys may lie in different shards. It first checks the
-// request's size. The limits of cross-shard transactions normally apply (X16). A transaction in a namespace that is
-// kept in one shard can have more keys (X30).
+// StartTxn starts a transaction or an atomic batch, whose keys may lie in different shards. It refuses a request with
+// too many keys or bytes (X16). The limit on keys is higher if the whole namespace is stored in one shard (X30).
 func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
 	if d := cmp.Or(checkLarge(r), s.calls.CheckServing()); d != nil {
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})

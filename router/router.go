@@ -39,19 +39,18 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// Router is one proxy process. It holds no state that must survive it: routes and users come from
-// the placement driver, and stores deduplicate the writes that clients retry elsewhere.
+// Router is one proxy process. It has no persistent state. Routes and users come from the placement driver. If a
+// client retries a write on another router, the stores detect the duplicate.
 //
-// New opens every port and starts nothing, so that a wrong setting fails before the router is
-// listed. Run serves. Until the first routes arrive, the router is not ready and refuses requests.
+// New only opens the ports, so a wrong setting fails before clients can learn of the router. Router.Run then serves
+// clients. Until the first routes arrive, the router is not ready and refuses requests.
 //
-// Cutting off a write makes its outcome unknown, so the order of a stop's steps matters:
+// An interrupted write has an unknown outcome. To avoid interrupting writes, the router shuts down in this order:
 //
-//  1. The router reports that it is not ready, and serves for LeaveDelay while clients move away.
-//  2. It refuses new requests with SHUTTING_DOWN, which is safe to retry on another router.
-//  3. The listeners drain. Requests in flight, and their retries, have StopTimeout to finish.
-//     Transactions release their locks within the same time.
-//  4. Only then are the dispatcher and the connections to stores closed.
+//  1. It reports that it is not ready, and serves for LeaveDelay while clients move away.
+//  2. It refuses new requests with SHUTTING_DOWN. They are safe to retry on another router.
+//  3. It waits up to StopTimeout for running requests to finish, and for transactions to release their locks.
+//  4. It closes the dispatcher and the connections to stores.
 type Router struct {
 	config    Config
 	placement Placement
@@ -92,8 +91,8 @@ type Router struct {
 type frontend interface {
 	// Serve handles clients until Drain is called, and then returns nil.
 	Serve() error
-	// Drain stops accepting connections, waits for requests in flight until ctx ends, and aborts the rest. By the
-	// time of the call, the router already rejects new requests.
+	// Drain stops accepting connections, and waits for the running requests. When ctx ends, it aborts those that are
+	// still running. It need not reject new requests, because the router already does so.
 	Drain(ctx context.Context)
 	// Close releases the port of a frontend that has never served. It does nothing once Serve has returned.
 	Close()

@@ -14,11 +14,11 @@ type Apply struct {
 	reply   []raftpb.Message // messages for the replica, to be delivered once the entries are applied
 }
 
-// Extend appends the entries of next to a, so that they are applied together. It does nothing and returns false in
+// Extend appends next.Entries to a.Entries, so that they are applied together. It does nothing and returns false in
 // these cases:
-//   - A proposal waits for an entry of either Apply.
-//   - Either Apply holds an entry that must be applied alone (see fsm.Run.Boundary).
-//   - The joined entries would exceed Config.RunBytes.
+//   - A proposal waits for the result of one of the entries.
+//   - One of the entries must be applied alone (see fsm.Run.Boundary).
+//   - The entries together would exceed Config.RunBytes.
 func (a *Apply) Extend(next *Apply) bool {
 	if len(a.Bound)+len(next.Bound) > 0 || a.Boundary() || next.Boundary() || a.Bytes()+next.Bytes() > a.Replica.config.RunBytes {
 		return false
@@ -39,11 +39,11 @@ func (a *Apply) Abandon() {
 	}
 }
 
-// AbandonRest fails the proposals in a.Beyond. Their entries follow the entry that removes this replica from the
-// shard, so the replica will never apply them.
+// AbandonRest fails the proposals in a.Beyond. This replica will never apply their entries, because an earlier entry
+// removes it from the shard.
 //
-// After applying a's entries, the caller must call either Replica.Applied or AbandonRest. Replica.Applied includes
-// this step.
+// Replica.Applied normally fails these proposals. A caller that applies a.Entries but skips Replica.Applied must call
+// AbandonRest instead.
 func (a *Apply) AbandonRest() {
 	for _, b := range a.Beyond {
 		for _, p := range b.Proposals {

@@ -20,22 +20,21 @@ type CatchUps struct {
 // CatchUps returns the part of the replica that helps lagging followers catch up.
 func (r *Replica) CatchUps() *CatchUps { return &r.catchUps }
 
-// catchUp is a leader's record of a follower that has fallen behind the log in memory (R43). It lasts until the
-// follower is close to the end of the log again.
+// catchUp is a leader's record of a follower that needs entries which are no longer in memory (R43). It lasts until
+// the follower is close to the end of the log again.
 //
-// Raft reads its log synchronously, and a worker must not wait for a disk. So Raft never sees the spilled entries.
-// Raft asks for a snapshot instead, and then sends the follower nothing but heartbeats. The replica answers that
-// request in these steps:
+// The Raft library cannot read the spill, because it reads synchronously and a worker must not wait for a disk. So
+// the library asks for a snapshot, and meanwhile sends the follower only heartbeats. The leader tries to send spilled
+// entries instead of that snapshot:
 //
-//  1. It sends an empty append at index 0, which a follower answers with its commit index.
-//  2. It asks the spill for the entries after the follower's match index. If there are none, it sends the snapshot
-//     after all.
-//  3. It sends those entries as one ordinary append, waits for the acknowledgement, and repeats step 2.
-//  4. Raft sees these acknowledgements too, and takes over when the follower reaches the log in memory.
+//  1. It finds the follower's position with an empty append at index 0. The follower answers with its commit index.
+//  2. It reads the follower's next entries from the spill. If the spill lacks them, it sends the snapshot after all.
+//  3. It sends the entries as one ordinary append, waits for the acknowledgement, and repeats step 2.
+//  4. The library sees the acknowledgements too, and takes over when the follower reaches the log in memory.
 //
-// This is safe because the entries are committed, and the leader of this term could have sent the same appends from a
-// longer log. Followers of all releases understand these appends. If a response is overdue, the replica reports a
-// failed snapshot, and Raft asks again once the follower responds.
+// This is safe because the entries are committed, and a leader with more memory would have sent the same appends. It
+// works with followers of all releases. If a response is overdue, the leader tells the library that the snapshot has
+// failed. The library asks again once the follower responds.
 type catchUp struct {
 	// request is Raft's latest MsgSnap, which names the follower and the term.
 	request raftpb.Message
@@ -46,14 +45,14 @@ type catchUp struct {
 	loaded raftlog.Slice
 	// sentIndex is the index of the last entry in the last append. It is zero if that append was an empty probe.
 	sentIndex uint64
-	// The leader measures the follower's speed by counting acknowledged bytes in pace.receivedBytes. uncountedBytes
-	// is the size of the entries that were last sent and are not counted yet. They are counted when the follower
-	// acknowledges uncountedIndex, the index of the last of them.
+	// These fields help to measure the follower's speed. They describe the append that awaits acknowledgement:
+	// uncountedBytes is its size, and uncountedIndex is its last index. When the follower acknowledges that index,
+	// the size is added to pace.receivedBytes.
 	uncountedBytes int
 	uncountedIndex uint64
 
-	// goal is the index that the follower must reach to count as caught up. The leader's log keeps growing, so goal
-	// moves to the end of that log once per election timeout.
+	// goal is the index that the follower must reach to count as caught up. Once per election timeout, it is reset to
+	// the leader's last index. So the follower reaches it only by lagging less than one election timeout.
 	goal uint64
 	// match is the follower's match index at the last tick. The field stalledTicks counts the ticks since that index
 	// last advanced.

@@ -16,8 +16,9 @@ type pace struct {
 	// the current measuring window. A window lasts paceWindowTicks ticks.
 	receivedBytes, writtenBytes int
 	windowTicks                 int
-	// losingWindows counts the consecutive measuring windows in which the follower received entries but could not
-	// outpace the writers. Either its lag hardly shrank, or it shrank only while writes were throttled.
+	// losingWindows counts the consecutive measuring periods (windows) in which the follower was too slow to catch up
+	// unaided. In such a window it receives entries, but its lag hardly shrinks, or shrinks only while client writes
+	// are throttled.
 	losingWindows int
 
 	// bytesPerTick is the rate to which the shard's writers are limited. It is zero while they are not slowed.
@@ -42,12 +43,11 @@ func (p *pace) tick() {
 		return
 	}
 	next := pace{}
-	// To catch up, the follower must receive entries faster than clients write them. Count the consecutive measuring
-	// windows in which it does not, or in which writes are already throttled. After paceAfterWindows such windows,
-	// throttle the writes.
+	// Throttle client writes if the follower has not gained on the leader for paceAfterWindows measuring windows in a
+	// row. Once throttling has begun, it continues even if the follower gains.
 	//
-	// Throttling would not help a follower that receives almost nothing, so that case resets the count. Such a
-	// follower may be down, or busy with a snapshot.
+	// Throttling would not help a follower that receives almost nothing, for example because it is down or busy with
+	// a snapshot. That case resets the count.
 	receives := p.receivedBytes > minPaceBytesPerTick*paceWindowTicks
 	gains := p.writtenBytes < p.receivedBytes-p.receivedBytes/10
 	if receives && (p.slows() || !gains) {

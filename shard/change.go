@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Change is an atomic membership change. Its Plan names the configuration and the fence for which it was planned. The
-// change takes effect only if those are still valid when it is applied (R23).
+// Change is an atomic membership change. Its Plan records the shard's Raft configuration and fence at the time of
+// planning. If either is out of date when the change is applied, the change has no effect (R23).
 type Change struct {
 	fsm.Plan
 	Changes []raftpb.ConfChangeSingle

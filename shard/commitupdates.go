@@ -6,20 +6,18 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// commitUpdates delays Raft appends that have no entries (R42). This halves the messages of a group, and a follower
-// wakes once per entry instead of twice.
+// commitUpdates delays Raft appends that have no entries (R42). This halves a group's messages, and wakes a follower
+// once per entry instead of twice.
 //
-// Most empty appends only tell a follower the new commit index. Delaying them does not slow writes, because the
-// leader answers clients without waiting for followers to learn of the commit. It is also safe, because Raft
-// tolerates late and lost messages. A delayed append is dropped if a later append or heartbeat supersedes it.
-// Otherwise it is sent no later than the second tick after the committed entry was added to the log.
+// Most empty appends only tell a follower that an entry is committed. Clients do not wait for this message, and Raft
+// tolerates late or lost messages. So the leader holds the append back, at most until the entry is two ticks old. If
+// a later append or heartbeat carries the same information, the held append is dropped.
 //
-// Raft also sends empty appends as probes, to find out whether a follower has missed entries. Two rules make sure
-// that probes get through:
-//   - A heartbeat cannot probe. So it does not supersede an append that refers to an entry beyond the heartbeat's
-//     commit index.
-//   - An empty append inherits the age of the one that it replaces. Under load, each read round replaces the waiting
-//     probe, so otherwise no probe would ever get old enough to be sent.
+// Other empty appends are probes, which ask whether a follower has missed entries. Two rules make sure that probes
+// get sent:
+//   - A heartbeat does not replace an append that refers to an entry beyond the heartbeat's commit index.
+//   - When one empty append replaces another, the waiting time is not reset. Under load, every read round produces a
+//     new probe, so a reset would delay probes for ever.
 type commitUpdates struct {
 	held []heldAppend // the delayed appends, at most one for each peer
 	due  bool         // due is set when the empty Raft appends in "held" have waited long enough, and must all be sent.
@@ -27,15 +25,15 @@ type commitUpdates struct {
 
 type heldAppend struct {
 	Message
-	// ticked is set if a tick has passed while this append was held back. The append must then be sent at the next
-	// tick. If a newer append replaces this one, it inherits the flag.
+	// ticked is set once this delayed Raft append has waited through one tick. The append must then be sent at the
+	// next tick. The flag stays set if a newer append takes this one's place.
 	ticked bool
 }
 
-// commitIsUrgent reports whether the leader must tell its followers of each commit without delay. There are two such
-// cases:
-//   - A split is under way. It waits for the followers.
-//   - A membership change is under way. A follower must apply the change before leadership can be transferred to it.
+// commitIsUrgent reports whether the leader must tell its followers of each commit without delay. A delay would slow
+// down two things:
+//   - A split, which waits for the followers to apply its entries.
+//   - A membership change, which a follower must apply before it can take over as leader.
 func (r *Replica) commitIsUrgent() bool { return r.splitting.proposed || r.changing() }
 
 // hold delays the message if it is an append without entries, and reports whether the message was delayed. It also
@@ -63,11 +61,10 @@ func supersedes(m, held *Message) bool {
 	return m.Type == raftpb.MsgApp || held.Index <= m.Commit
 }
 
-// To save messages, a leader holds back Raft appends that have no entries. Most of them only announce a commit. tick
-// decides whether they must be sent now, and sets n.due if so. All are sent as soon as one of them meets either
-// condition:
-//   - The append was already waiting at the previous tick.
-//   - It announces the commit of an entry that was already in the log at the previous tick.
+// To save messages, a leader delays Raft appends that have no entries. The method "tick" sets n.due when it is time
+// to send all delayed appends. Either of these reasons is enough:
+//   - An append has been waiting since before the previous tick.
+//   - An append announces the commit of an entry that is older than the previous tick.
 func (n *commitUpdates) tick(ageTicks func(index uint64) int) {
 	n.due = slices.ContainsFunc(n.held, func(h heldAppend) bool { return h.ticked || ageTicks(h.Commit) > 0 })
 	for i := range n.held {
@@ -75,8 +72,8 @@ func (n *commitUpdates) tick(ageTicks func(index uint64) int) {
 	}
 }
 
-// To save messages, a leader holds back Raft appends that have no entries. If they have waited long enough (n.due),
-// release adds them all to "sends". It returns the resulting slice.
+// To save messages, a leader delays Raft appends that have no entries. If n.due is set, the method "release" moves
+// all delayed appends to the slice "sends". It returns that slice.
 func (n *commitUpdates) release(sends []Message) []Message {
 	if !n.due {
 		return sends

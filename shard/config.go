@@ -30,8 +30,8 @@ type Config struct {
 	// Latest returns an upper bound on the time that a leader may put into log entries. The bound comes from the
 	// clocks of other stores, so that one fast clock cannot expire keys early. Default: no bound.
 	Latest func() uint64
-	// Newest is the highest feature level that the replica supports. Default: that
-	// of this build. Tests set a lower one to act as an earlier release (L1).
+	// Newest is the highest feature level that the replica supports. The default is the highest level of this build.
+	// Tests lower it to make a replica behave like an earlier release (L1).
 	Newest level.Level
 	// Quickest remembers which followers respond first, so that a read round need not go to all followers. If it is
 	// nil, every read round goes to all of them. The replicas of a worker share one QuickestStores.

@@ -10,18 +10,18 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A follower suspects that its leader has crashed when the leader's store refuses connections. It then campaigns
-// without waiting for Raft's randomized timeout (R41).
+// If the leader's store refuses connections, a follower suspects a crash. It then campaigns without waiting for
+// Raft's randomized timeout (R41).
 //
-// A refused connection does not prove a crash, because a firewall can cause it too. So a suspicion leads only to
-// pre-votes, and followers that still hear the leader ignore those. With leases, a follower has promised its leader
-// not to vote for some time, and first waits until that time is over (R17).
+// The suspicion may be wrong, because a firewall can refuse connections too. That is harmless: the campaign begins
+// with pre-votes, and followers that still hear the leader ignore them. If leases are enabled, a follower first waits
+// for the leader's lease to run out (R17).
 //
-// All followers see a crash at the same moment. To avoid a split vote, they prefer the candidate with the longest
+// All followers notice a crash at the same moment. To avoid a split vote, they prefer the candidate with the longest
 // log. Replica.rank breaks ties.
 
-// suspicion records that the replica suspects its leader of having crashed. The zero value means no suspicion. The
-// suspicion ends with a message from the leader, with a new term, or after an election timeout without a result.
+// suspicion is the state of a follower that suspects its leader has crashed. The zero value means no suspicion. A
+// message from the leader or a new term ends the suspicion. If neither comes, it ends after one election timeout.
 // Raft's own election timer keeps running meanwhile.
 type suspicion struct {
 	leader ident.PeerID
@@ -76,9 +76,11 @@ func (r *Replica) maySucceed() bool {
 	return r.conf.Votes(r.id) && !r.fitness.declines() && !r.departure.begun
 }
 
-// preempts reports whether the replica should ignore a pre-vote request and campaign itself. It should if it suspects
-// that the leader has crashed, and is a better candidate than the sender. preempts then also starts the campaign.
-// Without this rule, two simultaneous candidates would grant each other's pre-votes, and could split the vote.
+// preempts decides whether to compete with the sender of a pre-vote request. The replica competes if it also suspects
+// a leader crash, and is the better candidate. preempts then starts a campaign and returns true, and the caller must
+// ignore the request.
+//
+// Without this rule, two candidates would grant each other's pre-votes, and could split the vote.
 func (r *Replica) preempts(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgPreVote || !r.suspects() || m.Term != r.suspicion.term+1 || !r.maySucceed() {
 		return false

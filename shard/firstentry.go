@@ -2,8 +2,8 @@ package shard
 
 import "github.com/miruvor/miruvor/shard/command"
 
-// A new leader proposes a first entry that records its replica ID in the log. firstEntryPending reports whether this
-// replica leads, and has yet to do so in this term.
+// firstEntryPending reports whether this replica is a new leader that still has to propose the first entry of its
+// term. That entry records the leader's replica ID in the log.
 func (r *Replica) firstEntryPending() bool {
 	return r.leaderTerm != 0 && r.firstEntryTerm != r.leaderTerm
 }

@@ -9,15 +9,16 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Fitness decides whether a replica and its followers are fit to lead (R72). It judges by their conditions, which are
-// known problems such as a store that is stopping.
+// Fitness decides whether a replica and its followers are fit to lead (R72). It looks at their known problems, called
+// conditions. An example is a store that is stopping.
 //
-// A replica that should not lead transfers its leadership, and neither campaigns nor accepts a transfer. If the group
-// stays leaderless it campaigns anyway, because a poor leader is better than none.
+// An unfit replica transfers its leadership, and neither campaigns nor accepts a transfer. If the group stays
+// leaderless, the replica campaigns anyway, because a poor leader is better than none.
 //
-// A leader learns the conditions of other stores from their heartbeats. The conditions of single replicas are sent as
-// flag bits, called hints, in the Vote field of appends, heartbeats and their responses. Raft does not use that field
-// in these messages. Releases up to 0.5 neither send nor read the hints.
+// Conditions are reported in two ways:
+//   - Problems of a whole store travel in that store's heartbeats.
+//   - Problems of one replica travel as flag bits, called hints, in Raft's appends, heartbeats and their responses.
+//     The bits occupy the otherwise unused Vote field. Releases up to 0.5 neither send nor read them.
 type Fitness struct {
 	replica         *Replica
 	own             fitness.Conditions
@@ -87,9 +88,9 @@ func (f *Fitness) of(follower ident.PeerID) fitness.Conditions {
 	return c
 }
 
-// NeedsFrozenVoter reports whether syncing a write to a majority of disks would take the help of a frozen voter. A
-// frozen voter syncs nothing until its data is rebuilt. So if the result is true, the leader must not wait for a
-// majority to sync. All writes would otherwise stall until the rebuild ends (R73).
+// NeedsFrozenVoter reports whether a frozen voter keeps writes from being synced on a majority of disks. A frozen
+// voter syncs nothing until its data is rebuilt. If the result is true, the leader must stop waiting for a majority
+// to sync. Otherwise all writes would stall until the rebuild ends (R73).
 func (f *Fitness) NeedsFrozenVoter() bool {
 	r := f.replica
 	if len(f.followers) == 0 {

@@ -9,15 +9,14 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// heartbeats decides which periodic heartbeats a leader can skip (R42). A follower needs none if it has acknowledged
-// an entry that was appended since the last tick. That append has done the heartbeat's work: it reset the follower's
-// election timer, and showed that no entry was lost. The follower hears from the leader at most one tick later than
-// it otherwise would.
+// The type "heartbeats" decides which periodic heartbeats a leader can skip (R42). A follower needs no heartbeat if
+// it has acknowledged an entry that was appended since the last tick. That append has reset the follower's election
+// timer, at most one tick ago. The acknowledgement also proves that all earlier entries have arrived.
 //
-// The leader does not skip a heartbeat in these cases:
-//   - A new append was sent, but not acknowledged. It may have been lost.
-//   - Only an older append was acknowledged. A slow disk may have delayed that response, so the timer may have been
-//     reset long ago.
+// The heartbeat is still sent in these cases:
+//   - The follower has not acknowledged any new entry. The appends may have been lost.
+//   - The follower has just acknowledged an old entry. A slow disk may have delayed the response, so the timer may
+//     have been reset long ago.
 //   - The heartbeat belongs to a read round.
 type heartbeats struct {
 	// The followers in "current" have just acknowledged a new entry, so they need no heartbeat at this tick.
@@ -29,11 +28,13 @@ func (h *heartbeats) omits(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgHeartbeat && len(m.Context) == 0 && slices.Contains(h.current, m.To)
 }
 
-// reviewFollowers decides which followers need a heartbeat at this tick. The order of calls matters:
-//   - Call it before this tick is recorded in r.ends, which tracks the age of log entries. Otherwise the entries
-//     appended since the last tick would no longer count as new.
-//   - Call it after Raft's tick, which may mark all followers as inactive. An inactive follower cannot take over the
-//     leadership, so it must get a heartbeat to become active again.
+// reviewFollowers finds the followers that need no heartbeat at this tick, because they have just acknowledged a new
+// entry.
+//
+// Call it before the tick is recorded in r.ends. Afterwards, AgeTicks would report every entry as old.
+//
+// Call it after Raft's tick, which may clear the followers' RecentActive flags. A follower without that flag needs a
+// heartbeat, because it cannot receive the leadership until it responds.
 func (r *Replica) reviewFollowers() {
 	h := &r.heartbeats
 	h.current = h.current[:0]

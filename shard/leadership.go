@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// follow handles a change of leader. If this replica has lost the leadership, it fails its pending requests. A failed
-// write that is already in the log may still take effect.
+// The method "follow" handles a change of leader. If this replica has lost the leadership, its pending requests end
+// with an error. A write that is already in the log gets an unknown outcome, because it may still commit.
 func (r *Replica) follow(leader ident.PeerID) {
 	r.leader = leader
 	if leader != 0 {
@@ -32,9 +32,10 @@ func (r *Replica) lead(term uint64) {
 	r.lease.begin()
 }
 
-// checkTerm makes a leader step down if Raft has moved on to a new term. Stepping down fails the pending requests. It
-// is necessary even if this replica has won the new term, because pending read rounds belong to the old one. In that
-// case the replica starts leading again at once.
+// checkTerm makes a leader step down, and fail its pending requests, if Raft has moved to a new term.
+//
+// Even a leader that has won the new term steps down briefly. Its pending read rounds belong to the old term, and
+// must be dropped.
 func (r *Replica) checkTerm() {
 	if r.leaderTerm == 0 || r.leaderTerm == r.node.BasicStatus().Term {
 		return
@@ -75,11 +76,11 @@ func (r *Replica) notLeader() *kvpb.ErrorDetail {
 	}
 }
 
-// hint returns the current leader and term, to redirect a router. During a leadership transfer it returns the
-// transfer's target, with term 0 because the target may lose the election.
+// hint tells a router which replica leads, and in which term. During a leadership transfer it names the transfer's
+// target. The term is then 0, because the target may lose the election.
 //
-// Both values come from Raft's status, because r.leader may still name the previous term's leader. Routers would
-// trust such a wrong hint until the current term ends.
+// hint does not use r.leader, which may be outdated. If a hint paired the old leader with the new term, routers would
+// believe it until that term ends.
 func (r *Replica) hint(now *raft.BasicStatus) *kvpb.LeaderHint {
 	leader, term := ident.PeerID(now.Lead), now.Term
 	if leader == 0 || leader == r.id {

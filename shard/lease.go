@@ -44,9 +44,8 @@ type LeaseSwitch struct {
 }
 
 // Set configures read leases for the replicas on this store (R80):
-//   - With "honoured", followers always assume that their leader has a lease. They refuse to vote until it would have
-//     expired.
-//   - With "used", leaders serve reads under leases. Setting it to false invalidates their leases at once.
+//   - If "honoured" is true, followers always assume that their leader has a lease, and do not vote during it.
+//   - If "used" is true, leaders serve reads under leases. If it is false, all their leases become invalid at once.
 func (s *LeaseSwitch) Set(honoured, used bool) {
 	s.honoured.Store(honoured)
 	s.used.Store(used)
@@ -84,9 +83,9 @@ type leasing struct {
 	current *Lease
 	// renew asks for a read round that extends the lease, even if no read is waiting.
 	renew bool
-	// A leader announces its read lease in its messages, so that followers do not vote while the lease is valid.
-	// announceTicks is the number of ticks for which the announcements must continue. Each attempt to extend the
-	// lease resets it to lengthTicks, which covers a whole lease.
+	// A leader announces its read lease in its messages, so that followers do not vote during the lease.
+	// announceTicks is how many more ticks it must keep announcing. Each attempt to renew the lease restarts this
+	// countdown at lengthTicks, which is at least the lease's duration.
 	announceTicks, lengthTicks int
 }
 
@@ -116,8 +115,8 @@ func (l *leasing) end() {
 	l.current, l.renew = nil, false
 }
 
-// The method "sending" must be called just before a read round is sent. It returns the current time, which becomes
-// the start of the renewed lease if the round is confirmed. It returns 0 if no lease is in use.
+// A confirmed read round renews the lease, counting from when the round was sent. Call "sending" just before sending
+// a round, to get that start time. It returns 0 if no lease is in use.
 func (l *leasing) sending() Instant {
 	l.renew = false
 	if !l.current.InUse() {
@@ -141,9 +140,10 @@ func (l *leasing) announce(m *raftpb.Message) {
 	}
 }
 
-// extend renews the lease, counting from the time at which a read round was sent. A quorum must have confirmed that
-// round in this term. The replica must also have applied the log up to the round's commit index, and thus at least
-// one entry of this term.
+// extend renews the lease after a read round. The lease's duration counts from when the round was sent. Call extend
+// only if both conditions hold:
+//   - A quorum has confirmed the round in this term.
+//   - The replica has applied the log up to the round's commit index, which includes an entry of this term.
 func (l *leasing) extend(sent Instant) {
 	if l.current != nil && sent != 0 {
 		l.current.until.Store(max(l.current.until.Load(), int64(sent+l.length)))
@@ -151,13 +151,11 @@ func (l *leasing) extend(sent Instant) {
 	}
 }
 
-// readUnderLease lets the queued reads proceed without a read round, if the read lease is valid. The goroutine that
-// serves a read checks the lease again after it has read the value.
+// readUnderLease lets the queued reads skip the read round, if the lease is valid. It also requests a renewal if less
+// than half of the lease's time is left. The store checks the lease again after it has read each value.
 //
-// The reads will see every acknowledged write. This leader applies its own writes before acknowledging them, and it
-// had applied all writes of earlier terms before the lease began.
-//
-// Only reads trigger a renewal, so an unused lease expires.
+// The reads will see every acknowledged write. This leader applies its own writes before acknowledging them. It had
+// applied the writes of earlier terms before the lease began.
 func (r *Replica) readUnderLease(out *Outbox) {
 	l, q := &r.lease, &r.reads
 	if len(q.queued) == 0 || !l.current.InUse() {

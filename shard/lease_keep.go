@@ -1,11 +1,10 @@
 package shard
 
-// KeepLease keeps the leader's read lease alive: it stops the group from quiescing, and requests a renewal once half
-// of the lease has passed. The store calls KeepLease while it serves reads directly under the lease, bypassing
-// Replica.Read.
+// KeepLease keeps the read lease alive while the store serves reads without calling Replica.Read. It stops the group
+// from quiescing, and requests a renewal if less than half of the lease's time is left.
 //
-// The results are the lease and the leader's term. The lease may not be valid yet, and is nil if the replica cannot
-// have one.
+// KeepLease returns the lease and the leader's term. The caller must still check that the lease is valid. The lease
+// is nil if this replica cannot have one.
 func (r *Replica) KeepLease() (lease *Lease, term uint64) {
 	l := &r.lease
 	if !l.current.InUse() {

@@ -2,21 +2,21 @@ package shard
 
 // This limit is for tracking how old log entries are (age.go).
 const (
-	// MaxAgeTicks is how many ticks back a replica remembers when its log entries were appended. For any older entry,
-	// Replica.AgeTicks returns MaxAgeTicks instead of the true age.
+	// MaxAgeTicks is the highest age that Replica.AgeTicks reports for a log entry. Older entries are reported with
+	// this age too.
 	MaxAgeTicks = 2
 )
 
 // If a lagging follower fails to catch up, its leader slows down writes (catchup_pace.go). These constants say when
 // and how much. The times assume the store's tick of 50 ms.
 const (
-	// paceWindowTicks (10 s) is how often a leader checks whether a follower's lag has shrunk. The follower advances
-	// only when the leader reads spilled entries from disk, and such reads are rate-limited. The window is long
-	// enough for several reads, even if hundreds of shards compete for them.
+	// paceWindowTicks (10 s) is the period over which a leader measures whether a lagging follower is catching up.
+	// Such a follower advances in jumps, one for each read from the spill. The period is long enough for several of
+	// these rate-limited reads, even if hundreds of shards compete.
 	paceWindowTicks = 200
-	// paceAfterWindows is how many checks in a row must show that a follower is not catching up. Only then does the
-	// leader slow down writes. There is one check every paceWindowTicks. A single check could be misled by a short
-	// burst of writes, or by a follower that has just started.
+	// A leader slows down writes if a follower has gained no ground for paceAfterWindows windows in a row. Each
+	// window lasts paceWindowTicks. One window alone could mislead, for example during a burst of writes or just
+	// after the follower's start.
 	paceAfterWindows = 3
 	// minPaceBytesPerTick (320 KiB/s) is the lowest rate to which writes are slowed, so that a shard with a slow
 	// follower stays usable.
@@ -66,19 +66,19 @@ const (
 
 // This limit is for sending snapshots to followers (snapshot.go).
 const (
-	// A follower that has received a snapshot needs the log entries that follow it. The leader keeps those entries
-	// for reserveGraceTicks after the transfer. That should give the follower time to acknowledge the snapshot. Too
-	// low a value only costs another snapshot.
+	// reserveGraceTicks is how long a leader keeps the log entries after a snapshot, once the snapshot is sent. The
+	// follower needs this time to acknowledge the snapshot. If the entries are dropped too early, the follower merely
+	// needs another snapshot.
 	reserveGraceTicks = 40
 )
 
 // These limits are for leadership transfers (transfer.go).
 const (
-	// transferPauseTimeouts is the pause between a failed leadership transfer and the next attempt, in election
-	// timeouts. Writes are refused during a transfer, so the pause gives them a chance.
+	// transferPauseTimeouts is how many election timeouts a leader waits after a failed leadership transfer, before
+	// it tries again. A transfer blocks writes, and the pause lets them through.
 	//
-	// The first election timeout of the pause may be of no use to writes. etcd-raft starts its part of a transfer
-	// only after pending writes have finished, and so also gives up later.
+	// Writes may stay blocked for the first of these timeouts, because etcd-raft's timer for the transfer can start
+	// later than ours.
 	transferPauseTimeouts = 4
 	// maxLag is how many entries the target of a leadership transfer may be behind. Writes are refused until the
 	// target has caught up, so catching up must be quick. maxLag is below Raft's flow control window, maxInflight, so

@@ -9,12 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// CheckAcknowledged returns an error if m shows that this replica has lost log entries after acknowledging them
-// (R39d). The commit index in a heartbeat never exceeds what the follower has acknowledged, so the log must contain
-// that entry.
+// CheckAcknowledged returns an error if the heartbeat m shows that this replica has lost entries after acknowledging
+// them (R39d). A leader never sets m.Commit above what the follower has acknowledged. So the log must contain the
+// entry at m.Commit.
 //
-// After an error, m must not be passed to Step. Raft would panic (P-2), or commit entries that the leader has
-// overwritten.
+// After an error, do not pass m to Step. Raft would panic (P-2), or commit entries that the leader has overwritten.
 func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error {
 	if m.Type != raftpb.MsgHeartbeat || m.Commit == 0 {
 		return nil
@@ -29,8 +28,8 @@ func (r *Replica) CheckAcknowledged(generation uint32, m *raftpb.Message) error 
 	case m.Term == term && m.Commit > last:
 		return fmt.Errorf("the Raft log of shard %v ends at entry %d, but this store has acknowledged entry %d", r.shard, last, m.Commit)
 	}
-	// Check that the entry at m.Commit has the same term here as on the leader, which sends that term in m.LogTerm.
-	// Zero means unknown: the leader has compacted the entry, or runs release 0.5 or older.
+	// Check that this replica and the leader agree on the term of the entry at m.Commit. The leader sends its value
+	// in m.LogTerm. That field is zero if the leader has compacted the entry, or runs release 0.5 or older.
 	if own, err := r.log.Term(m.Commit); err == nil && m.Term == term && m.LogTerm != 0 && own != m.LogTerm {
 		return fmt.Errorf("entry %d of the Raft log of shard %v is of term %d, but this store has acknowledged one of term %d", m.Commit, r.shard, own, m.LogTerm)
 	}

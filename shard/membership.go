@@ -12,9 +12,9 @@ import (
 // the engine along with the applied entry. Then the Replica passes the change to etcd-raft, and asserts that
 // etcd-raft computes the same configuration (R37).
 
-// reconfigure tells etcd-raft about the membership changes that the state machine has applied. If the state machine
-// has rejected a change, Raft must not be told. Nor is Raft told while a snapshot is being installed, because it
-// already uses the snapshot's newer membership.
+// reconfigure passes applied membership changes on to etcd-raft. It skips any change that the state machine has
+// rejected. During a snapshot install it passes on nothing, because etcd-raft already uses the snapshot's newer
+// membership.
 func (r *Replica) reconfigure(changes []fsm.Reconfiguration) {
 	for i := range changes {
 		c := &changes[i]
@@ -34,12 +34,11 @@ func (r *Replica) Joined() bool { return r.conf.Has(r.id) }
 // Configuration returns the membership that the replica has applied.
 func (r *Replica) Configuration() fsm.Configuration { return r.conf }
 
-// Join admits a replica that has come back under a new replica ID, for example after losing its log. The leader
-// proposes one joint change, which adds the new ID and removes the same store's old ID. On a follower Join does
-// nothing; the joining store keeps asking all members.
+// Join admits a replica that has come back under a new ID, for example after losing its log. The leader proposes one
+// joint change, which swaps the store's old ID for the new one. On a follower, Join does nothing.
 //
-// The new replica can thus become a voter while its log is still empty. This does not weaken the group, because the
-// voter with the old ID would never have answered again (R7).
+// If the old ID was a voter, the new ID becomes a voter at once, even with an empty log. This does not weaken the
+// group, because the old ID would never have answered again (R7).
 func (r *Replica) Join(newcomer ident.PeerID) {
 	if r.leaderTerm == 0 || r.conf.Joint() || r.changeHold > 0 || r.conf.Left(newcomer) {
 		return
@@ -49,9 +48,9 @@ func (r *Replica) Join(newcomer ident.PeerID) {
 	}
 }
 
-// replacement returns the membership change that adds a new replica ID, and removes the old member on the same store.
-// The change is empty if that store has no member. It is also empty unless the new ID is higher than the old one,
-// because a removed ID must never return (R7a).
+// replacement returns the membership change that swaps a store's current member for "newcomer", a replica ID on the
+// same store. It returns nil if the store has no member, or if "newcomer" is not the higher ID. A lower ID is an
+// older one, which must never return to the group (R7a).
 func replacement(c *fsm.Configuration, newcomer ident.PeerID) []raftpb.ConfChangeSingle {
 	var changes []raftpb.ConfChangeSingle
 	kind := raftpb.ConfChangeAddLearnerNode

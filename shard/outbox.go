@@ -28,8 +28,8 @@ type Outbox struct {
 	// Snapshots holds a MsgSnap for each follower that needs a snapshot. The store sends the data outside Raft, and
 	// reports the result with Replica.SnapshotSent.
 	Snapshots []Message
-	// Installs holds the received snapshots that the store must install. Before an install, the store must finish
-	// applying all entries that it has already got from that replica. Afterwards it calls Replica.Installed.
+	// Installs holds the received snapshots that the store must install. For each, the store first finishes applying
+	// the replica's outstanding entries. It then installs the snapshot, and calls Replica.Installed.
 	Installs []Install
 	// Discarded are snapshots that were received, but that Raft has decided not to install.
 	Discarded []*Staged
@@ -43,9 +43,10 @@ type Message struct {
 	raftpb.Message
 }
 
-// Reply holds Raft responses that must wait until the log is persisted. The store then passes the Reply to
-// Replica.Persisted, and must keep the Replies in order. A log in memory counts as persisted at once, and a log on
-// disk once it is synced (R31).
+// Reply holds Raft responses that wait for a log write. Once the write is persisted, the store passes the Reply to
+// Replica.Persisted. It must pass Replies in their original order.
+//
+// With the setting raft.log=disk, persisted means synced (R31). Otherwise a write counts as persisted at once.
 type Reply struct {
 	Replica  *Replica
 	node     *raft.RawNode // the Raft node that produced the messages

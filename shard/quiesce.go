@@ -29,18 +29,19 @@ func (r *Replica) Wake() { r.idle = 0 }
 // IdleTicks counts the ticks since there was anything to do.
 func (r *Replica) IdleTicks() int { return r.idle }
 
-// wakeOn resets the idle timer when a message arrives. For example, a vote request must wake a quiesced leader, so
-// that the candidate gets a heartbeat. Responses to heartbeats and appends are the exception, because they ask
-// nothing of an idle leader.
+// wakeOn wakes the replica when a message of type t arrives, and restarts its idle timer. Responses to heartbeats and
+// appends do not wake it, because an idle leader need not act on them.
 func (r *Replica) wakeOn(t raftpb.MessageType) {
 	if t != raftpb.MsgHeartbeatResp && t != raftpb.MsgAppResp {
 		r.Wake()
 	}
 }
 
-// TryQuiesce reports whether this leader's idle group may quiesce (stop ticking), and which peers to notify. No
-// request may be pending, and no timer running. A majority of the voters must be on live stores, and every member on
-// a live store must have the whole log.
+// TryQuiesce reports whether this leader's idle group may quiesce (stop ticking), and which peers to notify. The
+// conditions are:
+//   - No request is pending, and no timer is running.
+//   - A majority of the voters is on live stores.
+//   - Every member on a live store has the whole log.
 func (r *Replica) TryQuiesce(afterTicks int, alive func(ident.StoreID) bool) (state QuiescedState, notify []ident.PeerID, ok bool) {
 	if r.leaderTerm == 0 || r.idle < afterTicks || r.departure.transferring() || r.conf.Joint() || r.changeHold > 0 || r.fenceHold > 0 || r.leased() {
 		return QuiescedState{}, nil, false

@@ -91,9 +91,9 @@ func (r *Replica) startRound() {
 	r.node.ReadIndex(r.readContext(q.inFlight.number))
 }
 
-// wantRound reports whether a read round should start. A new leader must first commit an entry of its own term. Until
-// then, its commit index may be behind writes that its predecessor has acknowledged. etcd-raft checks that too,
-// except in a group with a single voter (P-17).
+// wantRound reports whether a read round should start. A new leader waits until it has committed an entry of its own
+// term. Before that, a read could miss writes that the previous leader has acknowledged. etcd-raft does not enforce
+// this wait in a group with a single voter (P-17).
 func (r *Replica) wantRound() bool {
 	return r.reads.wantRound(r.leaderTerm, r.lease.renew) && r.hasCommittedInTerm()
 }

@@ -6,14 +6,14 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// ReadPoint holds a leader's term and commit index at one moment. Once a majority has confirmed the term, the leader
-// may serve the reads that arrived before that moment (R12a). This replaces a ReadIndex round. The store collects the
-// confirmations outside Raft, for many shards at once.
+// ReadPoint is an alternative to a ReadIndex round (R12a). It holds a leader's term and commit index at one moment.
+// The store then asks the voters to confirm the term, outside Raft and for many shards at once. Once a majority has
+// confirmed, the leader may serve the reads that arrived before that moment.
 //
-// It is safe because electing another leader moves a majority to a higher term, and a replica's term never falls. So
-// if a majority is still in the read point's term, no later leader existed when the read point was taken.
+// These reads are linearizable. Electing another leader moves a majority to a higher term, and terms never fall. So
+// the confirmations prove that no newer leader existed when the ReadPoint was taken.
 //
-// Confirming a read point changes no replica: no group wakes, no timer is reset, and no lease starts.
+// A confirmation has no side effects: no group wakes, no timer is reset, and no lease starts.
 type ReadPoint struct {
 	Term uint64
 	// Index is the leader's commit index when the ReadPoint was created. A read that uses this ReadPoint waits until

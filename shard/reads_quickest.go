@@ -8,22 +8,21 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A leader confirms a read round by sending heartbeats. In a group of three voters, one follower's response is enough
-// (R12c). So only the first read round of a tick goes to both followers. Later rounds in that tick go to the follower
-// that responded first, which halves the messages for reads.
+// This file halves the number of heartbeats that read rounds need. In a group of three voters, one follower's
+// response confirms a round (R12c). So only the first round of each tick goes to both followers. The tick's later
+// rounds go to the follower that responded first.
 //
-// If a round is still unconfirmed at the next tick, the other follower gets its heartbeat too. Raft tolerates late
-// and lost messages, so none of this affects safety.
+// If a round is still unconfirmed at the next tick, the other follower is asked too. Safety is not affected, because
+// Raft tolerates late and lost messages.
 //
-// This saves 18 % of the cluster's CPU time for the GETs of one client. That is the median of 7 comparisons with and
-// without it, which ranged from 1 % to 30 %. With 64 clients the gain is within the noise.
+// With one client sending GETs, the cluster uses 18 % less CPU time (median of 7 comparisons, range 1 % to 30 %).
+// With 64 clients the gain is within the noise.
 
-// QuickestStores lets leaders send a read round to only one follower, which is enough in a group of three. For each
-// pair of followers' stores, it remembers which store answered first in this tick. Further rounds go only to that
-// store.
+// QuickestStores remembers which of two stores was first to answer a read round in this tick. In a group of three,
+// one follower's answer is enough. So for the rest of the tick, leaders ask only the follower on the quicker store.
 //
-// All replicas of a worker share one QuickestStores. They thus choose the same store, and their heartbeats can travel
-// in one message. The zero value is ready for use.
+// All replicas of a worker share one QuickestStores, so that their heartbeats go to the same store in one message.
+// The zero value is ready for use.
 type QuickestStores struct{ ofPair map[storePair]ident.StoreID }
 
 // storePair holds the stores of a group's two followers, the lower ID first.
@@ -47,16 +46,17 @@ func (q *QuickestStores) note(followers [2]ident.PeerID, first ident.PeerID) {
 // roundReceivers decides which followers are asked to confirm the current read round.
 type roundReceivers struct {
 	followers [2]ident.PeerID // the other two voters; zero unless the group has exactly three voters
-	// silent[i] is true if follower i has not answered the last read round sent to it. The leader then does not rely
-	// on that follower alone, even if its store answers quickly for other shards.
+	// silent[i] is true if followers[i] has not answered the last read round sent to it. A read round often goes to
+	// just one follower, but a silent follower is never chosen for that.
 	silent [2]bool
 	// racing is set while a read round that went to both followers awaits its first response.
 	racing bool
-	// In a group of three, a read round needs only the quicker follower. "spared" is the other follower, whose
-	// heartbeat must be held back when Raft produces it. After that, the field is zero again.
+	// In a group of three, a read round needs to ask only one follower. "spared" is the follower that the current
+	// round leaves out. The field is cleared once Raft's heartbeat to that follower has been intercepted.
 	spared ident.PeerID
-	// A read round may go to the quicker follower only. "held" then saves the heartbeat for the other follower, in
-	// case it is needed after all. If nothing is saved, held.Type is not MsgHeartbeat.
+	// A read round often asks only one of the two followers. "held" is the unsent heartbeat for the second follower.
+	// It is sent if the first has not answered by the next tick. If no heartbeat is waiting, "held" is the zero
+	// Message.
 	held raftpb.Message
 	due  bool
 }

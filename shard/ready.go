@@ -17,25 +17,26 @@ func (r *Replica) HasWork() bool {
 		r.catchUps.hasLoadedEntries()
 }
 
-// Ready adds pending work to the Outbox. It adds none during a snapshot install, because all of Raft's output then
-// depends on the snapshot.
+// Ready adds the replica's pending work to the Outbox. It first passes all queued input to Raft, and then distributes
+// the output of one raft.Ready. It does nothing during a snapshot install, because all of Raft's output then depends
+// on the snapshot.
 //
-// Ready first passes the queued input to Raft, so that one raft.Ready covers all input, and then distributes Raft's
-// output. Safety needs this order of calls:
+// Safety depends on two rules of order:
 //
-//   - r.decide offers a received snapshot to Raft, and Raft's answer is handled in the same call of Ready. Otherwise
-//     r.Applied could pass Raft a membership change that is older than the snapshot.
-//   - Reads are released only after checkTerm has dropped the read rounds of an earlier term. Those must not extend
-//     the lease of a later term.
+//   - When r.decide offers Raft a snapshot, the same call of Ready must handle Raft's answer. Otherwise r.Applied
+//     could pass Raft a membership change that is older than the snapshot.
+//   - checkTerm runs before releaseReads. Otherwise a read round from an old term could extend the new term's lease.
 //
-// The following order only saves work or avoids failures:
+// The remaining rules only save work or avoid errors:
 //
-//   - stepReplies, which may commit the term's first entry, precedes startRound, which waits for that commit.
-//   - proposeFirstEntry precedes proposeEntry, so that it sees any queued writes and then proposes no empty entry.
-//   - readUnderLease precedes startRound, which would make all queued reads wait for a read round.
-//   - Proposals are matched to committed entries (bind) before a leader change is handled (follow). A deposed leader
-//     thus still reports the outcomes of committed writes.
-//   - Delayed updates of the commit index are sent after Raft's messages, which may make them unnecessary.
+//   - stepReplies runs before startRound. A read round needs a commit in the current term, and stepReplies may cause
+//     that commit.
+//   - proposeFirstEntry runs before proposeEntry empties the write queue. If writes are queued, the term needs no
+//     empty first entry.
+//   - readUnderLease runs before startRound. Otherwise all queued reads would wait for a read round.
+//   - r.bind matches proposals to committed entries before r.follow handles a change of leader. This lets a deposed
+//     leader report the outcomes of its committed writes.
+//   - Delayed updates of the commit index are sent last. One of Raft's own messages may already carry the index.
 func (r *Replica) Ready(out *Outbox) {
 	if r.receiving.switching() {
 		return
@@ -90,14 +91,14 @@ func (r *Replica) handleRaftOutput(out *Outbox) {
 	r.checkTerm()
 }
 
-// append adds entries and hard state to the log, and gives the store a record of the change (a frame) to persist.
-// Raft's responses wait until that frame and any vote are persisted.
+// append adds entries and hard state to the log. It gives the store a frame, which is the record of this change to
+// persist. Raft's responses wait until the frame and any new vote are persisted.
 //
-// No frame is written if only the commit index has changed, which saves the leader a write for each entry. After a
-// restart the commit index may thus be older, but never below the applied index.
+// A change of the commit index alone gets no frame, which saves the leader a write for each entry. A restart can
+// therefore set the commit index back, though never below the applied index.
 //
-// Every frame does carry the current commit index, for the sake of membership changes. If a restarted replica finds
-// two such changes in its log, it must know that the first is committed.
+// Every frame includes the current commit index, because Raft allows only one uncommitted membership change. A
+// restarted replica with two such changes in its log must know that the first is committed.
 func (r *Replica) append(m *raftpb.Message, out *Outbox) {
 	hard := raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	r.noteChanges(m.Entries)
@@ -134,9 +135,9 @@ func (r *Replica) Persisted(reply Reply, out *Outbox) {
 	for _, m := range reply.messages {
 		switch {
 		case reply.node != r.node && m.To == uint64(r.id):
-			// Drop this "entries are persisted" message, because it was meant for an earlier RawNode of this replica.
-			// The current RawNode started without those entries. It may have received them again since, and must not
-			// take the new copies as persisted.
+			// Drop an "entries are persisted" message that was meant for a replaced RawNode. A removed replica
+			// replaces its RawNode when it truncates its log. The new RawNode may receive the truncated entries
+			// again, and this message would mark them as persisted too early.
 		case r.votes.waiting():
 			r.votes.behind = append(r.votes.behind, m)
 		default:

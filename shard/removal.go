@@ -10,31 +10,29 @@ import (
 )
 
 // A replica that has applied its own removal applies no later entry and serves no request (R23). But it keeps voting
-// and acknowledging, because others may still need it: in etcd-raft, a replica uses the old configuration until it
-// has applied the change itself. The removed replica is discarded once all voters have applied the change.
+// and acknowledging entries. Members that have not applied the removal yet may need this replica for their quorum.
+// The replica is discarded once all voters have applied the removal.
 //
-// A removed leader may have the longest log, and would then refuse every candidate its vote. So it truncates the
-// entries that it appended after its removal. That cannot lose a committed entry:
+// A removed leader may have the longest log, and would then vote for no candidate. So it truncates its log after the
+// removal entry. No committed entry is lost:
 //
-//   - The removal takes effect with the entry that ends a joint configuration. Any later entry that is committed is
-//     on a majority of the new voters.
-//   - To get this replica's vote, a candidate must have the entry of the removal. Such a candidate has applied the
-//     joint configuration, and so also needs the votes of a majority of the new voters.
+//   - The removal entry ends a joint configuration. So any later committed entry is on a majority of the new voters.
+//   - To get the removed replica's vote, a candidate must have the removal entry. Such a candidate has applied the
+//     joint configuration, and so also needs a majority of the new voters.
 //   - These two majorities overlap, so the winner has every committed entry.
 //
-// The code recognizes a leader by its vote for itself in the current term. A candidate that lost the election looks
-// the same. If such a replica is removed, it also truncates its log, and may drop entries that it has acknowledged.
-// The argument above covers this case too. The real leader merely overestimates that replica's log until it applies
-// the removal itself.
+// A removed follower also truncates its log if it was a candidate in the current term. Its hard state looks like a
+// leader's, because it voted for itself. It may drop entries that it has acknowledged, but the argument above still
+// holds. The leader merely overestimates that follower's log for a while.
 
 // handleRemoval stops serving clients, after the replica has applied the membership change that removes it from its
 // group.
 func (r *Replica) handleRemoval(run *Apply) {
 	run.AbandonRest()
-	// The rest of this method must run only once, and not on a replica that is shut down.
+	// Stop here if the removal was already handled, or if the replica is shut down.
 	//
-	// Unlike Replica.Applied, this method never tells Raft that run.Entries were applied, because the entries after
-	// the removal were skipped.
+	// No path through this method reports run.Entries to Raft as applied. The state machine has skipped the entries
+	// that follow the removal.
 	if r.removed || r.retired {
 		return
 	}

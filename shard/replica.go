@@ -11,33 +11,31 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Replica is the Raft half of a shard's member on this store; fsm.Machine is the other half. It belongs to one
+// Replica runs Raft for one member of a shard; fsm.Machine applies the committed entries. A Replica belongs to one
 // worker, and only that worker may call its methods.
 //
-// A store hosts thousands of replicas, and must share writes, syncs and packets among them. So a replica does no I/O
-// and never blocks. It wraps etcd-raft's RawNode, and adds what that leaves to its caller: batching, the matching of
-// proposals to entries, reads and leases, durable votes, safe membership changes and quiescing. The worker drives it
-// in turns:
+// Replica wraps etcd-raft's RawNode. It adds batching, reads, leases, durable votes, safe membership changes,
+// quiescing and the tracking of proposals. It does no I/O and never blocks, so that a store's thousands of replicas
+// can share writes, syncs and packets. The worker drives it in turns:
 //
-//  1. Input: Step, Tick, Propose and Read change the replica in memory.
+//  1. Step, Tick, Propose and Read change the replica in memory.
 //  2. Ready adds the resulting work to an Outbox, which all replicas of the worker share.
-//  3. The worker writes the Outbox's log records (Frames), and only then sends its messages. It hands on the rest:
-//     votes to be synced to disk, committed entries to be applied, and confirmed reads to be served.
-//  4. As that work completes, possibly turns later, the worker calls Persisted, VoteRecorded, Applied and Installed.
+//  3. The worker writes the log records in Outbox.Frames, and only then sends the messages. It also arranges for
+//     votes to be synced, committed entries to be applied, and confirmed reads to be served.
+//  4. The worker reports finished work with Persisted, VoteRecorded, Applied and Installed, possibly in a later turn.
 //     Work of each kind must be reported in the order in which it was issued.
 //
 // Invariants:
 //
-//   - Raft's responses wait until their entries are persisted, and until any earlier vote is synced to disk (R4,
-//     R29). That includes the leader's acknowledgement to itself, so no entry commits on a copy that a restart would
-//     lose.
-//   - The log is compacted only up to what is both applied and durable (R28), so a power failure leaves no gap
+//   - Raft's responses wait until their entries are persisted, and any earlier vote is synced to disk (R4, R29). Even
+//     the leader counts towards a quorum only after it has persisted the entry.
+//   - The log is compacted only up to what is both applied and durable (R28). So a power failure leaves no gap
 //     between state and log.
-//   - A proposal completes once. It is refused only if it is certainly not in the log. If leadership ends while it is
-//     in the log, its outcome is unknown.
+//   - A proposal completes once. It is refused only if it is certainly not in the log. If the leader steps down while
+//     the proposal is in the log, the outcome is unknown.
 //   - Queued and pending requests belong to leaderTerm. Stepping down fails them all, and ends the lease.
-//   - conf is the configuration that fsm.Machine has applied. Raft has the same, except while it installs a snapshot
-//     (R37).
+//   - The field "conf" is the configuration that fsm.Machine has applied. Raft uses the same configuration, except
+//     during a snapshot install (R37).
 type Replica struct {
 	shard      ident.ShardID
 	generation uint32
@@ -50,9 +48,8 @@ type Replica struct {
 	leader     ident.PeerID
 	// committedInTerm is the newest term in which this replica has committed an entry as leader.
 	committedInTerm uint64
-	// A recovery must be able to tell which replica led last. So in each term, the leader proposes at least one entry
-	// that contains its replica ID. firstEntryTerm is the latest term for which proposeFirstEntry has taken care of
-	// this.
+	// A new leader proposes an entry that contains its replica ID, so that a recovery can tell who led last.
+	// firstEntryTerm is the latest term in which this replica has proposed or queued such an entry.
 	firstEntryTerm uint64
 
 	// conf is the applied configuration.
@@ -105,12 +102,11 @@ type Replica struct {
 	durable uint64
 }
 
-// NewReplica starts a replica from a log and an applied position. The replica numbers its proposals and read rounds
-// starting at "first", which must exceed every number used under this replica ID before.
+// NewReplica starts a replica from a log and an applied position. Its proposals and read rounds are numbered from
+// "first". That value must exceed every number that this replica ID has used before.
 //
-// Set "resumed" if the replica has kept its ID over a restart. It may have confirmed a leader's read lease just
-// before the restart. So it grants no vote until such a lease has expired: for an election timeout plus one tick
-// (P-13).
+// Set "resumed" if the replica has kept its ID over a restart. The replica then refuses to vote for an election
+// timeout plus one tick. A leader's read lease from before the restart may still rely on this refusal (P-13).
 func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fsm.Configuration, first uint64, resumed bool, c Config) (*Replica, error) {
 	c = c.withDefaults()
 	r := &Replica{
@@ -211,9 +207,8 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	if generation != r.generation || m.To != uint64(r.id) || !fromPeer(m.Type) {
 		return false
 	}
-	// If m comes from a follower that is catching up from the spill, continue reading spilled entries for it. The
-	// call is deferred, because Raft must see m first. It is needed even if m is dropped below, as can happen when
-	// the follower's log is empty.
+	// If m acknowledges entries that were sent from the spill, read the next entries for that follower. The call is
+	// deferred, so that Raft sees m first. It must run even if the check below drops m.
 	defer r.catchUps.noteResponse(&m)
 	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.isTermOnlyResponse(&m) ||
 		m.Type == raftpb.MsgTimeoutNow && r.fitness.declines() || r.preempts(&m) {
@@ -232,12 +227,12 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	return true
 }
 
-// fromPeer reports whether a peer may send a message of the given type. The reasons for the main exclusions:
-//   - A forwarded proposal would bypass the IDs that the leader assigns, and could be applied twice if the network
-//     duplicates it (P-15).
-//   - A former leader could forward a ReadIndex request. The new leader would then start a read round with an ID that
-//     was already used (R12).
-//   - A snapshot must arrive with its data, through Restore.
+// fromPeer reports whether a replica accepts this type of message from its peers. The most important refusals are:
+//   - MsgProp: a proposal would be applied twice if the network duplicated it (P-15). It would also lack a proposal
+//     ID from the leader.
+//   - MsgReadIndex: a former leader could forward its own request, and the new leader would reuse that read round's
+//     ID (R12).
+//   - MsgSnap: a snapshot must arrive with its data, through Restore.
 func fromPeer(t raftpb.MessageType) bool {
 	switch t {
 	case raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgReadIndexResp, raftpb.MsgTransferLeader, raftpb.MsgForgetLeader,
@@ -247,12 +242,12 @@ func fromPeer(t raftpb.MessageType) bool {
 	return !raft.IsLocalMsg(t)
 }
 
-// isTermOnlyResponse detects a delayed message that must be dropped. A follower answers an outdated leader with an
-// empty MsgAppResp, only to tell it the new term.
+// isTermOnlyResponse reports whether m is an empty MsgAppResp that must be dropped. A follower sends such a message
+// to tell an outdated leader the new term.
 //
-// By the time that message arrives, this replica may itself lead the new term. Raft would then take the message for
-// an acknowledgement of index 0, which is below the start of the log. Replication to that follower would be stuck for
-// the rest of the term.
+// That leader may win the new term before the message arrives. Raft would then read the message as an acknowledgement
+// of index 0, which is below the start of the log. Replication to the follower would be stuck for the rest of the
+// term.
 func (r *Replica) isTermOnlyResponse(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgAppResp && m.Index == 0 && !m.Reject &&
 		r.log.Base().Index > 0 && m.Term == r.node.BasicStatus().Term
@@ -301,8 +296,8 @@ func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 	// entries that Raft still considers unapplied. Raft reads all such entries when it campaigns, and must not find
 	// them gone.
 	for _, m := range run.reply {
-		// Tell Raft only about the entries that were just applied. The original message may list more, because Raft's
-		// batch of committed entries can be applied in several steps.
+		// m acknowledges a whole batch of committed entries to Raft. The batch may be applied in several steps, so
+		// limit m to the entries of this step.
 		m.Entries = run.Entries
 		_ = r.node.Step(m)
 	}

@@ -2,26 +2,24 @@ package shard
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// The type "replicated" tracks the highest log index that every member has received. A healthy group can drop the
-// entries up to that index.
+// The type "replicated" tracks the highest log index that every member has received. Replicas use this index to
+// decide which old entries they can drop.
 //
-// The leader sends the index to its followers in fields that Raft does not use: Index in heartbeats and RejectHint in
-// appends. A wrong value is safe. If it is too high, a lagging member may need a snapshot; if it is zero, no entries
-// are dropped.
+// The leader sends the index in fields that Raft does not use: Index in heartbeats, and RejectHint in appends. A
+// wrong value cannot lose data. At worst, entries are kept too long, or a lagging member needs a snapshot.
 type replicated struct {
 	index uint64
-	// A member that loses its log restarts from its last disk sync, and needs the later entries again. So entries are
-	// kept for a few more syncs after all members have received them.
+	// "earlier" delays log compaction by a few disk syncs. A member may lose entries that it has received but not yet
+	// synced, and then needs them again.
 	//
-	// "earlier" provides that delay. It holds the values that "index" had at this replica's recent syncs, oldest
-	// first. CompactReplicated drops entries only up to earlier[0]. A value is added only if "index" has risen, so
-	// the array does not change while a member is down.
+	// The array holds the values that "index" had at this replica's recent syncs, oldest first. CompactReplicated
+	// drops entries only up to earlier[0]. A sync adds a value only if "index" has risen.
 	earlier [4]uint64
 }
 
-// The method "synced" estimates the highest log index that all members have applied and synced to disk. It returns an
-// index that all members had already received several local syncs ago. The other members have probably synced in that
-// time too.
+// The method "synced" estimates the highest log index that all members have applied and synced to disk. All members
+// have received that index, and this replica has synced several times since. So the other members have probably
+// synced too.
 func (p *replicated) synced() uint64 { return min(p.index, p.earlier[0]) }
 
 func (p *replicated) send(m *raftpb.Message) {

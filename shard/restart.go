@@ -12,11 +12,10 @@ func (r *Replica) CanRestart() bool {
 }
 
 // Restart returns a new Replica with r's ID, log and vote, as a restart of the process would (R30). The shard's data
-// must be durable up to the given position, which must not be below r's applied position.
+// must be durable up to the position "applied". That position must be at least r's applied position.
 //
-// The caller has two duties:
-//   - Shut the old replica down with r.Retire.
-//   - Persist the new replica's whole log, from its method Image, before sending any of its messages.
+// The caller must shut r down with Retire. It must also call Image on the new replica, and persist the result before
+// sending that replica's messages.
 func (r *Replica) Restart(applied raftlog.Position, conf fsm.Configuration) (*Replica, error) {
 	image := r.log.Image()
 	log, err := raftlog.Restore(raftlog.Persisted{

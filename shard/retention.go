@@ -12,17 +12,17 @@ func (r *Replica) Compact(keep int) { r.spill.compactTo(keep, r.expendable()) }
 // snapshot.
 func (r *Replica) CompactUnreserved(keep int) { r.spill.compactTo(keep, r.durable) }
 
-// Shed drops old log entries from memory until the log fits into "keep" bytes. It keeps all entries after the given
-// index, and all whose writes are not yet synced to disk. It returns true if the log is still too large, and a sync
-// would allow more entries to be dropped.
+// Shed drops old log entries from memory until the log fits into "keep" bytes. It drops only entries up to the given
+// index that are applied and synced. The result "perishable" is true if the log is still too large, but could shrink
+// further after a sync.
 func (r *Replica) Shed(keep int, index uint64) (perishable bool) {
 	r.spill.compactTo(keep, min(index, r.expendable()))
 	return r.log.Bytes() > keep && r.expendable() == r.durable && r.durable < min(index, r.applied)
 }
 
 // expendable returns the index up to which log entries may be dropped from memory. An entry must stay until it is
-// applied and the result is synced. It must also stay if it is reserved for a follower that will continue from a
-// snapshot. Other lagging followers are not considered.
+// applied and synced. If a follower is getting a snapshot, the entries after the snapshot must stay too, unless they
+// can be spilled.
 func (r *Replica) expendable() uint64 {
 	if !r.ReservesLog() {
 		return r.durable

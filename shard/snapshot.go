@@ -56,9 +56,8 @@ type outgoingSnapshots []outgoingSnapshot
 type outgoingSnapshot struct {
 	to    ident.PeerID
 	index uint64 // index is the log index in Raft's request for the snapshot. The data that is actually sent may be newer.
-	// After a snapshot has been sent, the leader keeps the following log entries for a while, so that the follower
-	// can catch up. "grace" is the number of ticks left. Until the snapshot has been sent, it has the special value
-	// inProgress.
+	// "grace" is how many more ticks the leader keeps the log entries that the follower needs after this snapshot.
+	// The countdown starts when the snapshot has been sent. Before that, "grace" equals inProgress.
 	grace int
 }
 
@@ -84,9 +83,9 @@ func (t *outgoingSnapshots) inProgressTo(to ident.PeerID) bool {
 	return slices.ContainsFunc(*t, func(s outgoingSnapshot) bool { return s.to == to && s.grace == inProgress })
 }
 
-// end records that the sending of a snapshot has finished. If the snapshot has arrived, the log entries after it are
-// kept for a grace period, so that the follower can catch up. After a failure they may be dropped at once, because
-// the next snapshot will be taken at a later index.
+// The method "end" records whether a snapshot has reached a follower. If it has, the log entries after the snapshot
+// are kept for a grace period, so that the follower can catch up. If it has not, those entries need not be kept,
+// because the follower will get a newer snapshot.
 func (t *outgoingSnapshots) end(to ident.PeerID, arrived bool) {
 	for i := range *t {
 		if (*t)[i].to == to {
@@ -121,8 +120,8 @@ func (t *outgoingSnapshots) sweep() {
 	*t = kept
 }
 
-// The method "reserved" returns the log index of the oldest snapshot that is going out to a follower. The log must
-// keep all later entries, because that follower needs them to catch up.
+// The method "reserved" returns the log index of the oldest snapshot that is being sent, or was just sent. Its
+// receiver needs all later entries to catch up. Without such a snapshot, the result is math.MaxUint64.
 func (t *outgoingSnapshots) reserved() uint64 {
 	least := uint64(math.MaxUint64)
 	for _, each := range *t {
@@ -185,9 +184,9 @@ func (r *Replica) Restore(s *Staged) bool {
 
 // decide passes a fully received snapshot to Raft, which accepts or ignores it.
 //
-// If Raft accepts, it switches to the snapshot's membership at once. From then on, the replica must not pass it
-// membership changes from older entries that are still being applied. So the caller, Replica.Ready, must find out
-// Raft's decision before it returns.
+// The caller must handle Raft's answer before Replica.Applied can run again. On accepting a snapshot, Raft switches
+// to the snapshot's membership at once. Replica.Applied has to know this, or it could pass Raft an older membership
+// change.
 func (r *Replica) decide() {
 	if s := r.receiving.staged; s != nil {
 		_ = r.node.Step(s.Message)
@@ -197,8 +196,9 @@ func (r *Replica) decide() {
 // Switching reports whether a snapshot is being installed.
 func (r *Replica) Switching() bool { return r.receiving.switching() }
 
-// ReservesLog reports whether log entries must stay in memory for a follower that will need them after its snapshot.
-// That is the case if a snapshot is being sent or was just sent, and the entries cannot be spilled.
+// ReservesLog reports whether log entries must stay in memory, so that a follower can catch up after a snapshot. This
+// applies while the snapshot is being sent, and shortly afterwards. The result is false if the entries can be spilled
+// instead.
 func (r *Replica) ReservesLog() bool { return len(r.sending) > 0 && !r.spill.accepts() }
 
 // Reached handles the offer of a snapshot whose index this replica has already applied. It installs nothing, but

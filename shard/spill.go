@@ -5,8 +5,9 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// Spill is a replica's cache of committed entries that have left memory (R43). Its methods only queue work for the
-// store. A Spill may lose entries at any time. A follower that needs them then gets a snapshot.
+// Spill is a replica's disk cache of committed entries that have left memory (R43). Its methods return at once, and
+// the store does the I/O later. A Spill may lose entries at any time. A follower that needs a lost entry gets a
+// snapshot instead.
 type Spill interface {
 	// Append adds the entries that have just left memory.
 	Append(raftlog.Slice)
@@ -24,9 +25,9 @@ type Spilling struct {
 	files   Spill // nil if the store does not spill entries
 	// holding is set if entries have been spilled since the spill was last emptied.
 	holding bool
-	// A replica stops spilling if the group's slowest member will need a snapshot anyway. It then sets "abandoned",
-	// and saves that member's last log index in abandonedAt. Spilling resumes when a snapshot begins, or when all
-	// members have got past abandonedAt.
+	// "abandoned" is true if spilling has stopped, because the slowest member will need a snapshot anyway.
+	// abandonedAt is that member's last log index at the time. Spilling resumes when the replica starts to send a
+	// snapshot, or when all members have passed abandonedAt.
 	abandoned   bool
 	abandonedAt uint64
 }
@@ -39,9 +40,9 @@ func (s *Spilling) accepts() bool { return s.files != nil && !s.abandoned }
 // Use gives the replica a Spill, in which it keeps the entries that a lagging member needs.
 func (s *Spilling) Use(files Spill) { s.files = files }
 
-// compactTo drops the oldest log entries until the log fits into "keep" bytes, but none above the index "floor". It
-// spills the dropped entries if a member still needs them. Apart from a snapshot install, this is the only way in
-// which entries leave memory.
+// compactTo drops the oldest log entries until the log fits into "keep" bytes. Entries after the index "floor" always
+// stay. The dropped entries are spilled if a member still needs them. All log compaction goes through this method,
+// except for snapshot installs.
 func (s *Spilling) compactTo(keep int, floor uint64) {
 	r := s.replica
 	before := r.log.All()
@@ -54,11 +55,12 @@ func (s *Spilling) compactTo(keep int, floor uint64) {
 }
 
 // memberNeeds reports whether the entry at the given index should be spilled, because a member may still ask for it.
-// That is always so if a member has not acknowledged the entry.
+// There are two cases:
+//   - Some member has not acknowledged the entry.
+//   - All members have acknowledged the entry, but one of them lags, and could still lose it in a power failure.
 //
-// A member can also lose a recently acknowledged entry in a power failure, and ask for it again. But keeping all such
-// entries would make even a healthy group spill. So such an entry is kept only if the slowest member is nearer to it
-// than to the log's end. For example, if the log ends at 200, entry 100 is kept while some member is below 150.
+// Here a member lags if it has got less than halfway from the entry to the log's end. Without this condition, even a
+// healthy group would spill.
 func (s *Spilling) memberNeeds(index uint64) bool {
 	r := s.replica
 	matched := min(r.replicated.index, r.sending.reserved(), r.log.Last().Index)

@@ -10,16 +10,16 @@ import (
 
 // splitting tracks whether the leader has proposed a step of a shard split in the Raft log (docs/internals/split.md).
 type splitting struct {
-	// "proposed" is true while the leader waits for its log entry for a step of a split. The wait ends when the entry
-	// is applied or dropped, or the leader steps down.
+	// "proposed" is set when the leader proposes a step of a split. It is cleared when that proposal is applied or
+	// dropped, or the leader steps down.
 	//
-	// While the flag is set, the leader sends each new commit index to its followers at once. They cannot start the
-	// child shards until they learn that the entry is committed (S15).
+	// Meanwhile the leader sends each new commit index without delay. Followers cannot start the new shards until
+	// they learn of the commit (S15).
 	proposed bool
 }
 
-// dropped is called when Raft has dropped a proposal, for example during a leadership transfer. If the proposal was a
-// step of a split, it clears s.proposed, so that the step can be proposed again.
+// The method "dropped" handles a proposal that Raft has dropped, for example during a leadership transfer. If p was a
+// step of a split, the method allows that step to be proposed again.
 func (s *splitting) dropped(p *fsm.Proposal) {
 	if p.Command.Boundary() {
 		s.proposed = false
@@ -30,8 +30,9 @@ func (s *splitting) dropped(p *fsm.Proposal) {
 //   - command.Mark makes the stores start copying the data.
 //   - command.EndShard makes the new shards take over.
 //
-// The bytes in "split" describe the split to the stores. Nothing is proposed unless this replica leads, and the
-// plan's members and fence are still current. The error is for diagnosis only.
+// "split" is the encoded description of the split. "plan" names the Raft configuration and the fence for which the
+// split was planned. ProposeSplit returns an error if either is outdated, or if this replica does not lead. A nil
+// error does not mean that the step will commit.
 func (r *Replica) ProposeSplit(kind command.Kind, plan fsm.Plan, split []byte) error {
 	c := command.Command{Kind: kind, Fence: plan.Fence, Number: int64(plan.ConfIndex), Value: split}
 	switch {

@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// SyncLag measures how long a write takes to be synced to disk on a majority of the voters, after it was acknowledged
-// to its client (R52). It assumes that this replica's own store syncs a write before acknowledging it. An election
-// does not reset the measurement.
+// SyncLag measures how long acknowledged writes remain unsynced on a majority of the voters (R52). The leader may
+// answer a client before the followers have synced the write to disk. The leader's own copy always counts as synced.
+// An election does not reset the measurement.
 //
-// Followers report their synced index in the otherwise unused field Commit of their Raft responses.
+// Followers report their synced index in Message.Commit, which Raft does not use in responses.
 type SyncLag struct {
 	replica *Replica
 	// The writes in "answered" were acknowledged to clients, but may not yet be synced to disk on a majority. The
@@ -24,17 +24,17 @@ type SyncLag struct {
 	synced map[uint64]uint64
 }
 
-// answeredWrites is a group of consecutive log entries whose clients have been answered. "index" is the group's last
-// log index. "firstMs" is when its first entry was answered, on the clock Config.Elapsed.
+// answeredWrites records when a range of log entries was acknowledged to clients. "index" is the last log index of
+// the range. firstMs is when its first entry was acknowledged, as read from Config.Elapsed.
 type answeredWrites struct{ index, firstMs uint64 }
 
 const (
 	// answeredStepMs is the precision with which SyncLag measures how long acknowledged writes remain unsynced. It
 	// may overestimate that time by this much.
 	answeredStepMs = 100
-	// maxAnswered limits the list in which SyncLag tracks writes that are acknowledged but not yet synced. Each item
-	// covers answeredStepMs, so the list can measure a lag of over six seconds. Beyond that, new writes are added to
-	// the last item, and their lag is overestimated.
+	// maxAnswered limits the length of SyncLag.answered, the list of writes that are acknowledged but not yet synced.
+	// Each item stands for 100 ms of writes, so the list covers over six seconds. When the list is full, new writes
+	// join the last item, and so seem older than they are.
 	maxAnswered = 64
 )
 
@@ -95,18 +95,18 @@ func isResponseToLeader(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp
 }
 
-// A follower tells its leader up to which log index it has synced to disk. The method "send" adds that index to an
-// outgoing response. It sends the index plus 1, to distinguish index 0 from the unset field that older releases send.
+// The method "send" adds this follower's synced log index to a response to the leader. It stores the index plus 1,
+// because 0 means "not reported". Older releases always send 0.
 func (l *SyncLag) send(m *raftpb.Message) {
 	if isResponseToLeader(m) {
 		m.Commit = l.replica.durable + 1
 	}
 }
 
-// The method "receive" reads from a follower's response how far that follower has synced to disk.
+// The method "receive" records the synced log index that a follower reports in a response.
 //
-// Followers of older releases do not report this, and are treated as fully synced. If they were treated as lagging,
-// the leader would refuse writes during an upgrade.
+// Older releases report no index, and count as fully synced. Otherwise an upgrade would block writes, because a
+// leader refuses writes while its followers' syncs lag.
 func (l *SyncLag) receive(m *raftpb.Message) {
 	if !isResponseToLeader(m) {
 		return

@@ -2,11 +2,11 @@ package shard
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// leaderSyncs tells followers up to which log index their leader has synced to disk. The leader sends the index in
-// its heartbeats, in the otherwise unused field RejectHint.
+// leaderSyncs tells followers up to which log index their leader has synced to disk. The index travels in heartbeats,
+// in the otherwise unused field RejectHint.
 //
-// Writes up to that index may have been acknowledged to clients. If a recovery later continues without those writes,
-// a follower that has them must not delete its data (R64).
+// A follower needs the index if a recovery leaves out entries that the follower has. Entries up to the index may have
+// been acknowledged to clients, so the follower must not delete their data (R64).
 type leaderSyncs struct {
 	// A leader's heartbeats say up to which log index it has synced to disk. "sent" is the index in this replica's
 	// latest heartbeat.
@@ -37,8 +37,8 @@ func (l *SyncLag) TakeLeaderSynced() (index uint64, risen bool) {
 	return s.received, risen
 }
 
-// Unannounced reports whether the leader still has to tell its followers that its latest applied entries are synced
-// to disk. It tells them in its first heartbeat after the sync. The result is false if the replica is the only voter.
+// Unannounced reports whether the leader has applied entries that it has not yet announced as synced to disk. Each
+// heartbeat announces how far the leader has synced. The result is false if there is no other voter.
 func (l *SyncLag) Unannounced() bool {
 	r := l.replica
 	return len(r.conf.Voters) > 1 && r.leaderSyncs.sent < r.applied

@@ -12,14 +12,14 @@ import (
 )
 
 // departure is the state of a leadership transfer. A transfer has one of two causes:
-//   - The store is stopping. The transfer spares the group the wait for an election timeout.
+//   - The store is stopping. Without a transfer, the group would have to wait for an election timeout.
 //   - The transfer was requested, for example by the placement driver. It then has a target and a time limit.
 //
-// The leader refuses new writes during a transfer. It first lets pending writes finish, because stepping down would
-// make their outcome unknown.
+// During a transfer, the leader refuses new writes. It lets pending writes finish before it steps down, because their
+// outcome would otherwise be unknown.
 //
-// The placement driver keeps repeating its instruction, which must not block writes forever. So a repeated
-// instruction does not extend the time limit, and a failed transfer is followed by a pause.
+// The placement driver repeats its request, which could block writes forever. So a repeated request does not extend
+// the time limit. And after a failed transfer, the leader refuses further transfers for a while.
 type departure struct {
 	begun      bool
 	target     ident.PeerID // the requested next leader; 0 for any voter
@@ -44,9 +44,9 @@ func (d *departure) tick(electionTicks int) {
 	}
 }
 
-// Transfer tries for one election timeout to make a voter the leader. confIndex identifies the Raft configuration for
-// which the transfer was planned. Transfer does nothing if the configuration has changed since, or is joint (P-8).
-// The error is for diagnosis only.
+// Transfer starts to hand the leadership to the given voter, and gives up after one election timeout. confIndex
+// identifies the Raft configuration for which the transfer was planned. Transfer refuses if the configuration has
+// changed since, or is joint (P-8). A nil error does not mean that the transfer will succeed.
 func (r *Replica) Transfer(to ident.PeerID, confIndex uint64) error {
 	switch {
 	case r.departure.ticks > 0:
@@ -89,11 +89,11 @@ func (r *Replica) Departing() bool {
 	return r.departure.begun && r.leaderTerm != 0 && r.chooseTransferee() != 0
 }
 
-// maybeTransfer asks a voter to take over the leadership. If Raft aborts that transfer after an election timeout, the
-// next call asks another voter.
+// maybeTransfer asks a voter to take over the leadership, if a transfer is wanted and no writes are pending. If Raft
+// gives up on that voter, a later call chooses a voter again.
 //
-// No transfer starts during a joint configuration. A transfer blocks proposals, so Raft could not propose the entry
-// that completes the membership change (P-8).
+// maybeTransfer does nothing during a joint configuration. The transfer would block the proposal that completes the
+// membership change (P-8).
 func (r *Replica) maybeTransfer() {
 	if !r.departure.transferring() || r.leaderTerm == 0 || r.conf.Joint() || r.writes.open() {
 		return
@@ -129,10 +129,11 @@ func (r *Replica) chooseTransferee() ident.PeerID {
 	return r.bestVoterTo(fitness.LeadUrgently)
 }
 
-// bestVoterTo picks the next leader, or returns zero. It skips voters whose stores are too unhealthy for the given
-// purpose; fitness.LeadUrgently tolerates more than fitness.Lead. If the transfer has a requested target, only that
-// voter is considered. Otherwise the voter with the longest log wins, but the target of the previous attempt comes
-// last.
+// bestVoterTo picks the voter that should lead next, or returns zero. The argument says how healthy that voter's
+// store must be: fitness.LeadUrgently tolerates more problems than fitness.Lead.
+//
+// If the transfer has a requested target, no other voter is considered. Otherwise the voter with the longest log
+// wins. The voter that was tried last is picked again only as a last resort.
 func (r *Replica) bestVoterTo(purpose fitness.Purpose) ident.PeerID {
 	best, most := ident.PeerID(0), uint64(0)
 	r.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {

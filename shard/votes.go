@@ -3,8 +3,8 @@ package shard
 import "go.etcd.io/raft/v3/raftpb"
 
 // The type "votes" enforces two rules for elections:
-//   - A replica sends its vote only after the vote is synced to disk (R4).
-//   - A replica does not vote while a leader's read lease may still depend on it (R17).
+//   - A replica syncs its vote to disk before sending it (R4).
+//   - A replica does not vote while its leader may still hold a read lease (R17).
 type votes struct {
 	recorded raftpb.HardState
 	pending  raftpb.HardState // the vote that is being synced to disk
@@ -37,8 +37,8 @@ func (v *votes) cast(hard raftpb.HardState) (raftpb.HardState, bool) {
 	return hard, true
 }
 
-// waiting reports whether a vote is being synced to disk. Until the sync ends, the replica holds back the vote. It
-// holds back the acknowledgements of later log writes too, because Raft needs its responses in order.
+// The method "waiting" reports whether a vote is being synced to disk. The response that grants the vote must wait
+// for this sync. All later Raft responses wait too, because they must stay in order.
 func (v *votes) waiting() bool { return v.pending.Term != 0 }
 
 // release is called when a vote has been synced to disk. It returns the messages that waited for the sync.
@@ -63,11 +63,11 @@ func (v *votes) tick() {
 // the old leader's read lease may be valid.
 func (v *votes) withheld() bool { return v.held > 0 || v.promised > 0 }
 
-// heard handles an append or heartbeat from the current leader. The replica stops suspecting that the leader has
-// crashed. It also refuses to vote for one more election timeout, which protects the leader's read lease.
+// The method "heard" handles an append or heartbeat from the current leader. The replica stops suspecting that the
+// leader has crashed. To protect the leader's read lease, it will refuse to vote for one election timeout from now.
 //
-// The Raft library has a similar rule, but that is not enough. The library forgets the leader on any message of a
-// later term, even a late response to an old vote request, and would then vote at once.
+// etcd-raft also refuses votes after hearing from a leader, but not reliably. Any message of a later term ends its
+// refusal, even a late response to an old vote request.
 func (r *Replica) heard(m *raftpb.Message) {
 	if m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
 		return

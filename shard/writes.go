@@ -25,9 +25,9 @@ type writes struct {
 	clock leaderClock
 }
 
-// inLog holds the writes that were proposed together in one log entry. "first" is the ID of the first write, which
-// also appears in the entry's header. The committed entry is recognized by that ID. Its log index would not do,
-// because another leader's entry could commit at the same index.
+// inLog holds the writes that were proposed together in one log entry. "first" is the ID of the first write. The
+// entry's header carries this ID, so the replica can recognize the entry when it commits. A log index could not
+// identify the entry, because another leader may overwrite that index.
 type inLog struct {
 	first     uint64
 	proposals []*fsm.Proposal

@@ -64,7 +64,7 @@ func (m Impact) Condition(s *pdpb.ShardStatus) Condition {
 }
 
 // count returns how many voters a shard has, how many of them are present, and whether the leader is present. A voter
-// is present unless its store is missing or disconnected.
+// is absent if a health issue reports its store as missing, or if the shard's status shows it as disconnected.
 func (m Impact) count(s *pdpb.ShardStatus) (voters, present int, led bool) {
 	for _, peer := range s.GetRoute().GetPeers() {
 		if peer.Role == metapb.PeerRole_PEER_ROLE_LEARNER {

@@ -136,8 +136,8 @@ func (b border) holds(imported string) bool {
 
 // admits reports whether the given package may import the restricted path b.imported.
 //
-// Package pd and its subpackages may import etcd, except pd/client. Other components link pd/client, and would
-// otherwise depend on etcd too.
+// Unlike the rest of pd, pd/client may not import etcd. Other components import pd/client, and they must not depend
+// on etcd.
 func (b border) admits(importer string) bool {
 	if within(importer, "pd/client") && b.imported == "go.etcd.io/etcd" {
 		return false

@@ -18,13 +18,12 @@ var privateParsers = map[string]string{
 	"yaml.Unmarshal":         "input.YAML",
 }
 
-// applyReaders lists the functions that make a program parse its flags with the shared parsers of
-// internal/text/input. Each package that defines CLI commands must call one of these functions. cmdline.Run qualifies
-// because it calls input.Command.
+// applyReaders lists the functions that install the shared flag parsers ("readers") of internal/text/input. Each
+// package that defines CLI commands must call one of them.
 var applyReaders = []string{"input.Command", "input.Flags", "cmdline.Run"}
 
-// ownOutput is a file that may call a parser without going through internal/text/input. It reads no user input: it
-// parses only its own JSON output, to print that output as YAML.
+// ownOutput is exempt from the rule that all parsing goes through internal/text/input. The file parses no user input.
+// It only converts miructl's own JSON output to YAML.
 const ownOutput = "tools/miructl/cli/output.go"
 
 // editor names a package that may use the YAML library directly instead of internal/text/input. That package needs

@@ -2,11 +2,10 @@ package budget
 
 import "sync/atomic"
 
-// Account records one budget's part of a Ceiling, the memory limit that several budgets share. It counts in the
-// budget's own units, such as bytes or connections.
+// Account links one budget to a Ceiling. A budget limits the memory for one purpose, and the Ceiling limits all
+// budgets together. An Account counts in its budget's units, such as bytes or connections.
 //
-// In a process without a Ceiling, accounts are nil. The methods Track, Allows, Limit and Explain may be called on a
-// nil Account.
+// In a process without a Ceiling, accounts are nil. Track, Allows, Limit and Explain work on a nil Account.
 type Account struct {
 	// The fields of this group do not change after the call of Track.
 	ceiling      *Ceiling
@@ -21,9 +20,8 @@ type Account struct {
 	denials atomic.Int64
 }
 
-// Track connects a budget to its account, so that the shared memory limit (the Ceiling) can see the budget's usage.
-// The arguments are the budget's usage counter and its own limit. Call Track during setup, before any budget of that
-// Ceiling is used.
+// Track registers a budget's usage counter and its configured limit. From then on, that usage counts towards the
+// Ceiling, the overall memory limit. Call Track during setup, before any budget under that Ceiling is used.
 func (a *Account) Track(used *atomic.Int64, limit int64) {
 	if a == nil {
 		return
@@ -33,9 +31,11 @@ func (a *Account) Track(used *atomic.Int64, limit int64) {
 	a.grant.Store(a.reserve)
 }
 
-// Allows reports whether there is enough memory for a budget to grow to the given total. The total is in the budget's
-// own units, such as bytes or connections. If necessary, Allows asks the shared memory limit (the Ceiling) for more
-// memory. It does not check the budget's own limit, so the caller must do that.
+// Allows reports whether the process has enough memory for this account's usage to reach the given total. The total
+// is in the account's units, such as bytes or connections. If necessary, Allows enlarges the account's share of the
+// memory.
+//
+// The caller must check its own configured limit separately.
 func (a *Account) Allows(units int64) bool {
 	return a == nil || units <= a.grant.Load() || a.raise(units)
 }
@@ -89,7 +89,6 @@ func (a *Account) needed() int64 {
 	return max(a.reserve, used, min(a.grant.Load(), used+Spare(used)))
 }
 
-// Spare returns how much of a budget must stay free for other users while one user holds the amount n. A user may
-// take only seven eighths of what is available, so the result is n/7. For example, a user can hold 70 bytes only if
-// 10 more stay free.
+// Spare returns how much must stay free for other users while one user holds the amount n. For every 7 units that a
+// user holds, 1 must stay free. For example, Spare(70) is 10.
 func Spare(n int64) int64 { return n / (sparedPart - 1) }

@@ -1,8 +1,7 @@
 package budget
 
-// Exceeds reports whether a request that needs n bytes is too large even for an empty budget, so that a retry is
-// useless. It compares n with seven eighths of the limit. The last eighth is a margin, because callers often
-// underestimate n.
+// Exceeds reports whether a request of n bytes is so large that a retry is useless. That is the case above seven
+// eighths of the budget's limit. The threshold is below the full limit because callers often underestimate n.
 func (b *Budget) Exceeds(n int) bool { return exceeds(n, b.Max) }
 
 // Exceeds reports whether a request for n units is too large ever to succeed. The given user could not acquire that

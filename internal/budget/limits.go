@@ -4,27 +4,27 @@ import "time"
 
 // The threshold above which a message counts against a Budget (budget.go).
 const (
-	// FreeBytes is how many bytes of each message do not count against a memory budget. Small messages are therefore
-	// accepted even if the budget is full, and never touch its shared counter. Their memory is bounded instead by the
-	// limits on connections and calls.
+	// FreeBytes is the part of each message that is exempt from memory budgets. Messages up to this size are accepted
+	// even if a budget is full, and cause no contention on its counter. The limits on connections and calls bound
+	// their total memory.
 	FreeBytes = 32 << 10
 )
 
 // These constants control how long a request waits when a budget is short of memory (queue.go).
 const (
-	// maxWait is the longest time that a request waits for room in a budget. It leaves half of the usual 10 s timeout
-	// for running the request.
+	// maxWait is how long Budget.AwaitRoom lets a request wait for free memory. It is half of the usual 10 s timeout,
+	// so the request still has time to run.
 	maxWait = 5 * time.Second
-	// Budget.AwaitRoom admits a large message before its bytes arrive. It sets memory aside for the message, so that
-	// it does not admit too many at once. But the client may never send the message, and that memory would then block
-	// other clients. So the memory that is set aside shrinks by half after each halfLife.
-	halfLife = 20 * time.Millisecond
-	// A stalled client holds memory, but neither finishes its requests nor reads its responses. Waiting for that
-	// memory is pointless.
+	// halfLife is how fast the provisional reservations of Budget.AwaitRoom fade: they halve once per halfLife.
 	//
-	// When a request has waited for the duration stallTime, the budget assumes that stalled clients hold all used
-	// bytes. The budget then ignores those bytes when it decides whether a request must wait. It forgets the
-	// assumption after stallMemory.
+	// AwaitRoom makes such a reservation for each large message that it admits, so that it does not admit too many at
+	// once. The reservation must fade, because the client may never send the message.
+	halfLife = 20 * time.Millisecond
+	// A stalled client holds memory, but neither finishes its requests nor reads its responses. Other requests should
+	// not wait for that memory.
+	//   - stallTime: if a request waits this long, all memory in use is assumed to belong to stalled clients.
+	//     Requests then stop waiting for it.
+	//   - stallMemory: how long that assumption is remembered.
 	stallTime   = 2 * time.Second
 	stallMemory = 10 * time.Second
 )

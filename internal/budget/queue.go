@@ -15,9 +15,9 @@ type queue struct {
 	decayedAt, stalledAt time.Time
 }
 
-// AwaitRoom waits until at most half of the budget is in use. Callers are served in FIFO order. AwaitRoom returns
-// false if maxWait passes or ctx ends first. It acquires no memory. For sizes up to 32 KiB (FreeBytes), it returns
-// true at once.
+// AwaitRoom waits until at most half of the budget is in use, ignoring memory that stalled clients hold. Callers are
+// served in FIFO order. AwaitRoom returns false if maxWait passes or ctx ends first. It acquires no memory. For sizes
+// up to 32 KiB (FreeBytes), it returns true at once.
 //
 // Call it before receiving a request or value of the given size. Waiting is cheaper than refusing, because the data
 // stays with the sender. A refused request would be received, discarded and sent again.
@@ -49,13 +49,13 @@ func (b *Budget) AwaitRoom(ctx context.Context, size int) bool {
 	return true
 }
 
-// hasRoom reports whether the next waiting message may be admitted. The rule is that at most half of the budget may
-// be in use, with two adjustments:
-//   - Recently admitted messages may not have arrived yet. Their bytes (q.announced) already count as used.
-//   - Stalled clients may never release their bytes (q.stalled). Those bytes count towards neither the usage nor the
-//     limit.
+// hasRoom reports whether at most half of the budget is in use, so that the next waiting message may be admitted. It
+// makes two adjustments:
+//   - It adds q.announced to the usage. These are the bytes of admitted messages that may not have arrived yet.
+//   - It subtracts q.stalled from both the usage and the limit. These bytes are held by stalled clients, and may
+//     never be released.
 //
-// Only the caller at the head of the queue may call hasRoom.
+// Only the goroutine at the head of the queue may call hasRoom.
 func (b *Budget) hasRoom() bool {
 	q, used, now := &b.queue, b.Used(), time.Now()
 	if halvings := now.Sub(q.decayedAt) / halfLife; halvings > 0 {

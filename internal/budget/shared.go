@@ -6,14 +6,15 @@ import (
 	"sync/atomic"
 )
 
-// Shared is a budget for resources that clients can hold for a long time. It keeps any one user, called an owner,
-// from taking the whole budget. It is safe for concurrent use.
+// Shared limits a resource that clients can hold for a long time, and keeps any one user (owner) from taking all of
+// it. It is safe for concurrent use.
 //
-// An owner's share is seven eighths of what the other owners leave. This rule needs no list of owners, and gives a
-// sole owner most of the budget. The owner "" stands for a cluster without users, and has no limit but Max.
+// An owner may take seven eighths of what other owners do not hold. For example, if Max is 100 and others hold 20, it
+// may take 70. This rule needs no list of owners. In a cluster without users, the owner is "" and may take
+// everything.
 //
-// A cache can use a Shared too. It adds each entry with ForceAcquire, and then makes room by evicting entries of the
-// owner that holds the most (see Largest).
+// A cache can use a Shared too. It adds each entry with ForceAcquire, and calls Largest to learn whose entries to
+// evict.
 type Shared struct {
 	Max int64 // the limit, which must not change once the budget is in use
 
@@ -82,9 +83,9 @@ func (s *Shared) Largest() (owner string) {
 	return owner
 }
 
-// Explain returns a note to append to the error message of a refused request. The note states how much of the budget
-// the user may hold. If a memory shortage has lowered the budget's limit, the note says so too. The note is empty or
-// starts with a space.
+// Explain returns a note to append to the error message of a refused request. Unless the owner is "", the note states
+// that user's share of the budget. It also says if a memory shortage has lowered the budget's limit. A note that is
+// not empty starts with a space.
 func (s *Shared) Explain(owner, unit string) string {
 	if owner == "" {
 		return s.account.Explain()

@@ -8,12 +8,11 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// Window limits the total size of the large reads and writes (transfers) that are in flight. Transfers that do not
-// fit wait in FIFO order. Small requests bypass the window.
+// Window limits the total size of the large reads and writes that are in flight. Those that do not fit wait in FIFO
+// order. Small requests bypass the window.
 //
-// One window covers all stores, so that the slowest store sets the pace. With one window per store, the fast stores
-// would commit writes faster than the slowest store can replicate them. That store would fall behind and need
-// snapshots.
+// All stores deliberately share one window. With a window per store, fast stores would commit writes faster than the
+// slowest store can replicate them. That store would fall behind and need snapshots.
 type Window struct {
 	room           *semaphore.Weighted
 	bytesPerServer int64
@@ -35,11 +34,11 @@ func (w *Window) TryEnter(bytes int64, servers int) (leave func()) {
 	return nil
 }
 
-// Enter waits until the limit on bytes in flight admits a transfer, and returns a function to call when the transfer
-// has ended. It gives up and returns nil after three quarters of the time until the deadline.
+// Enter waits until a large request fits within the limit on bytes in flight. Call the returned function when the
+// request has ended.
 //
-// The last quarter is kept for the transfer itself. Otherwise, under overload, every transfer would be sent at the
-// last moment, and would time out with an unknown outcome.
+// Enter gives up and returns nil when only a quarter of the request's time is left. If it waited longer, overload
+// would make every request start at the last moment, and time out with an unknown outcome.
 func (w *Window) Enter(ctx context.Context, bytes int64, servers int, deadline time.Time) (leave func()) {
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/4*3)
 	defer cancel()

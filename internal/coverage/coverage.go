@@ -16,13 +16,15 @@ type Others struct {
 	// Shard is the shard's current metadata. Its Formation field records the log positions at which earlier
 	// generations ended.
 	Shard *metapb.Shard
-	// Index is a position in the log of the shard's current generation. The remaining copies of the shard are known
-	// to hold all writes up to this position durably.
+	// Index is a log position in the shard's current generation. The copies of the shard that are not being deleted
+	// hold all writes up to this position durably.
 	Index uint64
-	// Continuous is true if no store's disk was rolled back after the examined copy last took part in Raft (R66).
+	// Continuous is true if no store's disk was rolled back since the copy to be deleted last took part in Raft
+	// (R66).
 	//
-	// This matters if the copy's log position is unreadable. Such a copy may be deleted only if no later recovery of
-	// the shard has lost data. After a rollback, a recovery can lose data without noticing.
+	// If that copy is unreadable, it may be deleted only if no later recovery of the shard has lost data. Recoveries
+	// record their losses, but after a rollback they can overlook one. So their records are trusted only if
+	// Continuous is true.
 	Continuous bool
 }
 
@@ -82,18 +84,18 @@ func beganElsewhere(c *metapb.CopyState, f *metapb.Formation) bool {
 	return own != nil && recorded != nil && (own.Index != recorded.Index || own.Term != recorded.Term || own.AtMs != recorded.AtMs)
 }
 
-// judgeEnded decides whether a copy of a shard's data from an older generation may be deleted. It finds the later
-// generation that continued the copy's log. It then compares that generation's base with the copy's log position.
+// judgeEnded decides whether a copy of a shard's data from an older generation may be deleted. It finds the
+// generation that continued the copy's log, and compares that generation's base with the copy's log position.
 //
-// A forced recovery can skip generations, so adding 1 to the copy's generation is not enough. The search instead goes
-// back from the current generation.
+// The successor of generation n is not always n+1, because a forced recovery can skip generations. So judgeEnded
+// searches backwards from the current generation.
 func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
 	written, base := ident.GenerationOf(c.Term), f.BaseOf(f.GetGeneration())
-	// c is an old copy of the shard's data, and b is the base of a later generation. continuesCopy reports whether
-	// that later generation started from c's Raft log. b.Term tells which generation's log it started from.
+	// continuesCopy reports whether the generation with the base b started from the Raft log of the old copy c.
+	// b.Term tells which generation wrote the last entry before that start.
 	//
-	// Two generations count as c's: c.Generation, and the generation of c's last entry ("written"). They differ if c
-	// has applied nothing since c.Generation began.
+	// That must be either c.Generation or the generation that wrote c's last entry. The two differ if c has applied
+	// nothing since c.Generation began.
 	continuesCopy := func(b *metapb.Base) bool {
 		return ident.GenerationOf(b.Term) == c.Generation || ident.GenerationOf(b.Term) == written
 	}
@@ -110,9 +112,9 @@ func judgeEnded(c *metapb.CopyState, f *metapb.Formation) Verdict {
 	case c.Index <= base.Index:
 		return keep("it belongs to another branch of the shard's history")
 	case !base.Lossy && c.Term == base.Term && c.Acknowledged <= base.Index:
-		// This copy of the data has applied entries beyond the next generation's base, but it may still be deleted.
-		// It belonged to a follower that applied entries sooner than its leader. No client was told that the extra
-		// entries succeeded.
+		// In this case the copy has entries beyond the next generation's base. Deleting it is safe nonetheless,
+		// because those entries were never acknowledged to a client. The copy belonged to a follower that applied
+		// them before its leader did.
 		//
 		// A leader acknowledges only writes that it has applied, and the leader took part in the recovery (R22). So
 		// the base includes every acknowledged write, unless the leader's disk was rolled back. The check of

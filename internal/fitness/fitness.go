@@ -44,31 +44,31 @@ const (
 type Purpose uint16
 
 const (
-	// Lead asks whether a replica is fit to become the leader of its shard.
+	// Lead is the duty of becoming a shard's leader.
 	Lead Purpose = 1 << iota
-	// LeadUrgently asks whether a replica is fit to replace a leader that cannot go on leading. It tolerates more
-	// problems than Lead does.
+	// LeadUrgently is the duty of replacing a leader that cannot go on leading. It tolerates more problems than Lead
+	// does.
 	LeadUrgently
-	// KeepLeading asks whether a replica is fit to remain the leader. An unfit replica should hand the leadership
-	// over if another replica can take it. It should also avoid starting a Raft election.
+	// KeepLeading is the duty of remaining the leader. A replica that is unfit for it should hand the leadership
+	// over, if another replica can take it. It should also avoid starting a Raft election.
 	KeepLeading
-	// Host asks whether a store is fit to receive a new replica.
+	// Host is a store's duty of receiving a new replica.
 	Host
-	// Split asks whether a store is fit to copy a shard's data for an automatic split.
+	// Split is a store's duty of copying a shard's data for an automatic split.
 	Split
-	// Count asks whether a replica is healthy enough to be counted as ready. The number of ready replicas determines
-	// the cluster's health. It also tells whether a store can stop without leaving a shard short of a majority.
+	// Count is the duty of being one of a shard's ready replicas. The number of ready replicas determines the
+	// cluster's health. It also tells whether a store can stop without leaving a shard short of a majority.
 	Count
-	// Commit asks whether a replica can help writes to commit by acknowledging them, even if slowly.
+	// Commit is the duty of acknowledging writes, even if slowly, so that they can commit.
 	Commit
-	// Sync asks whether a replica can sync new writes to disk promptly. If it cannot, the leader does not count on
-	// its syncs (R73).
+	// Sync is the duty of syncing new writes to disk promptly. A leader does not rely on the syncs of a replica that
+	// is unfit for this duty (R73).
 	Sync
-	// Upkeep asks whether a replica is fit to start background maintenance, which must read the replica's data.
-	// Maintenance removes expired keys, frees deleted collections, trims the history of changes, and counts keys.
+	// Upkeep is the duty of starting background maintenance, which reads the replica's data. Maintenance removes
+	// expired keys, frees deleted collections, trims the history of changes, and counts keys.
 	Upkeep
-	// Heartbeat asks whether a store is able to send heartbeats to other stores. If it is able to but none arrive,
-	// the network link is presumed broken.
+	// Heartbeat is the duty of sending heartbeats to other stores. If a store is fit for this duty but its heartbeats
+	// do not arrive, the network link is presumed broken.
 	Heartbeat
 )
 
@@ -108,8 +108,9 @@ func (c Conditions) Has(others Conditions) bool { return c&others != 0 }
 // leading a shard.
 func (c Conditions) Blocks(p Purpose) bool { return c != 0 && c.Obstacle(p) != 0 }
 
-// Obstacle returns the problem in the set c that rules out the activity p, such as leading a shard. It returns zero
-// if no problem does. If several do, the first one in table.go wins.
+// Obstacle returns the condition in c that rules out the purpose p, or zero if none does. For example, the condition
+// DiskSlow rules out the purpose Lead. If several conditions qualify, Obstacle returns the one that table.go lists
+// first.
 func (c Conditions) Obstacle(p Purpose) Conditions {
 	for i := range table {
 		if r := &table[i]; c.Has(r.condition) && r.blocks&p != 0 {

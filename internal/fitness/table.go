@@ -17,8 +17,8 @@ var table = [...]struct {
 }{
 	{Unresponsive, takeOver | copying | Count | Commit | Sync, Reason{"state", "does not report"}},
 	// An Unsteady store works now, but has had several recent outages. It keeps its leaders and replicas, but gets no
-	// new ones. Splits need not be forbidden here: the split code has its own check for outages, which looks further
-	// back.
+	// new ones. This row need not block Split, because the split code checks for outages itself, over a longer
+	// period.
 	{Unsteady, takeOver | Host, Reason{"steady", "reconnected or was unresponsive several times lately; it must be stable for a while first"}},
 	{DiskHung, leading | copying | Count | Commit | Heartbeat, Reason{"slow", "has a disk that hangs"}},
 	{LogFull, leading | copying | Count | Commit | Heartbeat, Reason{"log", "cannot write its full Raft log"}},
@@ -28,26 +28,26 @@ var table = [...]struct {
 	// writes, and so slow down the clients that cause the stall.
 	{WritesStalled, takeOver | copying | Count | Commit | Upkeep, Reason{"writes", "cannot write"}},
 	{NotVoting, takeOver | Count | Commit, Reason{"voter", "has no running voter"}},
-	// A suspended replica does no Upkeep (background work that reads the data), because its data may be corrupt.
-	// Reading the corrupt part could stop the replica, and it may be the last replica that serves the shard.
+	// A suspended replica may have corrupt data, and reading that data could stop the replica. The shard may have no
+	// other serving replica. So this row blocks Upkeep, the background work that reads the data.
 	{Suspended, leading | Count | Upkeep, Reason{"voter", "has suspended its replica"}},
 	{Frozen, leading | Count | Sync | Upkeep, Reason{"voter", "applies nothing while it rebuilds its replica"}},
 	{Lagging, takeOver | Count | Sync, Reason{"voter", "has not caught up"}},
 	{CutOff, takeOver | Count | Commit, Reason{"link", "is cut off from the leader"}},
 	{AppliesLate, Lead | Count, Reason{"backlog", "has not applied what was committed seconds ago"}},
 	{DiskSlow, leading | copying | Count, Reason{"slow", "has a slow disk"}},
-	// This table does not forbid a store with an almost full disk to lead or to receive a replica. The placement code
-	// decides that for each shard, based on the shard's size and its other stores.
+	// A store with an almost full disk may sometimes still lead a shard or receive a replica. The placement code
+	// decides that case by case, from the shard's size and the other stores that host the shard.
 	{DiskLow, Count | Sync, Reason{"disk", "has an almost full disk"}},
-	// A store that is merely slower than the others still counts towards a healthy majority, because it is fast
-	// enough to serve if another store stops.
+	// A store that is merely slower than the others still counts towards a healthy majority. If another store stops,
+	// this one is fast enough to keep the shard serving.
 	{SlowerThanOthers, leading | copying, Reason{"slow", "is slow: its writes take far longer than those of other stores"}},
-	// A store that has lost its log files still has the log in memory, and counts towards a healthy majority. This
-	// matters because a rolling restart restores the files, and each store may stop only if a healthy majority
-	// remains. If such stores did not count, the restart could be blocked.
+	// A store that has lost its log files still has the log in memory, and counts towards a healthy majority. The
+	// remedy is a rolling restart, which restores the files. That restart needs a healthy majority at each step, so
+	// not counting such stores could block it.
 	{LogMissing, leading | copying, Reason{"log", "has lost the files of its Raft log"}},
-	// A store with a skewed clock should not lead, unless no other store can lead the shard (R34a). It has no other
-	// restrictions, because the clock of a follower does not matter.
+	// A store with a skewed clock should lead only as a last resort (R34a). It has no other restrictions, because a
+	// follower's clock does not matter.
 	{ClockSkew, leading, Reason{"clock", "has a clock that differs from those of the other stores"}},
 	// A replica should not become the leader while it has a backlog of missed writes. Otherwise each request would
 	// wait until the whole backlog is applied, which can take seconds.
@@ -58,8 +58,8 @@ var table = [...]struct {
 	// A follower can ask its leader not to transfer the leadership to it, without giving a reason. Such a follower is
 	// marked as Declines.
 	{Declines, takeOver, Reason{"voter", "avoids leading"}},
-	// A single slow write is enough to set SlowWarning or HangWarning (R50). That is weak evidence of a bad disk, so
-	// the store may still keep its leaders and receive replicas.
+	// A single slow write is enough to set SlowWarning or HangWarning (R50), so they are weak evidence of a bad disk.
+	// The store normally gets no new leaders. But it keeps its current leaders, and may receive replicas.
 	{SlowWarning, Lead, Reason{"slow", "may have a slow disk"}},
 	{HangWarning, Lead | Sync, Reason{"slow", "may have a disk that hangs"}},
 }

@@ -30,11 +30,10 @@ const (
 	bootBits  = 22
 	seqBits   = 20
 
-	// MaxStore is the largest store ID that may appear in a PeerID. The next value, with all 20 bits set, is not
-	// used.
+	// MaxStore is the largest store ID that may appear in a PeerID. The ID with all 20 bits set is not used.
 	//
-	// The three parts of a PeerID add up to only 62 bits. So even the largest PeerID stays below the IDs near 2^64,
-	// which etcd-raft reserves for itself.
+	// Even with MaxStore, a PeerID has only 62 bits. It cannot collide with the IDs near 2^64 that etcd-raft
+	// reserves.
 	MaxStore = 1<<storeBits - 2
 	// MaxBoot is the largest boot number that a PeerID can hold. It allows 4 million restarts.
 	MaxBoot = 1<<bootBits - 1

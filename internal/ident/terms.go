@@ -10,8 +10,10 @@ func FirstTerm(generation uint32) uint64 { return uint64(generation) << generati
 // GenerationOf returns the generation that a Raft term belongs to.
 func GenerationOf(term uint64) uint32 { return uint32(term >> generationShift) }
 
-// DriverTermJump is added to the placement driver's leadership term when the driver moves to a new etcd cluster.
-// Terms must keep growing, but they come from etcd revisions, which start over in a new etcd. The jump is large
-// enough to exceed the old terms even if the last of them is unknown. Routers also recognize a new etcd by this jump
-// (S19).
+// DriverTermJump is added to the placement driver's term when the driver moves to a new etcd cluster. The term
+// numbers the driver's leaderships, and must keep growing. But it comes from etcd's revision, which starts over in a
+// new cluster.
+//
+// The jump is so large that the exact previous term need not be known. When routers see such a jump, they know that
+// etcd was replaced (S19).
 const DriverTermJump = 1 << 32

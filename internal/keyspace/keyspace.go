@@ -73,8 +73,10 @@ func (k Keyspace) Prefix() []byte {
 // Key adds the keyspace's prefix to a key. The result is the full key, which stores see.
 func (k Keyspace) Key(key []byte) []byte { return append(k.Prefix(), key...) }
 
-// Ranges returns the key ranges of this database, in key order. That is normally one range: the keys with the
-// database's prefix. Database 0 of the root namespace has no prefix, and owns all ranges outside the prefixes of
+// Ranges returns the key ranges of this database, in key order. Normally there is one range: the keys with the
+// database's prefix.
+//
+// Database 0 of the root namespace has no prefix. Its ranges are the gaps around the prefixes that are reserved for
 // other databases and namespaces.
 func (k Keyspace) Ranges() []Range {
 	if k == (Keyspace{}) {

@@ -13,8 +13,8 @@ const MaxNameBytes = 64
 // namespace.
 type Namespace struct {
 	Name string
-	// Spread distributes the namespace's keys over the shards, each key by its own hash or hash tag. Otherwise all
-	// keys have the same hash, and so lie in one shard.
+	// Spread is true if each key is placed by its own hash or hash tag, so that the namespace spans the shards. If it
+	// is false, all keys have the same hash, and lie in one shard.
 	Spread bool
 }
 
@@ -83,9 +83,11 @@ func (n Namespace) Prefix() []byte {
 	return slices.Concat([]byte(start), []byte(n.Name), []byte(end))
 }
 
-// Ranges returns the key ranges of the namespace, in key order. That is normally one range: the keys with the
-// namespace's prefix. The root namespace has no prefix, and owns all ranges outside the prefixes that are reserved
-// for other namespaces.
+// Ranges returns the key ranges of the namespace, in key order. Normally there is one range: the keys with the
+// namespace's prefix.
+//
+// The root namespace has no prefix. Its ranges are the gaps around the prefixes that are reserved for other
+// namespaces.
 func (n Namespace) Ranges() []Range {
 	if n.IsRoot() {
 		return without(spreadStart, oneShardStart)

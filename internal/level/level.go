@@ -16,7 +16,7 @@ const (
 	First Level = 1
 	// Replicated is the feature level that brings two changes:
 	//   - Each shard records its own feature level in its replicated state.
-	//   - A new shard derives the first version number for its keys from its creation time.
+	//   - In a new shard, key versions start at a number that is derived from the shard's creation time.
 	Replicated Level = 2
 	// Txn is the feature level that adds transactions on keys with the same hash tag. It also adds users and roles.
 	Txn Level = 3
@@ -59,9 +59,9 @@ const (
 	// Settings is the feature level that lets the cluster store Redis's setting notify-keyspace-events. Each
 	// namespace has its own value, including the root namespace.
 	Settings Level = 9
-	// Repair is the feature level that adds history to the records in etcd, such as a shard's earlier bases and a
-	// store's earlier boots. Recovering a shard or replacing a store can leave old data behind. That data is kept
-	// unless the history proves that deleting it loses no write.
+	// Repair is the feature level that lets the cluster prove that leftover data is safe to delete. Such data remains
+	// after a shard is recovered or a store is replaced, and is kept if there is no proof. For the proof, etcd
+	// records each shard's earlier bases and each store's earlier boots.
 	Repair Level = 10
 	// Leases is the feature level that lets a running cluster turn lease reads on or off (the setting reads.lease).
 	Leases Level = 10

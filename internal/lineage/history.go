@@ -27,20 +27,19 @@ func Recent(boots []*metapb.BootMark) []*metapb.BootMark {
 	return slices.Clone(boots[max(0, len(boots)-maxRecent):])
 }
 
-// Holds reports whether a store provably still has all its writes up to an earlier point in time. The argument
-// "state" names that point, for example boot 3 at engine sequence number 500. The argument "registered" is the
-// placement driver's current record of the store.
+// Holds reports whether a store provably still has all its writes up to a given point. The BootMark names that point,
+// for example boot 3 at engine sequence number 500. The Store is the placement driver's current record of the store.
 func Holds(registered *metapb.Store, state *metapb.BootMark) bool {
 	return isRegistered(registered, state) || slices.ContainsFunc(registered.Ancestors, func(a *metapb.BootMark) bool {
 		return SameBoot(a, state) && a.Sequence != UnknownSequence && a.Sequence >= state.GetSequence()
 	})
 }
 
-// SameBranch reports whether a data directory is provably a store's current directory, or just an earlier state of
-// it. A copy on which the store has run separately does not qualify, because it may hold other writes.
+// SameBranch reports whether a data directory provably belongs to a store's current history. That is true of the
+// store's current directory, and of any earlier state of it. It is false for a copy on which the store has run
+// separately, because that copy may hold other writes.
 //
-// The argument "boots" lists the store's runs on the directory in question. The argument "registered" is the
-// placement driver's record of the store.
+// The arguments are the placement driver's record of the store, and the boots that ran on the directory in question.
 func SameBranch(registered *metapb.Store, boots []*metapb.BootMark) bool {
 	return HasRegistered(registered, boots) || len(boots) > 0 && Holds(registered, boots[len(boots)-1])
 }

@@ -1,9 +1,11 @@
 // Package lineage detects a store that runs on an old copy of its data directory (R1).
 //
 // An old copy lacks entries and votes that other replicas rely on, and the store cannot notice that by itself. So the
-// placement driver and the other stores act as witnesses. Each remembers the store's last boot that it has accepted,
-// and how much data the store had synced in that boot. After a restart, the store lists its ancestors: the earlier
-// boots that ran on its directory. A witness accepts the store only if the boot that it remembers is in this list.
+// placement driver and the other stores act as witnesses:
+//
+//  1. Each witness remembers the store's latest boot, and how much data the store had synced in that boot.
+//  2. After a restart, the store sends its ancestors: a list of the earlier boots that ran on its directory.
+//  3. A witness accepts the store only if the remembered boot is in this list.
 //
 // The package holds no state.
 package lineage
@@ -18,9 +20,9 @@ import (
 
 // MaxAncestors bounds the list of earlier boots (ancestors) that a store keeps in its data directory.
 //
-// Other processes remember the store's last boot, and look for it in this list after a restart. If it is missing, the
-// store is running on an old copy of its directory. But if the list does not reach back that far, they can check only
-// that the boot number has grown.
+// Other processes use the list to detect an old copy of the directory: such a copy lacks the last boot that they saw.
+// If the store has restarted more than MaxAncestors times since that boot, they can check only that the boot number
+// has grown.
 const MaxAncestors = 256
 
 // Remedy tells an administrator what to do about a store that was started on an old copy of its data directory.
@@ -34,9 +36,8 @@ type Claim struct {
 	// may arrive out of order. The receiver could otherwise see the number decrease, and conclude that the store has
 	// lost data.
 	Synced uint64
-	// Ancestors lists the store's earlier boots on this data directory, oldest first. Each entry says how far that
-	// boot's writes survived the next restart, as a sequence number of the engine. Stores of releases up to 0.4 send
-	// an empty list.
+	// Ancestors lists the store's earlier boots on this data directory, oldest first. Each entry holds the engine
+	// sequence number of that boot's last surviving write. Stores of releases up to 0.4 send an empty list.
 	Ancestors []*metapb.BootMark
 }
 
@@ -48,9 +49,10 @@ func (e *OldCopyError) Error() string {
 	return "its data directory is an old copy: " + e.Detail.GetCause()
 }
 
-// Check returns an *OldCopyError if a store is running on an old copy of its data directory. The Claim is the store's
-// own account of its boots. Check compares it with "seen", the store's last boot as the caller remembers it. Pass nil
-// if the caller remembers none.
+// Check returns an *OldCopyError if a store is running on an old copy of its data directory. It compares two
+// arguments:
+//   - seen: the latest boot of the store that the caller knows of, or nil.
+//   - c: what the store now reports about its boots.
 func Check(seen *metapb.BootMark, c Claim) error {
 	cause := contradiction(seen, c)
 	if cause == "" {
@@ -77,8 +79,8 @@ func contradiction(seen *metapb.BootMark, c Claim) string {
 
 func missingAncestor(seen *metapb.BootMark, ancestors []*metapb.BootMark) string {
 	if len(ancestors) == 0 || seen.Boot < ancestors[0].Boot {
-		// The caller remembers the store's boot "seen", but the store's list of earlier boots does not reach back
-		// that far. The list then cannot show whether the data directory is an old copy, so report no problem.
+		// If the store's list of earlier boots is empty or starts after seen.Boot, report no problem. Such a list
+		// cannot show whether the data directory is an old copy.
 		return ""
 	}
 	i := slices.IndexFunc(ancestors, func(a *metapb.BootMark) bool { return a.Boot == seen.Boot && a.Nonce == seen.Nonce })

@@ -33,8 +33,8 @@ type Detector struct {
 // callKind holds the parameters for detecting that engine calls wait for the disk. Reads have one set of parameters,
 // and syncs another.
 type callKind struct {
-	// procs is added to GOMAXPROCS while many calls wait for the disk. A call counts as waiting if it blocks for at
-	// least longWait.
+	// procs is how much GOMAXPROCS is raised while many of the engine's reads or syncs wait for the disk. A read or
+	// sync counts as waiting if it blocks for at least longWait.
 	procs    int
 	longWait time.Duration
 	// sumsWaits says how to judge an engine call that blocks several times. If it is true, the call counts as slow
@@ -130,11 +130,11 @@ func (d *Detector) setSlow(slow bool, minAge time.Duration) {
 	sched.AddProcs(more)
 }
 
-// threadTimes holds a thread's scheduler statistics. "busy" is how long the thread was running or runnable, and
-// "slices" is how often it was scheduled.
+// threadTimes holds a thread's scheduler statistics. "busy" is how long the thread was running or runnable. "slices"
+// is how often it was scheduled.
 //
-// A thread that is not busy is assumed to wait for the disk. It could also wait for a lock in the engine, but a read
-// never does so for long.
+// The rest of the elapsed time counts as waiting for the disk. This includes waits for the engine's locks, but for a
+// read those waits are short.
 type threadTimes struct {
 	busy   time.Duration
 	slices int64

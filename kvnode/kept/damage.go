@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// To find the end of a corrupt block, behindDamage seeks to made-up keys of a fixed length. That length is the length
-// of the last readable key plus probeExtraBytes. The search cannot tell longer keys apart if they begin with the same
-// bytes, so it may skip some readable keys.
+// probeExtraBytes sets the precision of the search for the end of a corrupt block (behindDamage). The search seeks to
+// trial keys, which are this many bytes longer than the last readable key. If the real keys are longer still, the
+// search may skip some readable ones.
 const probeExtraBytes = 64
 
 // seek returns an iterator at the first user key that is not less than the given key.

@@ -15,10 +15,10 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Source manages one kind of kept copy. A kept copy is old data that may hold writes which the cluster lacks, such as
-// the data of a former replica.
+// Source manages one kind of kept copy, for example the data of former replicas. A kept copy is old data that the
+// store could not prove safe to delete.
 //
-// Calls of Read and Discard run one at a time. The List method may be called concurrently with them.
+// Calls of Read and Discard run one at a time. List may run concurrently with them.
 type Source interface {
 	// List describes each copy of old data that this Source keeps. It must not wait for the disk, because it is
 	// called for each heartbeat.

@@ -96,8 +96,8 @@ func (b *pageBuilder) lowest(reached []byte) (lowest *space, err error) {
 	return lowest, nil
 }
 
-// skipDamage moves an iterator past a corrupt block, if it has stopped at one. To show where data is missing, it adds
-// the last key before the gap to the response's Incomplete list.
+// skipDamage lets the iterator s.rows continue after a corrupt block, if such a block has stopped it. "reached" is
+// the last key before the block. This key is added to the response's Incomplete list, to show where data is missing.
 func (b *pageBuilder) skipDamage(s *space, reached []byte) error {
 	if err := s.rows.Err(); !errors.Is(err, engine.ErrDamaged) {
 		return err

@@ -14,11 +14,13 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// The boot record carries information from one start of a store to the next. It holds the data directory's earlier
-// boots, any loss of synced data, and whether the cluster has refused the directory as an outdated copy.
+// The boot record carries information from one start of a store to the next. It lists the data directory's earlier
+// boots. It also records two problems:
+//   - The store has lost synced data.
+//   - The cluster has refused the directory as an outdated copy.
 //
-// Such problems must be saved because a supervisor such as systemd restarts a failed store at once, and the next
-// start might not detect them again.
+// A supervisor such as systemd restarts a failed store at once. Without the record, the restarted store might
+// overlook these problems.
 
 // Start holds the inputs that Open needs to record a new boot of the store.
 type Start struct {
@@ -85,8 +87,8 @@ func (l *Records) begin(start Start) error {
 	return nil
 }
 
-// readFormer sets l.Former to the last boot that got as far as loading the Raft logs. If the database names no such
-// boot, readFormer uses the previous boot, and saves that choice in the batch b.
+// readFormer loads l.Former, the record of the last boot that finished loading the Raft logs. If the database has no
+// such record yet, readFormer uses the previous boot's record instead, and adds it to the batch b.
 func (l *Records) readFormer(b engine.Batch, previous *localpb.Boot) error {
 	l.Former = &localpb.Boot{}
 	known, err := l.read(formerKey, l.Former)
@@ -97,13 +99,12 @@ func (l *Records) readFormer(b engine.Batch, previous *localpb.Boot) error {
 	return err
 }
 
-// restoreAs moves a store into a new cluster after a restore from a volume snapshot. It returns the record to use as
+// restoreAs assigns a store to a new cluster after a restore from a volume snapshot. It returns the record to use as
 // the store's previous boot.
 //
-// The snapshots of other stores may have been taken later. Those stores may then remember votes, entries and boots
-// that this store has forgotten. So every replica must get a new ID, which happens when the replica finds no Raft
-// log. restoreAs therefore deletes the log entries that a clean stop saved in the database. The log files can stay:
-// they belong to the old cluster, and are rejected.
+// Other stores may have newer snapshots, and so may remember votes and entries that this store has forgotten. Every
+// replica must therefore get a new ID. A replica gets one if it has no Raft log, so restoreAs deletes the log entries
+// saved in the database. The log files need no deletion, because their old cluster ID makes them invalid.
 //
 // The returned record lists no earlier boots, so that peers do not refuse the data directory as outdated. The new
 // replica IDs make this safe.
@@ -124,13 +125,13 @@ func (l *Records) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot,
 	next := &localpb.Boot{
 		Format: Format, Boot: previous.Boot + 1, Nonce: start.Random(), OsBootId: start.OSBoot,
 		Ancestors: previous.Ancestors, Suspect: previous.Suspect,
-		// Unannounced means that no other process knows of this boot yet. An existing store makes its boot known only
-		// after it has loaded its Raft logs. A new store registers with the placement driver first, so its boot
-		// counts as known from the start.
+		// Unannounced means that no other process knows of this boot yet. An existing store announces its boot only
+		// after loading its Raft logs. For a new store the field is false, because a new store begins by registering
+		// with the placement driver.
 		Unannounced: l.Identity.Store != 0,
 	}
-	// Add the previous boot to the list of earlier boots, unless it failed before any other process saw it. The list
-	// is bounded, so a crash loop would otherwise displace the boots that matter.
+	// Add the previous boot to Ancestors, the list of earlier boots. Skip a boot that failed before any other process
+	// saw it. The list has a size limit, and a crash loop must not push out the boots that peers remember.
 	if previous.Boot != 0 && !previous.Unannounced {
 		parent := &metapb.BootMark{Boot: previous.Boot, Nonce: previous.Nonce, Sequence: l.engine.Sequence()}
 		next.Ancestors = lineage.Extend(next.Ancestors, parent)
@@ -187,8 +188,8 @@ func (l *Records) RecordSuspect(why error) error {
 	return l.save(bootKey, boot, true)
 }
 
-// RecordRefusal persists that a peer or the placement driver has refused this store, because its data directory is an
-// outdated copy. Later starts then fail even if that peer or driver is down (R1).
+// RecordRefusal is called when a peer or the placement driver has refused this store's data directory as an outdated
+// copy. It saves the refusal, so that later starts fail even while that peer or driver is down (R1).
 func (l *Records) RecordRefusal(refusal *metapb.OldCopy) error {
 	l.bootRecord.Lock()
 	defer l.bootRecord.Unlock()

@@ -25,8 +25,8 @@ var (
 	durabilityKey = []byte("durability")
 )
 
-// These are the key prefixes of the records that a store has many of. A prefix is followed by a shard ID, with two
-// exceptions. lifePrefix is followed by a store ID, and keptPrefix by the number of an engine space.
+// These prefixes begin the keys of a store's numbered records. Most prefixes are followed by a shard ID. lifePrefix
+// is followed by a store ID, and keptPrefix by the number of an engine space.
 const (
 	replicaPrefix      = "replica/"
 	votePrefix         = "vote/"

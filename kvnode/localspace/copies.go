@@ -88,11 +88,11 @@ func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 	return c, err
 }
 
-// acknowledgedIndex returns the highest log index that may have been acknowledged to clients (R64). For a leader,
-// this is the applied index. For a follower, it is the index that the leader last reported as synced.
+// acknowledgedIndex returns the log index up to which writes may have been acknowledged to clients (R64). A leader
+// uses its applied index. A follower uses the last synced index that the leader has sent it.
 //
-// If the shard's feature level is below level.Repair, leaders send no such reports. A follower then uses its applied
-// index too.
+// Leaders send their synced index only once the shard has been upgraded to level.Repair. Before that upgrade, a
+// follower also uses its applied index.
 func (l *Records) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uint64, error) {
 	followed := state.LastLeader.Term == state.Applied.Term && state.LastLeader.Leader.Store() != ident.PeerID(row.Peer).Store()
 	if !followed || state.Level < level.Repair {

@@ -20,16 +20,18 @@ type Records struct {
 
 	Identity *localpb.Identity
 	Boot     *localpb.Boot
-	// Former is the latest earlier boot that finished loading the Raft logs, or nil if there is none.
+	// Former is the most recent boot that finished loading the Raft logs, not counting the current boot. It is nil if
+	// there is none.
 	//
-	// A boot that failed before finishing this step does not count. Such a boot has not recorded which replicas lost
-	// data in a preceding power failure. Counting it would hide that power failure from the current boot.
+	// The store compares the current boot with Former to detect a power failure. Boots that failed sooner are
+	// skipped, because they did not record which replicas had lost data.
 	Former *localpb.Boot
 	// Found describes the database as it was at startup, before this boot wrote to it. It holds the last recorded
 	// boot and the engine's sequence number, which grows with each write.
 	Found *metapb.BootMark
-	// plan holds the cluster's durability settings and any change of them that is under way. An existing store reads
-	// it from disk, and a new store gets it when it registers. It is nil if the settings have never changed.
+	// plan describes the latest change of the cluster's durability settings, which may still be under way. It is nil
+	// if the settings have never changed. An existing store reads it from disk, and a new store gets it when it
+	// registers.
 	plan *metapb.DurabilityPlan
 	// bootRecord is held while the running store updates the stored record of this boot.
 	bootRecord sync.Mutex
@@ -80,12 +82,11 @@ func (l *Records) SetDurability(created *metapb.Durability, plan *metapb.Durabil
 	l.plan = plan
 }
 
-// SetReads tells a new store whether the cluster was created with read leases. The method Admit persists this setting
+// SetReads tells a new store whether the cluster was created with read leases. Records.Admit persists this setting
 // later.
 //
-// If the store has already joined, SetReads changes nothing, and fails if r differs from the persisted setting.
-// Leases are safe only if all stores honour them, so only a cluster-wide change (a DurabilityPlan) may turn them on
-// or off.
+// If the store has already joined, SetReads only checks that r matches the persisted setting. Leases are safe only if
+// all stores honour them. So a later switch must go through a DurabilityPlan, which changes the whole cluster.
 func (l *Records) SetReads(r *metapb.Reads) error {
 	switch {
 	case l.Identity.Store == 0:

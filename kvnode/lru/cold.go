@@ -9,8 +9,8 @@ type ColdKeys struct {
 	// these keys is on record, and the time is unknown.
 	UsedMs    uint64
 	Untracked bool
-	// LargestBytes is the storage size of the largest of the least recently used keys. It covers only the keys that
-	// the last call of Sweep.Choose has read.
+	// LargestBytes is the maximum size of one key among the next keys to be evicted. Only the keys that the last call
+	// of Sweep.Choose has read are considered.
 	LargestBytes uint64
 }
 
@@ -18,9 +18,9 @@ type ColdKeys struct {
 // to evict (s.Choose) has found.
 func (s *Sweep) ColdKeys() ColdKeys { return s.cold }
 
-// coldKeys describes the cache's least recently used keys. "victims" is the number of keys that are being evicted
-// now. The time of last use in the result excludes those keys, but LargestBytes includes them. Call takeVictims
-// first, because it sorts st.candidates by age.
+// coldKeys describes the cache's least recently used keys. Call takeVictims first, to sort st.candidates by age.
+// "victims" is how many of the oldest candidates are being evicted now. These keys count for the result's
+// LargestBytes, but not for its UsedMs.
 func (st *step) coldKeys(victims int) ColdKeys {
 	lastUse := st.nextVictimsUse(victims)
 	cold := ColdKeys{Scanned: true, UsedMs: max(1, lastUse) - 1, Untracked: lastUse == 0}
@@ -30,22 +30,22 @@ func (st *step) coldKeys(victims int) ColdKeys {
 	return cold
 }
 
-// nextVictimsUse estimates when the next keys to be evicted were last used. As with Table.lastUse, the result is the
-// time in milliseconds plus one.
+// nextVictimsUse estimates the time of last use of the keys that would be evicted next. The result is in milliseconds
+// plus one, so that zero can mean unknown. Routers compare these times, and evict from the shard with the oldest keys
+// first.
 //
-// The estimate normally comes from a sample of the whole cache. But the shard may search for a long time and
-// meet no keys as old as the sample suggests. Once the search reaches maxEffort, the estimate comes from the keys
-// that this call of Choose has read. Otherwise the shard would keep reporting old keys, and all other shards would
-// wait for it to evict them first.
+// The estimate normally comes from a sample of the whole cache. The sample may promise old keys that the shard cannot
+// find, which would hold up eviction in all other shards. So after a long search without success (maxEffort), the
+// estimate comes from the keys just read.
 func (st *step) nextVictimsUse(victims int) uint64 {
 	rest := st.candidates[victims:]
 	switch {
-	// In this case only part of the cache was read, and that part had keys old enough to evict. Assume that the
-	// unread part has such keys too, and return a time that is old enough for eviction.
+	// If the scan stopped early and found keys old enough to evict, assume that the unread part has such keys too.
+	// Return the latest time of last use that still allows an eviction.
 	case st.stopped && st.cold.Keys > 0:
 		return min(st.threshold.lastUse, st.goal.latestUse())
-	// In this case only part of the cache was read, and nothing there could be evicted. The unread part may have
-	// older keys. So return the time of last use that the sample of the whole cache suggests.
+	// If the scan stopped early and found nothing to evict, the unread part of the cache may have older keys.
+	// Estimate their last use with st.threshold, which comes from a sample of the whole cache.
 	case st.stopped && victims == 0 && st.sweep.effort < maxEffort && st.threshold != rank{}:
 		return st.threshold.lastUse
 	case len(rest) > 0:

@@ -4,9 +4,9 @@ import "slices"
 
 const sampleSlots = 256
 
-// sample is a uniform sample of a cache's keys, collected during the search for keys to evict. The hash of a key
-// selects a slot. If several keys select the same slot, the one with the lowest hash is kept, so the order of reading
-// does not matter. A deleted key leaves the sample after two full passes over the cache (laps).
+// sample is a uniform sample of a cache's keys, collected during the search for keys to evict. Each key hashes to one
+// element of the array. In a collision the lowest hash wins, so the sample does not favour recently read keys. A
+// deleted key leaves the sample after two full passes over the cache.
 type sample [sampleSlots]sampled
 
 // sampled describes one key in a sample: its hash, its version, and the pass over the cache that last saw it. A zero

@@ -12,9 +12,9 @@ import (
 const (
 	// MaxVictims bounds the number of keys that one call of Choose returns for eviction.
 	MaxVictims = 1024
-	// These constants bound one search for keys to evict (Sweep.Choose). The search reads minRows keys even if it
-	// finds enough old keys sooner. A cache with fewer keys is thus read completely. The search stops at maxRows or
-	// maxReadBytes, so that it does not delay other shards.
+	// These constants bound one search for keys to evict (Sweep.Choose). The search reads at least minRows keys, so
+	// that it sees all of a small cache. It reads at most maxRows keys or maxReadBytes, so that it does not delay
+	// other shards.
 	minRows      = 256
 	maxRows      = 4096
 	maxReadBytes = 4 << 20
@@ -88,11 +88,11 @@ type Sweep struct {
 	// sample is a random sample of the cache's keys. It is allocated at the first search for keys to evict, because a
 	// cache that never fills needs no sample.
 	sample *sample
-	// warm is true once the sample has seen enough keys to represent the cache. It is set after one full pass over
-	// the cache, or earlier if the counter s.effort reaches maxEffort.
+	// warm is true once s.sample is large enough to represent the cache. This takes one full pass over the cache, or
+	// for a large cache a fixed amount of reading (maxEffort).
 	warm bool
-	// effort measures the reading done since a key was last chosen for eviction. It grows by one for each key, and by
-	// one for every effortBytes of data.
+	// effort measures how much the Sweep has read since it last found a key to evict. Reading a key adds one, plus
+	// one for every effortBytes of its data.
 	effort int
 	cold   ColdKeys
 }

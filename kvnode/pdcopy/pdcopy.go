@@ -32,8 +32,8 @@ type Copy struct {
 	// settled is closed once the disk holds no outdated copy of the placement driver's records. Either c.latest has
 	// been saved, or saving has failed and the old file has been removed.
 	settled chan struct{}
-	// overdue is true if a call of Apply has timed out while waiting for the records to be saved. The next completed
-	// save clears it.
+	// overdue makes Apply return without waiting for the disk. It is set when Apply times out waiting for the records
+	// to be saved, and cleared when a save ends.
 	overdue bool
 }
 
@@ -54,14 +54,13 @@ func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 }
 
 // Apply updates the copy of the placement driver's records from a heartbeat response. The update is nil if the driver
-// is of an older release.
+// runs an older release.
 //
-// It reports whether the store may follow the instructions in that response. The store may do so once its disk holds
-// no outdated copy: either the update was saved, or saving failed and the old file was removed. Apply waits for that
-// up to the timeout.
+// Apply waits, up to the timeout, until the outdated file on disk has been replaced or removed. It returns true if
+// that has happened. Only then may the store follow the response's instructions.
 //
-// After one timeout, later calls do not wait for the same write again. Waiting would delay later responses, which may
-// ask for leader transfers.
+// After a timeout, Apply stops waiting until the slow save has ended. Leader transfers need no saved copy, and
+// further waits would delay them.
 func (c *Copy) Apply(update *pdpb.RecordsCopy, timeout time.Duration) bool {
 	settled, overdue := c.apply(update)
 	if timeout == 0 || overdue {
@@ -100,9 +99,11 @@ func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue
 	return c.settled, c.overdue
 }
 
-// updated applies an update to a copy of the placement driver's records, and returns the result. If nothing changes,
-// it returns the same copy. No earlier update can have been missed, because each heartbeat stream begins with all
-// records, and then delivers every change in order.
+// updated returns the placement driver's records that result from applying "update" to "was". If nothing changes, it
+// returns "was".
+//
+// It need not check for missed updates. Each heartbeat stream begins with all records, and then delivers every change
+// in order.
 func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
 	switch {
 	case update == nil && was.Version != 0 && !was.Abandoned:
@@ -155,11 +156,11 @@ func (c *Copy) Run(ctx context.Context, saved func()) {
 	}
 }
 
-// save writes the latest copy of the placement driver's records. If the write fails, save removes the old file, so
-// that the drivers cannot be rebuilt from outdated records.
-//
-// The removal also unblocks the store, which follows no instructions except leader transfers while an outdated file
-// exists. A store with a full disk could otherwise never follow the instructions that free its space.
+// save writes the latest copy of the placement driver's records. If the write fails, save removes the outdated file,
+// for two reasons:
+//   - The drivers must not be rebuilt from outdated records.
+//   - While the file is outdated, the store ignores all instructions except leader transfers. On a full disk, it
+//     would ignore even the instructions that free space.
 func (c *Copy) save() error {
 	c.mu.Lock()
 	latest, settled := c.latest, c.settled

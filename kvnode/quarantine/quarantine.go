@@ -1,9 +1,8 @@
-// Package quarantine saves copies of damaged files before a starting store repairs them by truncating or deleting
-// them. A repair can misjudge the damage, and would then destroy what may be the only copy of a write.
+// Package quarantine saves copies of corrupt files for administrators. At startup, a store repairs such files by
+// truncating or deleting them. Without a copy, a mistaken repair could destroy a write for good.
 //
-// The files of one repair form a set: a subdirectory named kind-serial-checksum, which appears complete or not at
-// all. The sets are for administrators, and no program reads them. The caller must be the only process that uses the
-// directory.
+// The copies from one repair are called a set. Each set is created atomically, as a subdirectory named
+// kind-serial-checksum. No program reads the sets. The caller must be the only process that uses the directory.
 package quarantine
 
 import (
@@ -21,11 +20,12 @@ import (
 )
 
 const (
-	// Before each repair, the store saves the damaged files as one set. maxSets is how many sets are kept for each
-	// kind of file, such as the Raft log. Frequent repairs of one kind thus cannot displace the sets of another kind.
+	// Before a store repairs corrupt files, it copies them to a new subdirectory, called a set. maxSets is how many
+	// sets are kept. The limit applies separately to each kind of file, so copies of write-ahead logs cannot displace
+	// copies of the Raft log.
 	maxSets = 3
-	// reserveBytes is the disk space that must remain free after damaged files are copied to the quarantine, so that
-	// the store can still start.
+	// Corrupt files are copied for later inspection only if reserveBytes of disk space remain free afterwards. The
+	// store needs this space to start.
 	reserveBytes = 64 << 20
 
 	incompleteName = "incomplete"

@@ -37,7 +37,7 @@ import "time"
 // causes page faults afterwards.
 const trimArenasEvery = 30 * time.Second
 
-// trimArenas returns the free pages of malloc's per-thread heaps (arenas) to the kernel. By itself, glibc returns
-// only pages at the end of an arena, so each arena would stay at its peak size. The process would then grow for
-// hours, as one thread after another happens to allocate many cached blocks and memtables.
+// trimArenas returns the free pages of malloc's per-thread heaps (arenas) to the kernel. glibc frees only the pages
+// at the end of an arena. Without this call, each arena would stay at its peak size, and the process would keep
+// growing for hours.
 func trimArenas() { C.trimArenas() }

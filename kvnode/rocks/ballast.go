@@ -75,8 +75,8 @@ func (b *ballast) targetBytes(tableBytes uint64) uint64 {
 	return min(max(tableBytes/tablesPerBallastByte, minBallastBytes), uint64(b.config.reserve))
 }
 
-// grow enlarges the ballast file, which reserves disk space for emergencies. One call may not reach the target, for
-// example if the file system cannot preallocate. The next call of ballast.adjust then continues.
+// grow enlarges the ballast file, which reserves disk space for emergencies. It can return before the file has the
+// target size, for example if the file system cannot preallocate. ballast.adjust then calls it again later.
 func (b *ballast) grow(size, target uint64) error {
 	f, err := os.OpenFile(b.path(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {

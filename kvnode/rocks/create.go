@@ -23,8 +23,8 @@ import (
 // After each call that creates families, RocksDB writes the options of all families to a file and parses that file
 // again. Writes are blocked meanwhile. Creating many families in one call pays this cost only once.
 func (e *Engine) createFamilies(names []string) ([]*grocksdb.ColumnFamilyHandle, error) {
-	// If the loaded RocksDB is not the version that create.cpp was compiled for, that code is unusable. Fall back to
-	// creating the families one by one.
+	// The C++ function below works only with the RocksDB version that it was compiled for. With any other version,
+	// create the families one by one.
 	if !memtable.Fits() {
 		return e.createFamiliesSingly(names)
 	}

@@ -9,12 +9,12 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// The engine keeps a list of damaged column families: those in which a read or a compaction has hit a corrupt table
-// file. The other families stay usable (R47).
+// A column family counts as damaged once a read or a compaction has hit a corrupt table file in it. The engine keeps
+// a list of these families. The other families stay usable (R47).
 //
-// A damaged family must not be compacted, because RocksDB stops all writes until a restart if a compaction reads
-// corrupt data. Manual compactions of the family stop at once, and automatic ones at the next start. When its space
-// is dropped, the family is removed instead of being reused.
+// If a compaction reads corrupt data, RocksDB refuses all writes until a restart. So the engine stops manual
+// compactions of a damaged family at once, and turns automatic ones off at the next start. A damaged family is never
+// reused for another space.
 
 // These patterns classify errors by their messages, because RocksDB's C API returns errors only as text.
 var (
@@ -24,8 +24,8 @@ var (
 	tableName  = regexp.MustCompile(`\d+\.sst`)
 )
 
-// Each column family that can hold shard data has a positive number. Two further families hold the store's and the
-// engine's own metadata. Both have the number ownFamilies, so the list of damaged families treats them as one.
+// ownFamilies is the ID that the two metadata column families share in the list of damaged families. One holds the
+// store's metadata, and the other the engine's. Families for shard data have positive IDs.
 const ownFamilies = 0
 
 // readFault turns RocksDB's error from a read into an error of the engine. If stored data is corrupt or unreadable,
@@ -44,9 +44,9 @@ func (f *family) readFault(doing string, cause error) error {
 // writeFault classifies the error of a write. The error may come from an earlier compaction, because RocksDB reports
 // a failed compaction by failing the next write.
 func (e *Engine) writeFault(doing string, cause error) error {
-	// The loop below finds the column family that owns an unreadable table file, and records it as damaged. Skip the
-	// loop for any other kind of error. Also skip it for a file that is still waiting to be ingested. That file may
-	// have the same name as an unrelated table file, so the loop could blame the wrong family.
+	// Return early unless the error names an unreadable table file of the database. A file that awaits import (in
+	// e.staged) does not count. It may share its name with one of the database's files, so the loop below could blame
+	// the wrong column family.
 	if !unreadable.MatchString(cause.Error()) || contains(cause, e.staged()) {
 		return faultOf(doing, cause)
 	}
@@ -68,9 +68,9 @@ func (e *Engine) noteDamage(number uint32, cause error) {
 	found := damage{Table: tableName.FindString(cause.Error()), Cause: cause.Error()}
 	var readErr error
 	found.Checksum, readErr = e.damaged.checksum(found.Table)
-	// For a metadata column family, ignore an error that may be transient, because marking that family as damaged
-	// makes the whole store unusable. The error counts as permanent if RocksDB reports corruption, or if reading the
-	// file has failed again just above.
+	// Marking a metadata column family as damaged makes the whole store unusable, so do that only for a lasting
+	// error. An error counts as lasting if RocksDB reports corruption, or if a second read of the file has failed too
+	// (readErr).
 	lasts := found.Table != "" && (readErr != nil || contains(cause, "Corruption"))
 	if number == ownFamilies && !lasts {
 		return
@@ -83,8 +83,8 @@ func (e *Engine) noteDamage(number uint32, cause error) {
 	}
 }
 
-// checkOwnFamilies fails if a column family with the store's or the engine's metadata is known to be corrupt. It
-// never fails if NoCompactions is set, because that option exists for rescuing data from a damaged store.
+// checkOwnFamilies fails if a column family with the store's or the engine's metadata is known to be corrupt.
+// Config.NoCompactions turns this check off, because that option is used to rescue data from a corrupt store.
 func (e *Engine) checkOwnFamilies() error {
 	found, known := e.damaged.of(ownFamilies)
 	if !known || e.config.NoCompactions {

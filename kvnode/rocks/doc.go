@@ -1,35 +1,31 @@
-// Package rocks is the engine of a storage node: shard/engine over one RocksDB.
+// Package rocks is the engine of a storage node. It implements shard/engine on one RocksDB database.
 //
-// In this package, "family" is short for a RocksDB column family. A family's mark is the record that says which
-// space it holds.
+// In this package, "family" is short for a RocksDB column family. A family's mark is the record that says which space
+// it holds.
 //
-// A space lies in a column family named s-<number>; Local is the default family.
-// All families share one write-ahead log, so one WriteBatch is atomic across
-// them. A further family, "engine", holds the engine's own records: the format
-// version, which family holds which space, and the newest space's number.
+// Each space is stored in a family named s-<number>, except engine.Local, which uses the default family. All families
+// share one write-ahead log, so a WriteBatch is atomic across them. A further family, "engine", holds the format
+// version, the marks, and the newest space's number.
 //
-// Creating or removing a family blocks all writes while RocksDB rewrites its OPTIONS file:
-// about 5 ms with few families, 50 ms with 256. So the engine keeps spare families (pool.go),
-// makes many in one call (create.go) and reuses those of dropped spaces (recycle.go).
-// CreateSpace and DropSpace only write a mark. After a restart, a blank family without a mark
-// is a spare. Spaces and families are numbered from one counter: Open restores it from the
-// highest number in a family name, a mark or the serial record, so no stored number repeats.
+// Creating or removing a family blocks all writes while RocksDB rewrites its OPTIONS file: about 5 ms with few
+// families, 50 ms with 256. So the engine keeps spare families (pool.go), creates many in one call (create.go) and
+// reuses those of dropped spaces (recycle.go). CreateSpace and DropSpace only write a mark. After a restart, an empty
+// family without a mark is a spare.
+//
+// Spaces and families are numbered from one counter. Open sets it to the highest number in the database, so no stored
+// number is used twice.
 //
 // Ownership:
-//   - a family is reference-counted. The engine, every view, iterator and batch hold it,
-//     and the last release destroys the handle. RocksDB, as Debian builds
-//     it, aborts if a handle outlives the database, so Close refuses before.
-//   - gate is held shared to write, and exclusively to remove a family
-//     or to close: RocksDB fails every later write of the store after one batch
-//     that names a removed family, so no commit may be between its check and its
-//     write when a family goes.
-//   - the read cache (hot.go) is shared and needs no lock.
-//   - gcLoop recycles dropped families, from Open to Close. Further loops count
-//     keys, compact tombstones, destroy kept iterators and watch for write stalls (upkeep.go).
-//   - after a failed write nothing is written any more, and the process should
-//     end.
+//   - A family is reference-counted. The engine, views, iterators and batches hold references. Close fails while any
+//     view, iterator or batch is open, because Debian's RocksDB aborts if a family's handle outlives the database.
+//   - Writes hold the lock Engine.gate in shared mode. Removing a family or closing the engine takes it exclusively.
+//     This prevents a write to a removed family, after which RocksDB would fail all writes.
+//   - The read cache (hot.go) is shared and needs no lock.
+//   - gcLoop prepares the families of dropped spaces for reuse. Further loops count keys, compact tombstones, destroy
+//     idle iterators and watch for write stalls (upkeep.go).
+//   - After a failed write the engine refuses all writes, and the process should exit.
 //
-// This package and its memtable use cgo. Of the daemons, only the storage node's main imports it.
+// This package and package memtable use cgo. Among the daemons, only the storage node's main package imports rocks.
 //
 //	to change                                    edit
 //	a fixed limit, timeout or interval           limits.go

@@ -13,7 +13,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Open wraps these errors, adding the directory and the remedy. A write that fails for lack of space also wraps
+// Open returns these errors, wrapped in a message with the directory and the remedy. Writes can also fail with
 // ErrDiskFull. The errors for corrupt data are in package engine.
 var (
 	ErrLocked      = errors.New("rocks: the store is in use")
@@ -42,8 +42,8 @@ func openError(dir string, err error) error {
 	return fmt.Errorf("rocks: open %s: %w", dir, err)
 }
 
-// unusable returns the error for a database that is too damaged to use. The message gives no advice, because the node
-// adds that later, once it has asked the placement driver to replace the store.
+// unusable returns the error for a database that is too corrupt to use. The message names no remedy. The node adds
+// the remedy after it has asked the placement driver to replace the store.
 func unusable(dir string, cause error) error {
 	return fmt.Errorf("%w: %s: %w", engine.ErrUnusable, dir, cause)
 }
@@ -66,8 +66,8 @@ func contains(err error, words ...string) bool {
 	return true
 }
 
-// holder names the process that has locked the database, if that process can be found. Never call it while this
-// process holds the lock. It opens and closes the LOCK file, and under POSIX that would release the lock.
+// holder names the process that has locked the database, for an error message. The calling process must not hold that
+// lock: holder opens and closes the LOCK file, and closing a file releases the caller's POSIX locks on it.
 func holder(dir string) string {
 	f, err := os.Open(filepath.Join(dir, "LOCK"))
 	if err != nil {

@@ -28,9 +28,9 @@ type family struct {
 	tombstones     tombstones // tracks the deleted user keys
 	nodeTombstones tombstones
 
-	// These fields decide which column family to compact when the disk is nearly full. f.deletions counts deleted
-	// keys, and the family with the highest count goes first. f.reclaimed is true if nothing was written since the
-	// last such compaction, and the family is then skipped.
+	// When the disk is nearly full, the engine compacts column families to free space. It starts with the family that
+	// has the most deleted keys (f.deletions). It skips a family while f.reclaimed is true. That flag is set by the
+	// compaction, and cleared by the next write.
 	reclaimed atomic.Bool
 	deletions atomic.Uint64
 }
@@ -120,9 +120,9 @@ func (f *family) lastKey() (key []byte, ok bool, err error) {
 	return nil, false, it.Err()
 }
 
-// compact compacts a key range down to the last level, including any data that is still in memtables. Other
-// compactions may run at the same time. RocksDB's C API does not report a failure here, but the next write then
-// fails.
+// compact compacts a key range, from the memtables down to the deepest level that has keys in the range. Other
+// compactions may run at the same time. RocksDB's C API returns no error here. If the compaction fails, the next
+// write reports the error.
 func (f *family) compact(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCompaction) {
 	o := grocksdb.NewCompactRangeOptions()
 	defer o.Destroy()

@@ -22,8 +22,8 @@ func trimLogs(dir string, copies *quarantine.Dir) (gap string, err error) {
 	if _, err := os.Stat(filepath.Join(dir, "CURRENT")); errors.Is(err, os.ErrNotExist) {
 		return "", nil
 	}
-	// First scan the write-ahead logs without locking the database. If they are intact, nothing needs to be done.
-	// Otherwise scan again under the lock, because writes by another process may have caused a false alarm.
+	// Return early if the write-ahead logs are intact. This scan takes no lock, so it can raise a false alarm if
+	// another process has the database open. The code below therefore locks the database and scans again.
 	if prefix, err := wal.Scan(dir); err == nil && prefix.Whole() {
 		return "", nil
 	}

@@ -89,8 +89,8 @@ func (r *reading) pin(key []byte) (*grocksdb.PinnableSliceHandle, error) {
 	switch {
 	case err == nil:
 		return pinned, nil
-	// In a memory-only read, treat any error as a cache miss. The caller then reads the key with GetMany, which
-	// reports a real fault.
+	// In a memory-only read, treat any error as a cache miss. No fault is hidden by this: the caller retries with
+	// GetMany, which does report errors.
 	case r.cachedOnly:
 		return nil, engine.ErrNotCached
 	}

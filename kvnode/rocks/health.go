@@ -10,9 +10,11 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Stalled reports whether RocksDB has stopped writes. It also returns the rate in bytes per second to which RocksDB
-// throttles writes, or 0 for no limit. Check it before proposing a write, because a commit blocks while writes are
-// stopped. Stalled itself never blocks, so the store can call it at every tick.
+// Stalled reports whether RocksDB has stopped writes. delayedRate is RocksDB's current limit on writes in bytes per
+// second, or 0 for no limit.
+//
+// Call Stalled before proposing a write, because a commit blocks while writes are stopped. Stalled never blocks, so
+// the store can call it at every tick.
 func (e *Engine) Stalled() (stopped bool, delayedRate uint64) {
 	if !e.gate.TryRLock() {
 		// Another goroutine needs e.gate exclusively, for example to remove a column family. That blocks all writes,

@@ -27,9 +27,9 @@ type hot struct {
 	writes [1 << 16]atomic.Uint64
 }
 
-// The read cache detects stale values with write counters (hot.writes), each of which packs two numbers. The low 20
-// bits count the writes in progress, and "unfinished" is their mask. The higher bits count all writes that have
-// started, in units of "begun".
+// The read cache detects stale values with write counters (hot.writes). The low 20 bits of a counter hold the number
+// of writes in progress. The higher bits hold the number of writes ever started. Adding "begun" increments the high
+// part, and the mask "unfinished" selects the low part.
 const (
 	begun      = 1 << 20
 	unfinished = begun - 1
@@ -71,11 +71,12 @@ func (h *hot) endWrite(keys []counted) {
 	}
 }
 
-// lookup appends a key's entry in the read cache to the buffer "to", unless the entry is missing or stale. c selects
-// the counter that changes with each write of the key. An entry is an 8-byte copy of that counter, followed by the
-// value. The entry is stale if the counter no longer equals the copy.
+// lookup searches the read cache for a key. On a hit, it appends the entry to the buffer "to".
 //
-// After a miss, the caller should read the value from RocksDB, and call h.insert with the returned "count".
+// The counter h.writes[c] changes with each write of the key. An entry consists of an 8-byte copy of that counter,
+// followed by the value. If the copy is out of date, the lookup is a miss.
+//
+// After a miss, the caller should read the value from RocksDB, and pass the returned "count" to h.insert.
 func (h *hot) lookup(to, name []byte, c counted) (value []byte, ok bool, count uint64) {
 	from := len(to)
 	to, ok = h.values.HasGet(to, name)
@@ -86,9 +87,9 @@ func (h *hot) lookup(to, name []byte, c counted) (value []byte, ok bool, count u
 	return to[:from], false, count
 }
 
-// insert adds a value to the read cache. "count" is the key's write counter, as h.lookup returned it before the value
-// was read from RocksDB. The caller must have put this count in front of the value. If the count shows a write in
-// progress, the value may be stale and is not cached.
+// insert adds a value to the read cache. The caller must first get the key's write counter ("count") from h.lookup,
+// then read the value from RocksDB, and prefix the value with the count. If the count shows a write in progress, the
+// value may be stale, and insert does nothing.
 func (h *hot) insert(name, value []byte, count uint64) {
 	if count&unfinished == 0 {
 		h.values.Set(name, value)

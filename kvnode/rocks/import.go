@@ -139,9 +139,9 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	// log, which would look like a lost commit at the next start (R39a). Tables that go into an empty column family
 	// need no sequence number.
 	o.SetAllowGlobalSeqNo(false)
-	// Turn snapshot consistency off. With it, RocksDB could give the ingestion a sequence number, and the resulting
-	// gap in the write-ahead log would look like a lost commit. The option is not needed, because no snapshot reads a
-	// new space.
+	// Turn snapshot consistency off, because it could make the ingestion use up a sequence number. The write-ahead
+	// log would lack that number, which looks like a lost commit. Turning it off is safe, because no RocksDB snapshot
+	// reads a new space.
 	o.SetSnapshotConsistency(false)
 	f.kept.beginCommit()
 	defer f.kept.endCommit()

@@ -124,8 +124,8 @@ func (it *iterator) SeekLT(key []byte) bool {
 	return it.valid
 }
 
-// Next moves to the next key. If the iterator is not at a key, Next returns false without calling RocksDB. Such a
-// call would abort the process. Prev makes the same check.
+// Next moves to the next key. Like Prev, it first checks it.valid, because RocksDB aborts the process if an invalid
+// iterator is moved.
 func (it *iterator) Next() bool { return it.valid && it.move(toNext, nil) }
 
 func (it *iterator) Prev() bool { return it.valid && it.move(toPrev, nil) }

@@ -77,7 +77,7 @@ func (f *family) takeKept() *iterator {
 }
 
 // keep is called when an iterator is closed, and tries to keep it for reuse by a later scan. It returns false if the
-// iterator is not reusable, or if too many are kept already.
+// iterator is not reusable, if too many are kept already, or if the block cache is full.
 func (f *family) keep(it *iterator) bool {
 	e, k := f.engine, &f.kept
 	current := it.commits&unfinished == 0 && it.commits == k.commits.Load()
@@ -114,9 +114,9 @@ func (e *Engine) expireKept() {
 	}
 }
 
-// boundKept destroys the idle iterators that are kept for reuse, each time an eighth of Config.DBWriteBufferBytes has
-// been written. Otherwise these iterators would hold too many flushed memtables in memory. It is called before each
-// write, with e.gate held.
+// Idle iterators are kept for reuse, but they hold flushed memtables in memory. boundKept limits that memory. It
+// counts the bytes written, and destroys all idle iterators when the count reaches Config.DBWriteBufferBytes/8. Call
+// it before each write, with e.gate held.
 func (e *Engine) boundKept(bytes int64) {
 	if e.kept.Load() == 0 || e.keptOver.Add(bytes) < int64(e.config.DBWriteBufferBytes/8) {
 		return
@@ -143,9 +143,9 @@ func (b *batch) endCommit() {
 	}
 }
 
-// CacheFull reports whether, at the last check, more than half of the block cache was pinned, meaning that it cannot
-// be evicted. The indexes and filters of level 0 are pinned, and so are the blocks that open iterators use. Opening
-// more iterators could then push the cache over its size limit.
+// CacheFull reports whether unevictable blocks took more than half of the block cache at the last check. These are
+// the blocks that open iterators use, and the indexes and filters of level 0. While the result is true, further
+// iterators could push the cache over its size limit.
 func (e *Engine) CacheFull() bool { return e.cacheFull.Load() }
 
 // checkCache updates the flag that CacheFull returns. Normally only one in checkCacheEvery calls measures the block

@@ -16,13 +16,13 @@ import (
 // archiveDir is where RocksDB moves the write-ahead logs that it no longer needs.
 const archiveDir = "archive"
 
-// archive manages RocksDB's archive, the directory of write-ahead logs that RocksDB itself no longer needs. It
-// deletes a log once the journal records in it are no longer useful (R62). RocksDB may archive a log after any flush,
-// and archives all logs when it opens.
+// archive manages the directory to which RocksDB moves the write-ahead logs that it no longer needs. RocksDB may move
+// a log after any flush, and moves all logs when it opens. The archive deletes a log once its journal records are no
+// longer useful (R62).
 //
-// The logs that existed before the database was opened are called inherited. The recovery of a shard may read them
-// long after startup, while other shards write new logs. So that new logs do not displace them, inherited logs have a
-// separate size limit. They also do not expire while the store keeps calling HoldJournal.
+// Logs from before the last restart are called inherited. A shard's recovery may need them long after startup. They
+// have a separate size limit, so new logs cannot displace them. The store can also postpone their expiry by calling
+// HoldJournal.
 type archive struct {
 	config *Config
 	held   atomic.Bool
@@ -64,12 +64,12 @@ func listWALs(dir string) (logs []walFile) {
 	return slices.CompactFunc(logs, func(a, b walFile) bool { return a.name == b.name })
 }
 
-// inherit runs before the database is opened. It marks the existing write-ahead logs as inherited from an earlier
-// process, which gives them their own retention limits. It also syncs them.
+// inherit runs before the database is opened. It lists the existing write-ahead logs in a.inherited, because logs
+// from an earlier process have separate age and size limits.
 //
-// After a process crash, the logs may hold unsynced batches. Opening the database makes the keys of those batches
-// durable in table files, but their journal records stay only in the logs. Without the sync, a power failure could
-// keep the keys and lose the records.
+// It also syncs those logs, which may hold unsynced batches after a crash. Opening the database flushes a batch's
+// keys to table files, but not its journal records. Without the sync, a power failure could keep the keys and lose
+// the journal records.
 func (a *archive) inherit(c *Config) {
 	a.config, a.inherited = c, map[string]bool{}
 	for _, l := range listWALs(c.Dir) {

@@ -13,8 +13,8 @@ const (
 	// ballastWriteBytes is how much is written each second to grow the ballast file, which holds disk space for
 	// emergencies. It applies only if the file system cannot preallocate. The rate is low enough not to delay syncs.
 	ballastWriteBytes = 4 << 20
-	// ballastReleaseChecks says when the engine frees the emergency disk space that the ballast file holds. It does
-	// so after this many consecutive checks, a second apart, have found the disk nearly full (Reserve.Breached).
+	// The ballast file holds disk space for emergencies. Once a second, the engine checks whether the disk is nearly
+	// full. After ballastReleaseChecks such results in a row, it frees the file's space.
 	ballastReleaseChecks = 5
 )
 
@@ -52,15 +52,15 @@ const (
 // Limits of the pools of reusable iterators (iterator_kept.go).
 const (
 	keepFor = time.Second
-	// These bound the idle iterators that are kept for reuse, per column family and in total. An iterator takes about
-	// 5 KiB in addition to the blocks that it pins.
+	// These constants limit how many idle iterators are kept for reuse, per column family and in total. Each iterator
+	// takes about 5 KiB, and keeps some blocks from leaving the block cache.
 	maxKeptOfFamily = 8
 	maxKept         = 1024
 	// An iterator that has read more than maxKeptReadBytes is not reused, because its read-ahead buffers have grown.
 	maxKeptReadBytes = 32 << 10
-	// Open iterators keep blocks from being evicted from RocksDB's block cache. The engine measures the memory of
-	// such blocks once in every checkCacheEvery uses of an iterator. Measuring is expensive, because it takes each of
-	// the cache's locks.
+	// checkCacheEvery says how often the engine measures the unevictable part of RocksDB's block cache: once per this
+	// many scans. Measuring is expensive, because it takes each of the cache's locks. While the unevictable part is
+	// too large, every scan measures it.
 	checkCacheEvery = 64
 )
 
@@ -84,10 +84,11 @@ const (
 
 // Constants for limiting the memory of memtables (memtables.go).
 const (
-	// These constants say how often the engine checks the total size of the memtables. A check queries every column
-	// family, which is too expensive for every write. So it runs once per memtableCheckBytes written. If the memory
-	// limit Config.DBWriteBufferBytes is small, that interval could overshoot it. The interval is therefore at most
-	// 1/checksPerBudget of the limit.
+	// The engine checks the total size of the memtables each time memtableCheckBytes have been written. Checking at
+	// every write would be too slow, because a check queries every column family.
+	//
+	// A small memory limit needs more frequent checks. So the bytes between two checks are capped at
+	// Config.DBWriteBufferBytes/checksPerBudget.
 	memtableCheckBytes, checksPerBudget = 1 << 20, 32
 	// entryOverheadBytes estimates the memory that a memtable and its index use per entry, in addition to the key and
 	// the value.
@@ -98,38 +99,38 @@ const (
 	// flushPollInterval is how often the engine checks whether a flush has ended. RocksDB's C API offers no
 	// notification.
 	flushPollInterval = 2 * time.Millisecond
-	// crowdedLevel0 is the number of level-0 files at which the engine stops starting flushes of a column family.
-	// Each flush adds a file, and at 20 files RocksDB slows writes down.
+	// The engine requests no flush of a column family that has crowdedLevel0 or more files in level 0. Each flush
+	// adds a file, and at 20 files RocksDB slows writes down.
 	crowdedLevel0 = 16
 )
 
 // Limits for removing range deletions at startup (rangedeletions.go).
 const (
-	// purgeAttempts is how many times a column family is compacted, at most, to remove its range deletions. An
-	// attempt can miss a file that RocksDB moves to the next level at the same time. That can happen once per level,
-	// so the limit is the number of levels.
+	// purgeAttempts limits how often a column family is compacted to remove its range deletions. An attempt can miss
+	// a file if RocksDB moves the file down one level during the attempt. There are seven levels, so a file cannot
+	// escape seven times.
 	purgeAttempts = 7
 )
 
 // Intervals for the compactions that free space on a nearly full disk (reclaim.go).
 const (
-	// roomCheckEvery is how often the free disk space is checked during a manual compaction. The interval is so short
-	// that a compaction writes only a few MiB between two checks.
+	// roomCheckEvery is how often the free disk space is checked during a manual compaction. The compaction must be
+	// cancelled before it fills the disk, and it writes only a few MiB in this interval.
 	roomCheckEvery = 10 * time.Millisecond
-	// maxReclaimRest is the longest pause between two passes of the compactions that free space on a nearly full
-	// disk. The limit ensures that the space of newly deleted data is freed soon.
+	// On a nearly full disk, the engine repeatedly compacts its column families, and rests after each pass.
+	// maxReclaimRest is the longest rest, so that new deletions free disk space soon.
 	maxReclaimRest = 10 * time.Second
 )
 
 // Limits for reusing the column families of dropped spaces (recycle.go).
 const (
-	// When a space is dropped, gcLoop either empties its column family for reuse, or removes the family. It prefers
-	// emptying, because creating or removing a family blocks all writes. The more families there are, the longer
-	// writes are blocked.
+	// These are the two intervals of gcLoop, which cleans up the column families of dropped spaces.
 	//
-	// recycleEvery is how often gcLoop empties a family. blockEvery is how often it does work that blocks writes. It
-	// then creates families for future spaces, or removes a family that is still waiting, such as one too large to
-	// empty. A family is removed sooner if it is damaged, or if too many are waiting in Engine.pendingDrop.
+	// Once per recycleEvery, the loop empties one family for reuse. Emptying does not block writes.
+	//
+	// Once per blockEvery, it either creates families for future spaces, or removes a family that it has not emptied.
+	// This interval is long because both actions block all writes. A family is removed sooner if it is corrupt, or if
+	// too many await cleanup.
 	recycleEvery = time.Second
 	blockEvery   = time.Minute
 	// When a space is dropped, its column family waits to be emptied for reuse. If more than maxPendingDrops families
@@ -141,33 +142,33 @@ const (
 const (
 	// manifestRoomBytes is enough disk space for the MANIFEST and OPTIONS files of 256 column families.
 	manifestRoomBytes = 16 << 20
-	// The engine estimates the disk space for pending compactions only when free space is getting short.
-	// measureBelowReserves sets the threshold, as a multiple of Config.reserve (the space that a store keeps free).
-	// It applies per compaction: with 3 concurrent compactions, the threshold is 3*16 reserves.
+	// The engine estimates the disk space for pending compactions only when free space is below a threshold. The
+	// threshold is measureBelowReserves * Config.reserve * the number of concurrent compactions. Config.reserve is
+	// the space that a store keeps free.
 	//
-	// Above the threshold every compaction fits, because RocksDB limits the size of level 0 by stopping writes.
+	// With more free space, every compaction fits. The largest compactions are those of level 0, and RocksDB limits
+	// the size of that level.
 	measureBelowReserves = 16
 )
 
 // Constants for sizing the write-ahead log, memtables and levels (shape.go).
 const (
-	// The default sizes of the write-ahead log and of one memtable depend on the store's memory and disk. These
-	// constants are their lower bounds. Both fit into the disk space that every store keeps free.
+	// These constants are the smallest default sizes of the write-ahead log and of one memtable. A store with more
+	// memory and disk gets larger defaults. Each of these sizes fits into the disk space that every store keeps free.
 	smallWALBytes, smallMemtableBytes = 64 << 20, 32 << 20
-	// usualFamilies is the number of column families that the default memtable size is designed for. Memtables are
-	// half full on average, so that size is 2*Config.DBWriteBufferBytes/usualFamilies. Larger memtables would help a
-	// store with fewer families, but would slow scans down.
+	// usualFamilies is the number of column families that a store is assumed to have. The default memtable size is
+	// 2*Config.DBWriteBufferBytes/usualFamilies. The factor 2 is there because memtables are half full on average.
+	// Larger memtables would help a store with fewer families, but would slow scans down.
 	usualFamilies = 16
 	// level0Files is the number of files in RocksDB's level 0 that triggers a compaction. More files slow reads down:
 	// a scan must seek in each file, and a point read must check each file's Bloom filter.
 	level0Files = 8
-	// capacityPerWALByte limits the write-ahead log to 1/capacityPerWALByte of the disk. The level-0 files of all
-	// column families can grow to level0Files times the size of the log. This limit therefore keeps those files
-	// within an eighth of the disk.
+	// capacityPerWALByte limits the write-ahead log to 1/64 of the disk. The aim is to keep RocksDB's level 0 within
+	// 1/8 of the disk. Level 0 can grow to 8 (level0Files) times the size of the log.
 	capacityPerWALByte = 8 * level0Files
-	// These ratios make a compaction fit into the reserve, the disk space that a store keeps free. The size of a
-	// table file is the reserve divided by tablesPerReserve, which gives 4 to 32 MiB. One compaction (a piece) is
-	// limited to tablesPerPiece input files, about a quarter of the reserve. RocksDB may read up to twice that limit.
+	// These ratios make a compaction fit into the reserve, the disk space that a store keeps free. A table file takes
+	// 1/tablesPerReserve of the reserve, which is 4 to 32 MiB. One compaction should read at most tablesPerPiece
+	// files, or a quarter of the reserve. This leaves a margin, because RocksDB may read twice as much.
 	tablesPerReserve, tablesPerPiece = 32, 8
 )
 
@@ -180,25 +181,22 @@ const (
 
 // Limits for compacting tombstones (tombstones.go).
 const (
-	// A deleted key leaves a tombstone, which slows scans down until a compaction removes it. RocksDB compacts only
-	// after many writes, so the engine starts compactions itself. Each commit records a sample of its deleted keys. A
-	// background loop looks for a long stretch of tombstones (a run) around each sampled key, and compacts the run.
-	// Scattered deletions cause no compaction.
+	// longRun is how many tombstones make a key range worth compacting. A range qualifies if a scan must skip this
+	// many tombstones to read windowKeys live keys. The skipping takes about a millisecond.
 	//
-	// Collections, such as Redis lists, store their parts under separate keys. No scan reads those keys, but the loop
-	// compacts their tombstones too, to free disk space. It first waits until the deletions pause, because a busy
-	// collection writes enough to trigger RocksDB's own compactions.
+	// RocksDB compacts only after many writes, so a background loop finds and compacts such ranges. It looks for them
+	// around a sample of the deleted keys.
 	//
-	// A range is compacted if a scan must skip longRun tombstones to read windowKeys live keys. Skipping that many
-	// takes about a millisecond.
+	// The loop also compacts the deleted parts of collections, such as Redis lists, to free disk space. For
+	// collections it waits until the deletions pause, because a busy collection triggers RocksDB's own compactions.
 	longRun = 1000
 	// One in every suspectEvery deleted keys is remembered as a "suspect": a place where the engine later looks for
 	// tombstones to compact. The chance that this sampling misses a stretch of longRun tombstones is 1 in 2,500.
 	suspectEvery = 128
 	maxSuspects  = 256
 
-	// These constants say how long the loop that compacts tombstones may work without a pause. busyBurst applies to a
-	// space in which keys are still being deleted. It is short, because new tombstones soon undo the benefit.
+	// These constants say how long the loop that compacts tombstones may work without a pause. busyBurst applies
+	// while clients are still deleting keys. It is short, because a compacted range soon fills with new tombstones.
 	// quietBurst applies once the deletions have ended.
 	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
 )
@@ -212,19 +210,19 @@ const (
 
 // Limits for reading and retaining the journal (journal.go, journal_archive.go).
 const (
-	// journalSpanBytes is the size of the sections (spans) in which a write-ahead log is indexed. To find a journal
-	// record, the engine looks up its span in memory, and scans that span. The index takes 32 bytes per span and
-	// shard: at most 16 MiB for 256 shards and 1 GiB of logs.
+	// Each write-ahead log is divided into sections (spans) of journalSpanBytes. An index in memory says which span
+	// holds a journal record, so a lookup scans only that span. The index takes 32 bytes per span and shard: at most
+	// 16 MiB for 256 shards and 1 GiB of logs.
 	journalSpanBytes = 512 << 10
 	journalIndexLife = 30 * time.Second
 	// maxJournalScratchBytes is the size of the largest journal record whose buffer is reused for the next record.
 	maxJournalScratchBytes = 2 << 20
-	// archiveAge is how long a write-ahead log is kept after RocksDB has finished with it. If other replicas lose
-	// unsynced writes, a recovery restores them from the journal records in this log. So the log must be kept for as
-	// long as a write can stay unsynced elsewhere, which on Linux is 30 s.
+	// archiveAge is how long a write-ahead log is kept after RocksDB has finished with it. If another store loses
+	// unsynced writes, the log's journal records can restore them. Linux leaves a write unsynced for up to 30 s, so
+	// archiveAge must be longer than that.
 	//
-	// tightArchiveAge applies instead when disk space is short. It is still longer than the 2 s within which a
-	// majority syncs an acknowledged write (R52).
+	// tightArchiveAge applies instead when disk space is short. It must exceed 2 s, because a majority syncs each
+	// acknowledged write within that time (R52).
 	archiveAge, tightArchiveAge = time.Minute, 3 * time.Second
 	// inheritedAge is how long the write-ahead logs from before the last restart are kept. After an outage, a replica
 	// on a machine that starts late may need their journal records to catch up. tightInheritedAge applies instead

@@ -25,8 +25,8 @@ import (
 type syncMark struct {
 	mu   sync.Mutex // serializes writes
 	file *os.File
-	// version counts the writes to the file. The writes alternate between two slots, and each stores its version, so
-	// that a reader can tell which slot is newer.
+	// version counts the writes to the file. The file holds two records, which are overwritten alternately. Each
+	// record includes its version, so a reader can tell which is newer.
 	version uint64
 	noted   uint64 // the sequence number that was last written to the file
 
@@ -34,9 +34,9 @@ type syncMark struct {
 	highest atomic.Uint64
 }
 
-// Open reports a loss of data if the database has not reached the last synced sequence number, which a separate file
-// holds. If a gap in the write-ahead logs has lost synced commits, lostInGap is written to that file. No database
-// reaches this number, so Open is sure to report the loss.
+// lostInGap forces Open to report a loss of data. Open does so whenever the database is behind the sequence number in
+// the syncMark file, and no database ever reaches lostInGap. The engine writes it to that file if synced commits are
+// missing from the write-ahead logs.
 const lostInGap = math.MaxUint64
 
 // These constants give the layout of the file that records the last synced sequence number (syncMark). Writes

@@ -61,8 +61,9 @@ func (e *Engine) startFlushes() {
 	}
 }
 
-// startFlush starts flushing the column family's memtable, and does not wait for the result. It does nothing if
-// another flush might cause a write stall. In that situation RocksDB would block the call.
+// startFlush starts flushing the column family's memtable, and does not wait for the result. It skips the flush if
+// level 0 has too many files, or if an earlier flush is unfinished. RocksDB might otherwise block the call to avoid a
+// write stall.
 func (f *family) startFlush() {
 	files, _ := strconv.Atoi(f.engine.db.GetPropertyCF("rocksdb.num-files-at-level0", f.handle))
 	if files >= crowdedLevel0 || f.property("rocksdb.num-immutable-mem-table") > 0 {

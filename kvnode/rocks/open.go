@@ -23,11 +23,10 @@ const (
 	namePrefix = "s-"
 )
 
-// The engine keeps its metadata under these keys, in a separate column family. formatKey holds the format version,
-// which is currently 2.
+// The engine keeps its metadata under these keys, in a separate column family. formatKey holds the format version.
 //
-// In a database of format 1, each space has the same number as its column family. The records under takenPrefix then
-// need not name the space, and have empty values.
+// Formats 1 and 2 differ in the record that assigns a column family to a space. In format 2, its value is the space's
+// number. In format 1, its value is empty, and the space has the family's number.
 const (
 	formatKey = "format"
 	format    = 2
@@ -213,9 +212,9 @@ func (e *Engine) checkFormat() error {
 	return nil
 }
 
-// writeFormat records the format version. It flushes the record to a table file, where a crash cannot lose it. This
-// happens before any column family is created for a space. So if Open later finds such families but no format record,
-// the database must be corrupt.
+// writeFormat records the format version, and flushes the record to a table file so that no crash can lose it. The
+// engine calls writeFormat before it creates any column family for a space. A database that has such a family but no
+// format record must therefore be corrupt.
 func (e *Engine) writeFormat() error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, []byte(formatKey), strconv.AppendInt(nil, format, 10)); err != nil {
 		return e.fail("write the format", err)
@@ -244,9 +243,8 @@ func (e *Engine) classifyFamilies() error {
 	for _, f := range e.spares {
 		mark, marked := marks[f.number]
 		delete(marks, f.number)
-		// Remove any range deletions by compacting the family. The engine's iterators ignore range deletions, and
-		// would otherwise return deleted keys. Skip the family if its stored record (mark) says that its space was
-		// dropped. No client reads such a family, and it may be corrupt.
+		// Compact away the family's range deletions. The engine's iterators ignore them, and would return deleted
+		// keys. The condition skips the families of dropped spaces, which are never read and may be corrupt.
 		if !marked || mark.taken {
 			if err := f.purgeRangeDeletions(); err != nil {
 				return err

@@ -9,8 +9,8 @@ import "C"
 import "unsafe"
 
 // deleteOrphans deletes the output files of cancelled compactions, which RocksDB would otherwise keep for six hours.
-// Some may remain for a later call, because RocksDB deletes no file that is newer than the start of a running flush
-// or compaction.
+// While a flush or compaction is running, RocksDB protects all files created since it began. A later call deletes
+// those files.
 func (e *Engine) deleteOrphans() {
 	var message *C.char
 	C.miruvor_delete_orphans(*wrapped(e.db), &message)

@@ -10,18 +10,17 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// CreateSpace assigns a spare (empty) column family to a new space, and writes a record of the assignment. If no
-// spare is left, CreateSpace first refills the pool of spares, which blocks the store's writes.
+// CreateSpace assigns an empty column family to a new space, and writes a record of the assignment. If no empty
+// family is ready, it first creates some, which blocks the store's writes.
 //
-// The record needs no sync. In the write-ahead log it precedes every batch that writes to the space or stores the
-// space's number. The log is recovered in order, so no such batch survives a crash without the record (R39a).
+// The record needs no sync. Any batch that refers to the new space comes later in the write-ahead log. So if such a
+// batch survives a crash, the record survives too (R39a).
 func (e *Engine) CreateSpace() (engine.Space, error) {
 	return e.createSpace(e.config.MaxFamilies, e.options.write)
 }
 
-// createSpace creates a space, and assigns an empty column family to it. It fails if the number of spaces has reached
-// the limit "most". It saves the assignment in the database, and the options "marking" say whether that write is
-// synced.
+// createSpace creates a space, and assigns an empty column family to it. The first parameter is the maximum number of
+// spaces. The second holds the write options for saving the assignment, with or without a sync.
 func (e *Engine) createSpace(most int, marking *grocksdb.WriteOptions) (engine.Space, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -34,8 +33,8 @@ func (e *Engine) createSpace(most int, marking *grocksdb.WriteOptions) (engine.S
 		return 0, fmt.Errorf("%w: %s has %d, as many as max-replicas allows", engine.ErrSpaceLimit, e.config.Dir, most)
 	}
 	if len(e.spares) == 0 {
-		// No empty column family is ready, so create at least one. targetSpares alone is not enough: it returns zero
-		// once MaxFamilies is reached, but Engine.Import may create a space beyond that limit.
+		// Create empty column families for this space and future ones. targetSpares returns zero at the limit
+		// MaxFamilies. Create one family even then, because Engine.Import may exceed that limit.
 		if err := e.makeSpares(max(1, e.targetSpares())); err != nil {
 			return 0, err
 		}

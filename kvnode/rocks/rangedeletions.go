@@ -11,9 +11,9 @@ import (
 // purgeRangeDeletions compacts the column family until it holds no range deletion. The engine's iterators ignore
 // range deletions, and would otherwise return the deleted keys.
 //
-// Only older releases leave a range deletion in a live space. They write one to empty a family, and reuse the family
-// even if the emptying was interrupted. The function runs at every start, because the previous boot may have run such
-// a release. It examines only the table files, because RocksDB flushes the memtables when it opens.
+// Only older releases leave range deletions behind, when they reuse a half-emptied family. The previous boot may have
+// run such a release, so this function runs at every start. It need not check the memtables, because RocksDB flushes
+// them when it opens.
 func (f *family) purgeRangeDeletions() error {
 	c := &f.engine.config
 	for attempt := 0; ; attempt++ {
@@ -48,10 +48,9 @@ func (f *family) rangeDeletions() (int, error) {
 	return n, nil
 }
 
-// explainMissingProperties is called when RocksDB returns no table properties for the column family. RocksDB gives no
-// reason, so this function reads the table files to find one. If a file is corrupt, it returns nil, because the store
-// can run without this family. For any other cause, such as a denied permission, it returns an error that stops the
-// store from starting.
+// explainMissingProperties finds out why RocksDB has returned no table properties for the column family. To do so, it
+// reads the table files. The result is nil if a file is corrupt, because the store can run without this family. Any
+// other cause, such as a denied permission, gives an error that stops the store from starting.
 func (f *family) explainMissingProperties(missing error) error {
 	var cause error
 	if !f.isDamaged() {

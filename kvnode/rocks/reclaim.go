@@ -8,12 +8,11 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// reclaimer frees the disk space of deleted and overwritten values while the disk is nearly full. RocksDB would not
-// do so by itself. It compacts only after many writes, and a full store refuses most writes other than deletions.
+// reclaimer frees the disk space of deleted and overwritten values while the disk is nearly full. RocksDB's automatic
+// compactions do not help then: they need many writes, and a full store refuses most writes.
 //
-// The reclaimer compacts whole column families. This works even if a family is far larger than the free space,
-// because RocksDB compacts Config.pieceBytes at a time, and deletes the old files after each step. Files of the last
-// level are rewritten only where newer files overlap them.
+// The reclaimer compacts whole column families. A family may be far larger than the free space, because RocksDB
+// compacts it in small steps and deletes the old files after each step.
 type reclaimer struct {
 	engine *Engine
 	// restUntil is when the reclaimer may next compact column families to free disk space. After each pass over the
@@ -33,8 +32,8 @@ func (r *reclaimer) step() {
 	}
 	visited := map[engine.Space]bool{}
 	// Compact one column family after another while disk space is short. Stop if a RocksDB snapshot exists, because a
-	// compaction could not free the values that the snapshot sees. This only delays the work: the store releases its
-	// snapshots before the disk is full.
+	// snapshot keeps old values from being freed. The store releases its snapshots before the disk is full, so a
+	// later call can continue.
 	for e.freeBelow(e.DiskReserve().Tight()) && e.snapshots.Load() == 0 {
 		s, found := r.next(visited)
 		if !found {
@@ -46,8 +45,8 @@ func (r *reclaimer) step() {
 	r.restUntil = time.Now().Add(min(time.Since(began), maxReclaimRest))
 }
 
-// next returns the space that should be compacted next to free disk space: the one with the most deletions. It skips
-// the spaces in "visited", and those that have had no write since their last such compaction.
+// next chooses the column family to compact next, and returns its engine.Space. It picks the family with the most
+// deletions. It skips those in "visited", and those that are unchanged since the reclaimer last compacted them.
 func (r *reclaimer) next(visited map[engine.Space]bool) (best engine.Space, found bool) {
 	var most uint64
 	r.engine.eachSpace(func(f *family) {
@@ -75,15 +74,14 @@ func (f *family) hasRoomToCompact() bool {
 	return !f.engine.freeBelow(f.engine.config.reserve.Floor() + f.property("rocksdb.cur-size-all-mem-tables"))
 }
 
-// compactWithinRoom is like family.compact, but cancels the compaction and returns false if the disk is about to fill
-// up. RocksDB compacts a range in several steps, and the finished steps stay in effect.
+// compactWithinRoom compacts a key range. If the disk is about to fill up, it cancels the compaction and returns
+// false. The parts of the range that are finished stay compacted.
 //
-// The function polls the free space, because the space needed cannot be predicted. A step can write anything up to
-// the size of its input files, and an open iterator keeps those files from being deleted.
+// It polls the free space, because the space needed cannot be predicted. The size of the output is unknown, and open
+// iterators can delay the deletion of the input files.
 //
-// Only one call runs at a time, and a concurrent call returns false at once. Otherwise, cancelling one call's
-// compaction would cancel the other's too. RocksDB's C API does not report a cancellation, so the other call would
-// wrongly report success.
+// RocksDB can only cancel all manual compactions together, and a cancelled one looks successful. So only one call may
+// run at a time. A concurrent call returns false at once.
 func (f *family) compactWithinRoom(r grocksdb.Range, lastLevel grocksdb.BottommostLevelCompaction) bool {
 	if !f.hasRoomToCompact() {
 		return false

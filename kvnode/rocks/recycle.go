@@ -45,8 +45,8 @@ func (e *Engine) dropSpace(s engine.Space) error {
 	if err := e.db.PutCF(e.options.sync, e.own.handle, markOf(f.number), []byte(droppedMark)); err != nil {
 		return e.fail("mark a space as dropped", err)
 	}
-	// Destroy the idle iterators that the family keeps for reuse. Defer this until f.dropped is set, because until
-	// then further iterators could be added.
+	// On return, destroy the idle iterators that the family keeps for reuse. By then f.dropped is set, so the family
+	// accepts no further ones.
 	defer f.destroyKept()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -120,18 +120,19 @@ func (e *Engine) reuse(f *family) error {
 }
 
 // empty deletes all data and tombstones of a column family without blocking writes, and reports whether it succeeded.
-// It deletes the table files of level 1 and deeper directly. The data in level 0 and in the memtables needs a
-// compaction. The function gives up if that data exceeds maxRecycledBytes, if the family has a corrupt file, or if
-// compactions are turned off.
+// First it deletes the table files of all levels except level 0. Then it removes the remaining data with a range
+// deletion and a compaction.
+//
+// It gives up if the remaining data exceeds maxRecycledBytes, if a file is corrupt, or if compactions are turned off.
 func (e *Engine) empty(f *family) (bool, error) {
 	// Never reuse a family that has had a corrupt file. The engine opens such a family with compactions turned off,
 	// and a new space would inherit that setting.
 	if f.isDamaged() {
 		return false, nil
 	}
-	// Before deleting data, flush the engine's metadata to a table file. The metadata records that the space was
-	// dropped, and a corrupt write-ahead log could otherwise lose that record. The dropped space would then reappear,
-	// either empty or with the data of the family's next space (R47).
+	// The record that the space was dropped may so far be only in the write-ahead log, which can become corrupt.
+	// Flush the record to a table file before deleting any data. If the record were lost, the dropped space would
+	// reappear, either empty or with another space's data (R47).
 	if err := e.flushOwnRecords(); err != nil {
 		return false, err
 	}
@@ -164,9 +165,9 @@ func (e *Engine) empty(f *family) (bool, error) {
 	return f.blank(), err
 }
 
-// removeOne removes the column family of one dropped space from RocksDB. It takes the family that has waited longest,
-// unless that family is being emptied for reuse. The removal waits for the commits under way, and blocks further
-// writes. On a full disk nothing is removed.
+// removeOne removes the column family of one dropped space from RocksDB. It takes the first family in e.pendingDrop
+// that is not being emptied for reuse. The removal waits for the commits under way, and blocks further writes. On a
+// full disk nothing is removed.
 func (e *Engine) removeOne() error { return e.removeFirst(func(*family) bool { return true }) }
 
 // removeFirst removes the column family of one dropped space from RocksDB. It takes the first family in e.pendingDrop
@@ -231,7 +232,7 @@ func (e *Engine) refillOrRemove() error {
 }
 
 // gcLoop empties the column families of dropped spaces for reuse, or removes them. It runs until the engine closes or
-// an error occurs. The loop need not report the error, because the store's next write fails too.
+// an error occurs. Such an error makes all later writes fail, so the store learns of it from its next write.
 func (e *Engine) gcLoop() {
 	often, seldom := time.NewTicker(recycleEvery), time.NewTicker(blockEvery)
 	defer often.Stop()

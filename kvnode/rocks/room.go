@@ -66,9 +66,9 @@ func (f *family) level0CompactionBytes() (bytes uint64) {
 func checkRoom(c Config) error {
 	logBytes := walBytesIn(c.Dir)
 	space, err := c.measure(c.Dir)
-	// Opening the database needs logBytes of disk space to flush the write-ahead logs. It may need another
-	// smallWALBytes to save a copy of a torn log before the repair. If less is free, delete the ballast file, which
-	// reserves space for emergencies. Then delete archived logs as needed.
+	// Opening the database needs logBytes of disk space to flush the write-ahead logs. Saving a copy of a corrupt log
+	// may take another smallWALBytes. If less is free, make room. First delete the ballast file, which reserves space
+	// for emergencies. Then delete old logs that are kept only for the journal.
 	if err == nil && space.Below(logBytes+smallWALBytes) {
 		(&ballast{config: &c}).release()
 		releaseArchive(&c, logBytes+smallWALBytes)

@@ -4,9 +4,9 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// endIdleStall gets RocksDB going again if it has stopped writes but is running no flush or compaction. Before
-// version 8.7, RocksDB can fail to schedule a compaction that is due. It would check again only after a flush, and
-// without writes there is no flush. So endIdleStall forces that check.
+// endIdleStall works around a bug in RocksDB before 8.7. RocksDB can stop writes to wait for a compaction, but fail
+// to schedule that compaction. Only a flush would trigger the scheduling again, and without writes there is no flush.
+// endIdleStall detects this state and triggers the scheduling.
 func (e *Engine) endIdleStall() {
 	if !e.stalledIdle() {
 		return

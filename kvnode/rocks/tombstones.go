@@ -23,9 +23,9 @@ type tombstones struct {
 	suspects [][]byte
 	offered  int
 
-	// wasDeleting is true if keys have been deleted, and a final cleanup is still due. A range that was compacted
-	// during a mass deletion may collect further tombstones. So once the deletions end, the background loop compacts
-	// that range again, even for only a few tombstones. Only that loop uses this field and the next.
+	// wasDeleting lets the loop that compacts tombstones notice the end of a mass deletion. The loop sets it while
+	// keys are being deleted. When the deletions stop, the loop clears it, and compacts the recently compacted ranges
+	// once more to remove their last tombstones. Only that loop uses this field and the next.
 	wasDeleting bool
 	// unfinished holds one key from each range whose tombstones were recently compacted. Clients may still be
 	// deleting keys there. Once they stop, each range is compacted one more time.
@@ -83,9 +83,9 @@ func (f *family) compactData(b *budget) {
 	f.compactRuns(t, t.takeSuspects(), longRun, b, quietBurst)
 }
 
-// compactRuns compacts the stretch of tombstones (a run) around each of the keys. It skips a run with fewer than
-// "atLeast" tombstones. If the time budget or the disk space is used up, the remaining keys are kept for a later
-// attempt.
+// compactRuns takes a sample of deleted keys, and compacts the stretch of tombstones (the run) around each one. It
+// skips a run with fewer than "atLeast" tombstones. If time or disk space runs out, it saves the remaining keys in t
+// for a later attempt.
 func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *budget, burst time.Duration) {
 	if len(keys) == 0 {
 		return
@@ -111,11 +111,11 @@ func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *bu
 	}
 }
 
-// runAround finds the run around a key. A run is a key range with many tombstones and few live keys. The function
-// returns the range and its number of tombstones, or zero after a read error.
+// runAround returns the stretch of tombstones (the run) that surrounds a key, and the number of those tombstones.
+// After a read error it returns zero values.
 //
-// The run starts at the last live key before the given key. To find the end, runAround reads forward from the given
-// key, windowKeys live keys at a time. It stops after a step that has skipped fewer than longRun tombstones.
+// The run starts at the last live key before the given key. To find the end, runAround reads forward in groups of
+// windowKeys live keys. The run ends with the first group that has fewer than longRun tombstones among its keys.
 func (f *family) runAround(key []byte, within grocksdb.Range) (run grocksdb.Range, n uint64) {
 	s := newCountingIterator(f, within)
 	defer s.Close()
@@ -143,9 +143,9 @@ func (f *family) compactRun(t *tombstones, key []byte, run grocksdb.Range, n uin
 		return
 	}
 	f.engine.runsCompacted.Add(1)
-	// The compaction above may have left tombstones. It stops at the deepest level that has a key in the range. If a
-	// file in a still deeper level spans a tombstone's key, RocksDB keeps that tombstone. So ask RocksDB to compact
-	// one level further down, and schedule another check of this range.
+	// Ask RocksDB to compact the range one level deeper, and schedule another check of the range. The compaction
+	// above may have left tombstones. RocksDB keeps a tombstone if it falls within the key range of a deeper file,
+	// even if that file lacks the key.
 	f.suggestCompaction(run)
 	t.suspect(key)
 	if n >= longRun {

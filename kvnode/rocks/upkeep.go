@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// startUpkeep starts the engine's background maintenance loops. Each has its own goroutine, so that a compaction that
-// waits for a write stall to end does not hold up the other loops.
+// startUpkeep starts the engine's background maintenance loops. A loop can block, for example during a write stall,
+// so each loop has its own goroutine.
 func (e *Engine) startUpkeep() {
 	var counting, compacting budget
 	e.every(time.Second, func() { e.countKeys(&counting) })
@@ -96,7 +96,7 @@ func (e *Engine) ifOpen(call func()) {
 type budget struct{ paidAt time.Time }
 
 // allows reports whether a throttled background loop may work now. On average the loop may work 1/budgetShare of the
-// time. After being idle, it may work for about the duration "burst" without a pause.
+// time. "burst" is roughly how long the loop may work without a pause after it has been idle.
 func (b *budget) allows(burst time.Duration) bool { return time.Until(b.paidAt) < budgetShare*burst }
 
 // spend charges the time since "began" to a background loop's time budget. The more time the loop has used, the

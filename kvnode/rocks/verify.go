@@ -50,8 +50,8 @@ func (f *family) tablesBeginningIn(lower, upper []byte) (paths []string) {
 	return paths
 }
 
-// checkTable verifies a table file with direct I/O, which neither uses nor changes the page cache. Some file systems
-// lack direct I/O. So after a failure it evicts the file from the page cache, and tries an ordinary read.
+// checkTable verifies a table file as it is on disk, bypassing the page cache. It first tries direct I/O, which some
+// file systems lack. If that attempt fails, it evicts the file from the page cache and reads it normally.
 func checkTable(path string) error {
 	if readTableBlocks(path, true) == nil {
 		return nil

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// fitWALToDisk shortens the write-ahead log as the disk fills, by flushing memtables. The longer the log, the more
-// free disk space the store needs. The log's data must be written to table files, and a torn log must be copied
-// before its repair. This matters most on stores with a lot of memory, because they allow the longest logs.
+// fitWALToDisk shortens the write-ahead log as the disk fills, by flushing memtables. A long log needs much free
+// space for two reasons. Its data must still be written to table files. And if a crash corrupts it, the store saves a
+// copy before repairing it.
 func (e *Engine) fitWALToDisk() {
 	space, err := e.config.measure(e.config.Dir)
 	if err == nil && space.Below(freePerWALByte*e.config.MaxTotalWALBytes) && !e.flushing() {
@@ -67,8 +67,8 @@ func (e *Engine) writtenFamilies() []*family {
 	return slices.Concat([]*family{e.own}, e.pendingDrop, slices.Collect(maps.Values(e.spaces)))
 }
 
-// walBytesIn returns the total size of the write-ahead logs in a directory. It ignores errors. Either RocksDB has
-// just deleted the file, or RocksDB will hit the same error and report it.
+// walBytesIn returns the total size of the write-ahead logs in a directory. It ignores errors, because RocksDB may
+// delete a log at any time. If the disk has a real problem, RocksDB reports it.
 func walBytesIn(dir string) (total uint64) {
 	entries, _ := os.ReadDir(dir)
 	for _, entry := range entries {

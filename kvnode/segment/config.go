@@ -15,8 +15,8 @@ type Owner struct {
 	Cluster   ident.ClusterID
 	Store     ident.StoreID
 	Directory [16]byte // the data directory's ID, drawn at random when the directory is created
-	// OSBoot identifies the current boot of the operating system, in at most 64 bytes. An in-memory log is rejected
-	// if it was written under another ID, that is, before the machine rebooted.
+	// OSBoot is the operating system's boot ID, which changes when the machine reboots. It has at most 64 bytes. An
+	// in-memory log with a different boot ID is rejected.
 	OSBoot string
 }
 
@@ -28,9 +28,9 @@ type Options struct {
 	Workers int        // each worker writes its own series of files
 	// Disk means that records count as written only after an fsync, and so survive a power failure (R31).
 	Disk bool
-	// FormerPath is the directory of the previous boot's files. It is set only if the log is moving between memory
-	// and disk, and may equal Path. Dir.Recover and Dir.Quarantine then read the old files from this directory. The
-	// caller must remove those files later.
+	// FormerPath is set only if this boot moves the Raft log between memory and disk. It is the directory of the
+	// previous boot's files, which Dir.Recover and Dir.Quarantine read. The caller must remove those files later.
+	// FormerPath may equal Path.
 	FormerPath string
 	// Copies says what to do with Raft log files on disk that were copied, for example from a backup, and so may lack
 	// the latest entries. If the log is kept in memory, copied files are always rejected.
@@ -46,8 +46,8 @@ type Options struct {
 	// more than twice the size of the entries that the worker's replicas still need. Otherwise writes wait for log
 	// compaction.
 	BudgetBytes int64
-	// CrowdedBytes says when a worker starts to free space. If the worker's files together exceed this size, it
-	// compacts or rewrites the Raft logs in its oldest file. That file can then be deleted. The default is half of
+	// CrowdedBytes is the total size of a worker's files above which the worker tries to delete its oldest file. The
+	// Raft logs that still need that file are first compacted, or copied to the newest file. The default is half of
 	// the worker's share of BudgetBytes.
 	CrowdedBytes int64
 	// FileBytes is the size at which a worker starts a new file. The default is 16 MiB, or an eighth of the worker's

@@ -11,9 +11,9 @@ import (
 type CopyPolicy int
 
 const (
-	// RefuseCopies does not trust Raft log files that were copied, for example from a backup, because they may be
-	// outdated. The replicas do not get these logs back. Recovery.Copied shows what the logs contain, so that the
-	// store can refuse to start instead of discarding entries.
+	// RefuseCopies rejects Raft log files that were copied, for example from a backup, because they may be outdated.
+	// The rejected logs are returned in Recovery.Copied. The store examines them, and refuses to start if it would
+	// lose entries without them.
 	RefuseCopies CopyPolicy = iota
 	// UseCopies trusts Raft log files even if they were copied, for example from a backup. Dir.Recover fails if the
 	// copied files are incomplete.

@@ -39,8 +39,8 @@ func cutPower(path string, draw func(n int) int) error {
 	if loose := len(data) - promised; loose > 0 && draw(2) == 0 {
 		data[promised+draw(loose)] ^= 0x55
 	}
-	// Sometimes also reset the header field that holds the length of the valid records. A power failure can lose an
-	// update of that field, because it is written after one sync and becomes durable only with the next.
+	// In half of the cases, simulate a lost update of the header, by resetting the length of the valid records. The
+	// Writer updates that length only after syncing the records, so a real power failure can lose the update.
 	if draw(2) == 0 {
 		binary.LittleEndian.PutUint64(data[publishedAt:], published(0, sum))
 	}

@@ -20,8 +20,8 @@ import (
 // process can open it.
 type Dir struct {
 	options Options
-	// restoring guards d.lock, the handle through which the directory is locked. Any Writer may replace the handle
-	// when it recreates a directory that was removed.
+	// This mutex guards d.lock, the open handle that keeps other processes out of the directory. If the directory is
+	// removed, any Writer may recreate it and replace the handle.
 	restoring sync.Mutex
 	lock      *os.File
 }
@@ -125,9 +125,9 @@ func (d *Dir) quarantine(cause string) error {
 	return d.options.Quarantine.Keep("raft", cause, paths)
 }
 
-// HasLaterFiles reports whether any segment file carries the current boot number or a higher one. Call it before
-// Begin creates this boot's files, when no such file should exist. If one does, either a store with another data
-// directory has written here, or this store's data directory was restored from an old copy.
+// HasLaterFiles reports whether any segment file has the current boot number or a higher one. Call it before
+// Dir.Begin creates this boot's files. A true result has two possible causes. Another store has written here, or this
+// store's data directory was restored from an old copy.
 func (d *Dir) HasLaterFiles() (bool, error) {
 	names, err := d.list()
 	return slices.ContainsFunc(names, func(n fileName) bool { return n.boot >= d.options.Boot }), err
@@ -146,8 +146,8 @@ func (d *Dir) Sweep() error {
 	return d.remove(func(n fileName) bool { return n.boot != d.options.Boot })
 }
 
-// RemoveFiles removes all segment files in a directory. Use it only for a Raft log that will not be read again, such
-// as the old files after a move between memory and disk.
+// RemoveFiles removes all segment files in a directory. Use it only for files that will not be read again. An example
+// is the old files on a tmpfs, after the Raft log has moved to disk.
 func RemoveFiles(path string) error {
 	lock, err := lockDir(path)
 	if err != nil {
@@ -157,8 +157,8 @@ func RemoveFiles(path string) error {
 	return errors.Join(d.SweepAborted(Manifest{}), d.Close())
 }
 
-// MoveFiles copies the log's files to a quarantine, and then removes them as RemoveFiles does. Files that the disk
-// cannot read stay on that disk, in subdirectories of the given path.
+// MoveFiles moves the segment files from "path" to the directory "to", where an administrator can inspect them. An
+// unreadable file cannot be copied there, so it goes to a subdirectory of "path" instead.
 func MoveFiles(path string, to *quarantine.Dir, cause string, log *slog.Logger) error {
 	d := &Dir{options: Options{Path: path, Quarantine: to}}
 	if err := d.keepUnreadable(log); err != nil {

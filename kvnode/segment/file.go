@@ -96,11 +96,11 @@ func (f *file) write(records []byte) error {
 	return nil
 }
 
-// publish declares the first n bytes of records valid, by writing n to the file's memory-mapped header.
+// publish marks the first n bytes of records as valid for a restart. It writes n to the file's memory-mapped header.
 //
-// It returns false if the write raises SIGBUS. That can happen on a full copy-on-write file system, where even an
-// overwrite needs a new block. For a log on disk the failure is harmless, because a restart also accepts intact
-// records beyond the length in the header.
+// It returns false if that write raises SIGBUS, which can happen on a full copy-on-write file system. For a log in
+// memory, the new records then count as unwritten. For a log on disk, a restart finds them anyway, because it reads
+// past the length in the header.
 func (f *file) publish(n uint32) (ok bool) {
 	f.published = n
 	word := (*uint64)(unsafe.Pointer(&f.page[publishedAt]))

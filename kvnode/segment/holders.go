@@ -41,9 +41,8 @@ func (w *Writer) oldestIsMissing() bool {
 	return w.abandoned(w.oldestNeeded) && !w.abandoned(w.current.name.number)
 }
 
-// crowded reports whether the worker should rewrite Raft logs to free its oldest file. The worker's files must
-// together exceed CrowdedBytes. They must also hold enough obsolete data, because rewriting would otherwise free
-// nothing.
+// crowded reports whether the worker should copy Raft logs out of its oldest file, so that the file can be deleted.
+// This is worthwhile if the worker's files together exceed CrowdedBytes, and enough of their data is obsolete.
 func (w *Writer) crowded() bool {
 	total := w.total - w.obsoleteBytes()
 	if w.oldestNeeded == w.current.name.number || total <= w.dir.options.CrowdedBytes {
@@ -53,8 +52,8 @@ func (w *Writer) crowded() bool {
 	for _, t := range w.tracks {
 		needed += t.bytes()
 	}
-	// Rewriting the logs is worthwhile only if it frees at least one whole file. The current file cannot be deleted,
-	// and may itself be full of obsolete data. So require enough obsolete data to fill two files.
+	// Require two files' worth of obsolete data. Up to one file's worth may be in the current file, which cannot be
+	// deleted. The rest ensures that a cleanup frees at least one whole file.
 	return total-needed >= 2*w.dir.options.FileBytes
 }
 

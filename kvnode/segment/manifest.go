@@ -8,9 +8,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Manifest is the list of valid Raft log files. It is stored in RocksDB with the store's metadata, and nothing else
-// decides which files are valid (R29a). If the Manifest is empty, no file is valid. The store then moves any existing
-// files to a directory where an administrator can inspect them.
+// Manifest is the authoritative list of valid Raft log files (R29a). It is stored in RocksDB with the store's
+// metadata. If the list is empty but files exist, the store moves them aside for an administrator to inspect.
 type Manifest struct {
 	Boot ident.Boot // the boot that wrote the files
 	// Sequences has one element for each worker, which says which of that worker's numbered files are valid.

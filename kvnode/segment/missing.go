@@ -93,9 +93,9 @@ func (d *Dir) makeAgain(device uint64) error {
 	return nil
 }
 
-// checkSamePlace fails if the log's directory would be recreated on a different file system, as happens after an
-// unmount. For a log on disk it also fails if the parent directory is missing, because that can mean that the data
-// directory was moved away.
+// checkSamePlace checks that a vanished log directory can safely be recreated. It fails if the path now leads to a
+// different file system, for example after an unmount. For a log on disk, it also fails if the parent directory is
+// missing, because the data directory may have been moved.
 func (d *Dir) checkSamePlace(device uint64) error {
 	if d.options.Disk {
 		if _, err := os.Stat(filepath.Dir(filepath.Clean(d.options.Path))); err != nil {

@@ -35,9 +35,8 @@ type kind uint8
 const (
 	// appendRecord stores a raftlog.Append, which has new entries or a new hard state.
 	//
-	// Each file must be replayable without the earlier files. So the record includes the index and term of the entry
-	// that precedes its own entries. A record without entries includes the index and term of the log's last entry.
-	// Both numbers are omitted if they follow from earlier records in the same file.
+	// Each file must be replayable without the earlier files. So the record states its position in the log: the index
+	// and term of the preceding entry. It omits the position if earlier records in the same file imply it.
 	appendRecord kind = iota + 1
 	// resetRecord stores a raftlog.Reset, which drops all entries. The log continues after the position in the
 	// record.
@@ -51,8 +50,9 @@ const (
 	imageBegin
 	imageEntries
 	imageEnd
-	// seal is the record with which a worker begins each new file after its first. It holds the final length of the
-	// previous file, so that a truncation of that file can be detected. It is unrelated to the seal of a generation.
+	// seal is the first record of a segment file. It holds the final length of the previous file, so that a restart
+	// can detect a truncation. A worker's very first file has no such record. The name is unrelated to the seal of a
+	// generation.
 	seal
 )
 
@@ -163,8 +163,9 @@ func appendEntries(b []byte, entries []raftpb.Entry) []byte {
 	return b
 }
 
-// frame encodes the log change f as an appendRecord or a resetRecord. p is the index and term after which the log
-// continues. The record includes p only if "stated" is true. Otherwise a replay infers p from earlier records.
+// frame encodes f, one change to a replica's log, as an appendRecord or a resetRecord. p is the index and term of the
+// entry that precedes any new entries. If "stated" is false, the record omits p, and a replay infers it from earlier
+// records.
 func (e *encoder) frame(k kind, f *raftlog.Frame, p raftlog.Position, stated bool) {
 	position, hs := &p, &f.HardState
 	if !stated {

@@ -18,22 +18,21 @@ type Recovery struct {
 	Persisted map[ident.PeerID]raftlog.Persisted
 	// Lost holds the replicas with incomplete logs, and the cause.
 	Lost map[ident.PeerID]error
-	// Void has an entry for each worker whose files are invalid. The key is the worker's number, and the value is the
-	// cause. All logs in those files are lost. A replica is missing from Recovery.Lost if none of its records could
-	// be read.
+	// Void lists the workers whose files are invalid. It maps the worker's number to the cause. All logs in those
+	// files are lost. Recovery.Lost may name only some of the affected replicas, because unreadable records do not
+	// reveal their replica.
 	Void map[int]error
-	// Copied holds the Raft logs that were rejected only because their files were copied, for example from a backup,
-	// and may be outdated. It is filled only under the policy RefuseCopies. The same replicas are also listed in
-	// Recovery.Lost.
+	// Copied holds the complete Raft logs that the policy RefuseCopies has rejected. Their files were copied, for
+	// example from a backup, so the logs may be outdated. Recovery.Lost lists their replicas too.
 	Copied map[ident.PeerID]raftlog.Persisted
 }
 
-// Recover reads the Raft logs from the files that the manifest lists. Corrupt or missing files are normally reported
-// in the result, not as an error.
+// Recover reads the Raft logs from the files that the manifest lists. It normally reports corrupt or missing files in
+// the result. It returns an error in two cases:
+//   - It cannot tell whether the files are intact, for example because they have a newer format.
+//   - The administrator has asked to use copied files (UseCopies), but they are incomplete.
 //
-// Recover fails if the state of the files is unknown, for example because they have a newer format. Under the policy
-// UseCopies, it also fails if copied files are incomplete. After an error, the store must not start until an
-// administrator has acted.
+// After an error, the store must not start until an administrator has acted.
 func (d *Dir) Recover(v Manifest) (*Recovery, error) { return d.former().recoverLogs(v) }
 
 func (d *Dir) recoverLogs(v Manifest) (*Recovery, error) {
@@ -144,9 +143,9 @@ func (s *source) read(names []fileName) (*replay, error) {
 	return replay, nil
 }
 
-// checkUnpublished is called when a segment file has lost its end. A power failure can explain that only if nothing
-// was synced afterwards. So the function checks the later files, starting with the number "from". It fails if a
-// header says that its file has synced (published) records.
+// checkUnpublished checks that a power failure can explain why a segment file is cut short. After a power failure,
+// the files that follow it would contain no synced records. "from" is the number of the first of those files. The
+// check fails if any of their headers has a nonzero synced ("published") length.
 func (s *source) checkUnpublished(from uint64) error {
 	for number := from; number <= s.span.Newest; number++ {
 		n := fileName{s.boot, s.sequence, number}
@@ -268,8 +267,8 @@ func intactLength(data []byte, published int, sum uint32) int {
 }
 
 // readHeader reads a segment file's header, and checks that this is the expected file. It returns the length of the
-// valid records and the header's checksum. For a log in memory, it also rejects a file that ends before the last
-// saved write position (Span.Reached). Such a file is an outdated copy.
+// valid records and the header's checksum. For a log in memory, it also fails if the file is shorter than the
+// Manifest says. Such a file is an outdated copy.
 func (s *source) readHeader(f *os.File, number uint64) (length, sum uint32, err error) {
 	info, err := f.Stat()
 	if err != nil {

@@ -19,20 +19,20 @@ type replay struct {
 // replica is the replayed state of one replica.
 type replica struct {
 	kept raftlog.Persisted
-	// exact is true if the start of the log (r.kept.Base) is known for certain. That is so once a replayed record has
-	// replaced or reset the whole log. Until then, the log is assumed to start at the replica's first replayed
-	// record. A later record with lower indexes may still move the start back.
+	// exact is true if a replayed record has replaced or reset the whole log, and so has fixed the log's start
+	// (r.kept.Base). While exact is false, the start is only inferred from the records so far. A later record may
+	// still begin at a lower index.
 	exact bool
 	hard  bool // a hard state was found
-	// image collects the parts of an image, which is a replica's whole log written as several records. It takes
-	// effect only when the final record (imageEnd) has been read.
+	// An image is a copy of a replica's whole log, written as several records. This field collects them during the
+	// replay. The image replaces the log in r.kept only when its last record (imageEnd) has been read.
 	image *raftlog.Persisted
 }
 
 func newReplay() *replay { return &replay{replicas: map[ident.PeerID]*replica{}} }
 
-// open starts the replay of the next segment file. "before" holds the number and length of the file that was just
-// replayed. The new file's first record must state the same values. This check detects a truncated file.
+// open starts the replay of the next segment file. "before" holds the number and length of the previous file. The
+// replay later compares them with the new file's first record, to detect whether the previous file was truncated.
 func (r *replay) open(before Mark) { r.before, r.first = before, true }
 
 // visit replays one record.
@@ -63,10 +63,11 @@ func (r *replay) seal(rec *record, first bool) error {
 	return nil
 }
 
-// torn reports whether a segment file must be ignored because a power failure has interrupted the writing. It
-// examines the file's first record, which states the length of the previous file. The result is true if that record
-// is corrupt, or if the previous file has a different length. Call it only if the header says that the file has no
-// synced records.
+// torn reports whether a segment file lies beyond the point where a power failure cut the log off. Such a file must
+// be ignored. Call torn only for a file whose header shows no synced records.
+//
+// A file's first record states the length of the previous file. The result is true if that record is corrupt, or if
+// the stated length does not match.
 func (r *replay) torn(data []byte, sum uint32) bool {
 	payload, err := next(data, sum)
 	if err != nil {
@@ -156,8 +157,8 @@ func (r *replica) checkPosition(rec *record) error {
 	case len(rec.entries) > 0 && p.Index+1 != rec.entries[0].Index:
 		return damaged("%v states position %d before entry %d", rec.peer, p.Index, rec.entries[0].Index)
 	case p.Index < r.kept.Base.Index && !r.exact:
-		// In this case the record starts before the first replayed entry, and so overwrites all replayed entries.
-		// Restart the log at the record's position.
+		// This record begins at a lower index than all entries replayed so far, so it overwrites them. Drop those
+		// entries, and let the log begin at the record's position.
 		r.kept.Base, r.kept.Entries = p, nil
 		return nil
 	}

@@ -69,9 +69,9 @@ func (w *Writer) addSpareIfDue() error {
 		return nil
 	}
 	if w.restoreFailure == nil {
-		// Check whether another program has deleted log files, and recreate the directory if necessary. The periodic
-		// call of w.Check is not enough: a busy worker may stop using a deleted file before that call notices the
-		// deletion. Ignore an error here, because the periodic call reports it.
+		// Check whether another program has deleted log files, and recreate the directory if necessary. w.Check also
+		// runs periodically, but a busy worker changes files so fast that a deletion could go unnoticed. The error of
+		// w.Check is ignored here, because the periodic call reports it.
 		_ = w.Check()
 		w.restoreFailure = w.dir.restore()
 	}
@@ -117,8 +117,9 @@ func (w *Writer) create(number uint64) (*file, error) {
 	return f, nil
 }
 
-// RotateIfDue switches to the next file if the current file is full, or is unusable because files have disappeared.
-// It does nothing until ConfirmSpan has confirmed the next file as valid. Write calls RotateIfDue too.
+// RotateIfDue switches to the next file if the current file is full, or if log files have disappeared. The switch is
+// put off until the stored Manifest lists the next file, which the caller reports with ConfirmSpan. Every Write calls
+// RotateIfDue.
 func (w *Writer) RotateIfDue() {
 	due := w.full() || w.abandoned(w.current.name.number)
 	if due && w.spare != nil && w.spare.name.number <= w.confirmed.Newest {

@@ -70,8 +70,8 @@ func (w *Writer) noteNewFile() error {
 	if err != nil {
 		return err
 	}
-	// Close the previous directory handle before replacing it. Usually the handle is nil, because a sync has taken it
-	// over. It is still open only at startup, when Dir.Begin creates several files in a row.
+	// Close the previous handle, so that it does not leak. There is one only if several files are created without a
+	// sync in between, which happens in Dir.Begin. Closing a nil handle is harmless.
 	_ = w.unsyncedDir.Close()
 	w.unsyncedDir = dir
 	return nil

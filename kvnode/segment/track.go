@@ -19,15 +19,15 @@ type track struct {
 	hardFile uint64 // the number of the file with the newest hard state
 	heldFile uint64 // the number of the oldest file that the replica needs, or 0 before its first write
 
-	// knownIn is the number of the file with the replica's latest record. That file holds all of the replica's
-	// entries after the log index "known".
+	// These fields decide whether a new record must state the index and term of the entry before it. A record may
+	// omit them if a replay of the same file already knows them.
 	//
-	// These fields help to keep each file replayable by itself. A new record may overwrite the entry at "known" or an
-	// earlier one. The entry before that record is then not in the file, so the record must state that entry's index
-	// and term.
+	// knownIn is the number of the file with the replica's latest record. A replay of that file knows the replica's
+	// log from the index "known" onwards.
 	knownIn, known uint64
-	// Once the write in progress succeeds, the current file will hold all of the replica's entries after the index
-	// turnKnown. The value is then copied to t.known. "turn" identifies that write by its value of Writer.turn.
+	// turnKnown is the value that t.known will get if the write in progress succeeds. The current file will then hold
+	// all of the replica's entries after this index. turnKnown is valid only while t.turn equals Writer.turn, which
+	// counts the writes.
 	turn, turnKnown uint64
 }
 
@@ -41,9 +41,9 @@ type extent struct {
 // entryBytes is roughly how many bytes a Raft entry takes in a segment file, in addition to its data.
 const entryBytes = 8
 
-// positionFor decides whether the record for the log change f must state its position in the replica's log. The
-// position is the index and term just before f's entries. If a replay can infer it from earlier records in the same
-// file, the results are zero and false. Otherwise they are the position and true.
+// positionFor returns the log position to write into the record for f. This is the index and term of the entry that
+// precedes f's entries. "stated" is false if the record needs no position, because earlier records in the same file
+// imply it.
 func (t *track) positionFor(f *raftlog.Frame, turn, file uint64) (p raftlog.Position, stated bool) {
 	known, ok := t.known, t.knownIn == file
 	if t.turn == turn {
@@ -61,9 +61,9 @@ func (t *track) positionFor(f *raftlog.Frame, turn, file uint64) (p raftlog.Posi
 	return raftlog.Position{Index: index, Term: t.termAt(index)}, true
 }
 
-// learn is called while a record is encoded. It remembers that the current segment file will hold all of the
-// replica's entries after the given index. Later records can then omit their log position. This takes lasting effect
-// only if the write of this turn succeeds.
+// learn notes that the current segment file will hold all of the replica's entries after the given index. Later
+// records in that file then need not state the index and term of their preceding entry. If this turn's write fails,
+// the note is ignored.
 func (t *track) learn(turn, index uint64) { t.turn, t.turnKnown = turn, index }
 
 // termAt returns the Raft term at an index of the replica's log. The index may also be t.base.Index, which is just

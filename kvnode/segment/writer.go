@@ -18,8 +18,8 @@ type Writer struct {
 	sequence uint64
 	limit    int64 // limit is the maximum total size of this worker's files, in bytes.
 
-	// files lists the worker's files, which are numbered without gaps. The order is: obsolete files, files that are
-	// still needed, the current file, and the file that was created in advance.
+	// files lists the worker's files, oldest first. Their numbers are consecutive. The list may begin with obsolete
+	// files that await deletion. It ends with w.current, followed by w.spare if there is one.
 	files   []fileInfo
 	current *file
 	spare   *file // the next file, created in advance; may be nil
@@ -94,9 +94,9 @@ func (w *Writer) begin(images []raftlog.Frame) error {
 			return err
 		}
 	}
-	// Set the size limit, leaving room for new writes even if the recovered logs are large. Otherwise the worker
-	// could get stuck: the logs shrink only after their entries are committed and applied, which takes further
-	// writes. ConfirmSpan lowers a raised limit later.
+	// Set the size limit so that there is room for new writes. If the recovered logs are large, this limit is higher
+	// than usual until ConfirmSpan lowers it. Without the room the worker would be stuck: a log shrinks only after
+	// its entries commit, and committing needs writes.
 	w.limit = w.limitForTotal()
 	return w.syncNow()
 }
@@ -119,14 +119,13 @@ func (w *Writer) Span() Span {
 	}
 }
 
-// Write appends the frames of one turn. A frame is one change to a replica's log. The first frame of a replica must
-// be an Image (its whole log), or a Reset with a hard state.
+// Write appends the frames of one turn. A frame is one change to a replica's log. A replica's first frame must define
+// its whole log: either a raftlog.Image, or a raftlog.Reset with a hard state.
 //
-// For a log in memory, Write also publishes the frames: it raises the length of valid records in the file's header.
-// For a log on disk, MarkSynced does that later. After an error none of the frames is ever published.
+// For a log in memory, Write also marks the frames as valid in the file's header. For a log on disk, MarkSynced does
+// so after the sync. The frames of a failed Write never become valid. After ErrFull they may be retried.
 //
-// After ErrFull the writer is unchanged, and the frames may be retried. A turn with only Image frames may exceed the
-// worker's size limit, because rewriting whole logs allows old files to be deleted.
+// If all frames are Images, Write may exceed the worker's size limit, because Images allow old files to be deleted.
 func (w *Writer) Write(frames []raftlog.Frame) error {
 	w.turn++
 	w.RotateIfDue()
@@ -153,9 +152,10 @@ func (w *Writer) Write(frames []raftlog.Frame) error {
 	return nil
 }
 
-// append writes records to the current file. If "reserve" is true, the worker's size limit may be exceeded by a
-// quarter. For a log in memory, append also updates the length of valid records in the file's header. For a log on
-// disk, that happens only after a sync.
+// append writes records to the current file. For a log in memory, it also marks them as valid in the file's header.
+// For a log on disk, MarkSynced marks them after the sync.
+//
+// "reserve" raises the worker's size limit by a quarter. It is for writes that allow old files to be deleted.
 func (w *Writer) append(records []byte, reserve bool) error {
 	limit := w.limit
 	if reserve {
@@ -268,8 +268,8 @@ func (w *Writer) unpin(t *track) {
 // fileInfo returns the entry of w.files for the segment file with the given number.
 func (w *Writer) fileInfo(number uint64) *fileInfo { return &w.files[number-w.files[0].number] }
 
-// Room returns how many more bytes can be written before Write returns ErrFull. A worker uses it to refuse client
-// writes in time, because a write cannot be refused once it is in a Raft log.
+// Room returns how many more bytes fit before Writer.Write returns ErrFull. The worker checks it before proposing a
+// client's request. Once the request is in a Raft log, it is too late to refuse it.
 func (w *Writer) Room() int64 { return max(0, w.limit-w.total) }
 
 // Close closes the files, but does not remove them.

@@ -1,11 +1,11 @@
-// Package spill keeps committed Raft entries that have left memory in files on the data disk, so
-// that a member which lags can catch up without a snapshot (R43).
+// Package spill lets a lagging member catch up without a snapshot (R43). When committed Raft entries must leave
+// memory, the package writes them to files on the data disk.
 //
-// The files are a cache. They are never synced, take no part in votes or recovery, and do not outlive
-// the process. The position and checksum of each block stay in memory, so the files have no format
-// that another release must read, and a damaged, truncated or swapped file fails its read.
+// The files are a cache. They are never synced, take no part in votes or recovery, and do not outlive the process. So
+// no other release has to read their format. The position and checksum of each block stay in memory, so a read
+// detects a damaged, truncated or swapped file.
 //
-// One goroutine owns a Dir and all its Logs. Only the methods named Bytes may be called by others.
+// One goroutine owns a Dir and all its Logs. Other goroutines may call only the methods named Bytes.
 package spill
 
 import (

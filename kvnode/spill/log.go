@@ -112,8 +112,9 @@ func (f *file) append(data []byte) error {
 	return errors.Join(err, out.Close())
 }
 
-// Read returns the entries that follow an index. It reads one block, and as many further blocks as fit in maxBytes.
-// It returns no entries if the log lacks the entry directly after the index. After an error the log is empty.
+// Read returns spilled entries, starting at index after+1. If the log lacks that entry, the result is empty. Read
+// loads whole blocks up to maxBytes, but at least one block. If a block is unreadable, Read clears the whole log and
+// returns the error.
 func (l *Log) Read(after uint64, maxBytes int) (raftlog.Slice, error) {
 	blocks := l.blocks[l.blockAfter(after):]
 	if len(blocks) == 0 || after < blocks[0].after.Index {

@@ -205,8 +205,9 @@ func (a *applier) complete(p *progress, n int) bool {
 	return a.advanceSplits(runs)
 }
 
-// commitRuns commits the engine batch, and answers the clients that wait for the entries in runs. A failed commit
-// stops the store, because it is unknown whether the batch was written.
+// commitRuns commits the engine batch, which holds the writes of the given runs of log entries. It then answers the
+// waiting clients. If the commit fails, the engine's state is unknown, so commitRuns stops the store and returns
+// false.
 func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 	a.committing.begin()
 	if err := a.commitBatch(); err != nil {
@@ -214,8 +215,9 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 		return false
 	}
 	a.store.commits.observe(a.committing.end())
-	// Count this batch only after the loop below has published the new applied indexes. syncState rereads those
-	// indexes only when the count has changed. If the count rose first, syncState could miss the new indexes.
+	// Increment Store.runs, the count of applied batches, only after the new applied indexes are published below. The
+	// periodic sync rereads the indexes only when the count has changed. After an early increment, it could miss the
+	// new indexes.
 	defer a.store.runs.Add(1)
 	events, bytes, counted := make([]event, len(runs)), int64(0), int64(0)
 	for i := range runs {
@@ -299,8 +301,8 @@ func (a *applier) FlushEarly(m *fsm.Machine) error {
 	return nil
 }
 
-// committed announces that a replica's writes are now in the engine. It tells the state machine, and the requests
-// that wait for a key to change. It must be called after each commit that contains writes of the replica.
+// committed must be called after each engine commit that contains writes of the given replica. It notifies the
+// replica's state machine, and wakes any request that is waiting for a written key to change.
 func (a *applier) committed(h *replicaHandle) {
 	a.reportWrites(h)
 	h.machine.Committed()

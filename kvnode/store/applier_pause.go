@@ -9,9 +9,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// The applier can pause a shard whose entries take long to apply, so that other shards overtake it. This type holds
-// the state of such pauses. A job here is one item of the applier's work: consecutive entries of one replica, or a
-// task.
+// pauses holds the state with which the applier pauses a slow shard, so that other shards can overtake it. A job here
+// is one item of the applier's work: either consecutive entries of one replica, or a task such as creating a space.
 //
 // One op may take seconds (C11), and a store may have a single applier for all its shards. A state machine therefore
 // calls Pause every few milliseconds, even in the middle of an op. The applier then
@@ -22,21 +21,21 @@ import (
 //
 // Invariants:
 //
-//   - The jobs of one shard keep their order, and no job begins while a job of the same shard is paused. A state
-//     machine thus applies the same entries with the same results, wherever it pauses.
-//   - The batch holds no writes of a paused state machine. The machine still buffers those writes itself.
-//   - A task that names no replica may concern any shard, so no job overtakes it. Two frequent tasks are exempt:
-//     dropping a backup's snapshot, and reviewing a split (see takePassing).
-//   - Other shards cannot starve the shard that paused first. A shard stops overtaking once it has used as much time
-//     as that shard, measured in calls of Pause.
+//   - The jobs of one shard keep their order, and no job begins while a job of the same shard is paused. So pauses
+//     never change the results of a state machine.
+//   - A paused state machine keeps its writes in its own buffer. They are not in the engine batch.
+//   - A task whose replica is nil may affect any shard, so no job overtakes it. The exceptions are the frequent tasks
+//     dropPin and reviewSplit (see takePassing).
+//   - The shard that paused first cannot starve. Another shard may overtake only while it has called Pause less often
+//     than the first shard.
 type pauses struct {
 	depth int // how many of the applier's work items are currently paused
-	// counts holds the number of calls of Pause for each shard. A slow state machine calls Pause every few
-	// milliseconds, to let other shards run. So the number shows how much of the applier's time the shard has used.
-	// The counts restart with each batch or task, unless a shard is paused.
+	// counts measures how much of the applier's time each shard has used. The unit is one call of Pause, which a
+	// state machine makes every few milliseconds during slow work. The applier resets the counts whenever it starts
+	// new work with no shard paused.
 	counts map[ident.ShardID]int
-	// postponed tells runOnce to read the applier's queue again. It is set when the applier interrupts a slow shard,
-	// and returns unstarted work items to the queue.
+	// When the applier pauses a slow shard, it puts unstarted work back into its queue. It then sets "postponed", so
+	// that runOnce reads the queue again.
 	postponed bool
 	// inRealTime is true in a real store, and false in the simulator. Only if it is true may the applier sleep to
 	// give other goroutines the CPU (see shareCore).
@@ -106,8 +105,8 @@ func (a *applier) leaveQueue(j *job) {
 	}
 }
 
-// queueHasRoom is an event that invites the worker to queue more work for the applier. The applier sends it after
-// exempting a large, slow work item from the queue's size limit.
+// queueHasRoom is an event that tells the worker that the applier's queue can take more work. The applier sends it
+// from leaveQueue, without waiting for a large, slow work item to finish.
 type queueHasRoom struct{}
 
 func (queueHasRoom) handle(w *worker) { w.submitBacklog() }
@@ -129,8 +128,8 @@ func (a *applier) takePassing() (passing []job) {
 	a.jobs.items = slices.DeleteFunc(a.jobs.items, func(j job) bool {
 		passes := false
 		switch j.task.(type) {
-		// A reviewSplit task stays in the queue, but does not block the items behind it. It works from the split's
-		// state at the time when it runs, so a delay is harmless.
+		// Leave a reviewSplit task in the queue, and let later items overtake it. The task takes the next step of a
+		// split. Running it late is harmless, because it looks up the split's current state first.
 		case reviewSplit:
 		// A dropPin task only releases a backup's snapshot, and uses no state machine. So it may run while a shard is
 		// paused in the middle of applying an entry.

@@ -6,13 +6,12 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// applyQueue holds a worker's committed entries and tasks until the applier has room for them. The worker thus never
-// blocks.
+// applyQueue holds a worker's committed entries and tasks until the applier has room for them, so that the worker
+// never blocks.
 //
 // The queue also delays a follower's entries on purpose, since only leaders answer clients. The delayed entries of
-// one replica form a run, and are applied together. That saves engine writes. The shard's state and each client's
-// session are written once per run instead of once per entry. A session that ends within the run is not written at
-// all.
+// one replica are called a run, and are applied together. That saves engine writes: bookkeeping such as the applied
+// index and the clients' sessions is written at most once per run.
 //
 // A run goes to the applier when it is full, when the replica becomes leader, or at the next tick. A small run may
 // wait longer, until its first entry has been in the log for maxDeferredTicks (R42).
@@ -64,9 +63,11 @@ func (h *replicaHandle) runIsOverdue() bool {
 	return h.raft.AgeTicks(h.unapplied[0].run.Entries[0].Index) >= maxDeferredTicks
 }
 
-// mayDefer reports whether the entries in j may be applied later, together with further entries. Only a follower
-// defers entries, and only if no client waits for them. A boundary entry (see Run.Boundary) is never deferred. It may
-// complete a split, and clients would be kept waiting for the child shards (S15).
+// mayDefer reports whether the entries in j may wait, so that they can be applied together with later entries. Only a
+// follower defers entries, and only if no client waits for them.
+//
+// A boundary entry (one that must be applied alone) is never deferred. Such an entry may complete a split, and
+// deferring it would delay the start of the child shards (S15).
 func (h *replicaHandle) mayDefer(j *job) bool {
 	return !j.isTask() && len(j.run.Bound) == 0 && !h.raft.Leads() && !j.run.Boundary()
 }
@@ -102,12 +103,12 @@ func (w *worker) flushDeferred(stays func(*replicaHandle) bool) {
 	w.submitBacklog()
 }
 
-// A follower defers applying committed entries, to apply several together. staysDeferred reports whether they may
-// wait for another tick.
+// A follower defers committed entries in order to apply several together. staysDeferred reports whether the deferred
+// entries may wait one tick longer.
 //
-// A membership change must not wait, because Raft starts no election until the change is applied. Entries must not
-// wait either while w.logs.stuck is set or h.permitted is false. The replica gets no ticks then, so the wait would
-// never time out.
+// A membership change must not wait, because Raft starts no election until the change is applied. A replica that gets
+// no ticks must not wait either, because its wait would never time out. A replica gets no ticks while the log files
+// are full, or before Config.Permit lets it run.
 func (w *worker) staysDeferred(h *replicaHandle) bool {
 	run := &h.unapplied[0].run
 	if w.logs.stuck || !h.permitted || h.raft.Leads() || len(run.Entries) >= smallRunEntries || run.Bytes() >= smallRunBytes {
@@ -153,8 +154,9 @@ func (f *applyQueue) next() int {
 	}))
 }
 
-// submitCommitted passes a replica's queued entries to the applier, even if the applier's queue is full. It stops at
-// the first queued item that is a task rather than entries.
+// submitCommitted passes a replica's queued log entries to the applier, even if the applier's queue is full. The
+// replica may also have queued a task, such as installing a snapshot. That task and all entries behind it stay in
+// h.unapplied.
 func (w *worker) submitCommitted(h *replicaHandle) {
 	jobs := w.drainQueue(h)
 	for len(jobs) > 0 && !jobs[0].isTask() {

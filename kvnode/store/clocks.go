@@ -7,10 +7,11 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A store with a skewed clock should not lead (R34), because the leader's clock sets the shard's time, by which
-// records expire. Heartbeats carry each store's clock. Worker 0 compares the clocks and publishes the result.
+// This file detects stores with skewed clocks. Such a store should not lead, because the leader's clock decides when
+// records expire (R34).
 //
-// Every clock is stored as an offset from this store's monotonic clock, Config.Raft.Elapsed.
+// Each store sends its time in its heartbeats. The receiver keeps that time as an offset from its own monotonic
+// clock, Config.Raft.Elapsed. Worker 0 compares the offsets, and publishes the result.
 
 // clockStatus is the result of comparing the clocks of the live stores.
 type clockStatus struct {
@@ -53,8 +54,8 @@ func (r *clockSamples) ahead() (int64, bool) {
 	return slices.Max(r.last[:min(r.n, len(r.last))]), true
 }
 
-// compareClocks finds the median of the stores' clocks, and the stores that are too far from that median. With an
-// even number of clocks it uses the lower middle value, so that all stores agree.
+// compareClocks computes the median of the stores' clocks. A store counts as skewed if its clock is more than maxSkew
+// from the median. Of two middle clocks, the lower is the median, so every store picks the same clock.
 func compareClocks(own int64, others map[ident.StoreID]int64, maxSkew int64) *clockStatus {
 	if len(others)+1 < minClocks {
 		return nil

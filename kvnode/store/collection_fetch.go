@@ -47,11 +47,11 @@ func nodeBytes(nodes []*kvpb.CollectionNode) (bytes int) {
 	return bytes
 }
 
-// nodeCollector gathers the parts of a collection that a router needs for an op. A large collection is stored as a
-// tree of nodes, and the router requests one of them. The store runs the same op, and collects the requested node and
-// those read after it. The router already has the earlier nodes.
+// nodeCollector gathers the data that a router needs to run an op on a collection. A large collection is stored as a
+// tree of nodes, and the router requests the first node that it lacks. The store runs the same op, to learn which
+// nodes the router will need next. For example, if the op reads nodes A, B and C, a request for B returns B and C.
 //
-// If the router has changed its own copy of the collection, the op may never read the requested node on the store.
+// On the store, the op may never reach the requested node, because the store lacks the router's uncommitted changes.
 // The collector then keeps the first nodes that the op reads.
 type nodeCollector struct {
 	from *keyReader
@@ -63,8 +63,8 @@ type nodeCollector struct {
 	bytes int
 	// reached is set once the op has read the node (a stored part of the collection) that the router has requested.
 	reached bool
-	// readBytes counts the bytes of the collection that the op has read, to report the request's cost. It includes
-	// the parts that are not sent to the router.
+	// readBytes is the total size of the collection data that was read, whether or not it goes into the response. It
+	// is reported as the cost of the request.
 	readBytes int
 }
 
@@ -88,8 +88,8 @@ func (c *nodeCollector) collect(encoded []byte, at readTime) error {
 	return c.addWanted(at)
 }
 
-// Node reads one node (a stored part of the collection) for the op. If the size limit allows, the collector also
-// keeps the node for the router. Node implements collection.Nodes.
+// Node implements collection.Nodes. A running op calls it to load one node of the tree in which a collection is
+// stored. Node also adds that node to the response for the router, if c.limit allows.
 func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 	data, err := c.from.Node(number)
 	if err != nil {
@@ -109,13 +109,13 @@ func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 	return data, nil
 }
 
-// addWanted adds the node (a stored part of a collection) that the router has requested. It is called if the op did
-// not read that node itself.
+// addWanted adds the requested node (a stored part of a collection) to the response for the router. It is needed if
+// running the router's op has not loaded that node.
 //
-// The node may be missing for two reasons:
+// If the node does not exist, the result depends on the cause:
 //
-//   - The router knows an outdated version of the collection. addWanted then adds nothing, and returns nil.
-//   - A write has changed the collection during this read. addWanted then returns an error, and the read starts over.
+//   - If the router knows an outdated version of the collection, addWanted returns nil.
+//   - If a write has changed the collection during this read, addWanted returns an error. The read then starts over.
 func (c *nodeCollector) addWanted(at readTime) error {
 	data, err := c.from.Node(c.wanted)
 	if err == nil {

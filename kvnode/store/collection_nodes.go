@@ -39,11 +39,12 @@ type keyReader struct {
 type lookup func(key []byte) (value []byte, ok bool, err error)
 
 var (
-	// errOvertaken says that a node of a collection's tree is missing, or newer than the key's record that was read
-	// first. That happens if a write changes the collection during the read.
+	// errOvertaken says that a write seems to have changed a collection during a read. A large collection is stored
+	// as a root record and further nodes. The read has loaded the root, and then found a node that is missing or
+	// newer than the root.
 	errOvertaken = errors.New("it is missing, or newer than its collection")
-	// errLong says that a read of a collection is too slow to share a batch with gets. The read needs much memory, or
-	// more than shortReadNodes nodes (stored parts of the collection).
+	// errLong aborts a slow read of a collection, so that the read does not delay the gets in its batch. A read
+	// counts as slow if it needs much memory, or more than shortReadNodes nodes (stored parts of the collection).
 	errLong = errors.New("the read takes many nodes")
 )
 
@@ -74,8 +75,8 @@ func lookupInView(view engine.View) lookup {
 	}
 }
 
-// readSnapshot reads the key through one iterator, which sees no concurrent writes. So if a part of the key's
-// collection is missing or newer than the key's record, no write can be the cause: the data is corrupt.
+// readSnapshot reads the key through one iterator, so that concurrent writes cannot disturb the read. A large
+// collection is stored as several records. If these records are inconsistent even here, the data is corrupt.
 func (k *keyReader) readSnapshot(from engine.Snapshot, at readTime, read func(*keyReader) error) error {
 	it, err := from.Iterate(nil, nil)
 	if err != nil {
@@ -114,8 +115,8 @@ func (k *keyReader) readHead(at readTime) error {
 	return nil
 }
 
-// run runs an op, and stores none of the op's changes. The op loads the parts of the collection through "nodes",
-// which is this keyReader or a wrapper of it.
+// run computes the result of an op on the key's collection. It writes nothing, even if the op is a write. The op
+// loads the stored data through "nodes", which is k or a wrapper around k.
 func (k *keyReader) run(op *collection.Op, encoded []byte, nodes collection.Nodes, nowMs uint64) (collection.Result, error) {
 	if !k.exists {
 		return collection.Run(op, collection.Stored{Now: nowMs})

@@ -65,9 +65,10 @@ func (r *Request) serveCollection() {
 	r.finishRead(err)
 }
 
-// finishRead responds with r.found, or with the error. The exception is errLong, which means that the read needs a
-// large part of a collection. Such a read is queued again and marked as long. It then runs after the quick reads of
-// its batch, and does not delay them.
+// finishRead answers the read with r.found, or with the given error.
+//
+// The exception is errLong, which means that the read needs a large part of a collection. finishRead then sets r.long
+// and requeues the read, so that quick reads can run first.
 func (r *Request) finishRead(err error) {
 	if errors.Is(err, errLong) {
 		r.found, r.long = nil, true

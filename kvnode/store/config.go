@@ -50,9 +50,10 @@ type Config struct {
 	// Segments is the open directory of the Raft log. LogDir is the path of that directory, for use in messages.
 	Segments *segment.Dir
 	LogDir   string
-	// Permit reports whether a replica may start to take part in its Raft group. It keeps an old copy of a data
-	// directory from acting as this store (R1). This boot must first be accepted by the placement driver, or by a
-	// majority of "others", the stores of the group's other voters.
+	// Permit reports whether a replica may take part in its Raft group yet. It keeps a store from running on an
+	// outdated copy of its data directory (R1). Only other processes can recognize such a copy. So the placement
+	// driver, or a majority of the given stores, must first accept this boot. The given stores hold the group's other
+	// voters.
 	Permit func(others []ident.StoreID) bool
 	// Snapshots sends snapshots to followers that need entries which the log no longer has. If this field is nil,
 	// such followers stay behind.
@@ -60,8 +61,8 @@ type Config struct {
 	// Fault is called once, on an error that stops the store. It must end the process.
 	Fault func(error)
 
-	// PeerLevel returns the newest feature level that another store has reported to this process, or zero. If
-	// PeerLevel is nil, the store raises no shard's level.
+	// PeerLevel returns the newest feature level that the given store supports, or zero if that store has not
+	// reported one. If PeerLevel is nil, this store never raises the feature level of a shard.
 	PeerLevel func(ident.StoreID) level.Level
 	// Announce sends a list of abandoned transactions to one router, which resolves them (X9). The function must not
 	// block. If Announce is nil, such a transaction is resolved only when a request runs into one of the
@@ -90,8 +91,8 @@ type Config struct {
 	Leases bool
 	// Now is an optional replacement for time.Now as the store's wall clock. It is ignored if Raft.Clock is set.
 	Now func() time.Time
-	// Boottime is the clock that times read leases. It must keep running while the machine is suspended. The default
-	// is CLOCK_BOOTTIME.
+	// Boottime is the clock for read leases. It must keep running while the machine is suspended. The default is
+	// CLOCK_BOOTTIME.
 	Boottime func() shard.Instant
 	// MaxClockSkew is how far a leader's clock may be from the median clock of the live stores. A shard's replicated
 	// time, by which keys expire, is never set beyond that median plus MaxClockSkew. Default 500 ms.
@@ -103,9 +104,10 @@ type Config struct {
 	// This memory normally holds entries that wait to be spilled. If spilling is impossible, it holds the entries
 	// that a follower will need after installing a snapshot.
 	ReservedLogBytes int64
-	// SpillDir receives the entries that leave memory while a lagging member still needs them (R43). If SpillDir is
-	// "", such a member gets a snapshot. Otherwise FreeBytes must be set, and returns the free space of that
-	// directory's disk.
+	// SpillDir is the directory for spilled entries (R43). If it is "", nothing is spilled, and a member that lags
+	// too far gets a snapshot.
+	//
+	// FreeBytes returns the free space on the disk of SpillDir. It is required if SpillDir is set.
 	SpillDir  string
 	FreeBytes func() uint64
 	// WatchedDirs are the directories in which the store watches for hung I/O of compactions, snapshots and other
@@ -133,9 +135,9 @@ type Config struct {
 	// default is the default rate of snapshots. CopyStepBytes is how much a split reads at a time, by default 1 MiB.
 	CopyBytesPerSecond int64
 	CopyStepBytes      int
-	// CountStepBytes limits a background scan to this many bytes per worker and tick. The scan counts the keys that a
-	// shard already had before it began to track its key count and size (R55). The default is 2 MiB. Each record
-	// counts as at least 2 KiB, so the default allows 1,024 records per tick.
+	// CountStepBytes limits the background scan that computes a shard's key count and size. Only shards with data
+	// from an older release need that scan (R55). The limit is per worker and tick, by default 2 MiB. Each record is
+	// charged at least 2 KiB, so the default allows 1,024 records.
 	CountStepBytes int
 	// CopyHold is a timeout for splits. The child shards wait for this store's replica of the parent to complete the
 	// split. If that replica makes no progress for this long, the children discard the data that was copied for them,

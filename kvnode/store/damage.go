@@ -21,8 +21,9 @@ type suspension struct {
 	// replicas, although its checksums are valid. If false, parts of the data are unreadable, but the rest is
 	// correct.
 	differs bool
-	// rebuild allows the store to replace the untrusted data with a snapshot. Data that differs from the other
-	// replicas is preserved as evidence. For such data, only an administrator's request sets this flag.
+	// rebuild is true if the store may replace the untrusted data with a snapshot. If the replica was suspended for
+	// differing from the other replicas, only an administrator can allow that. Until then, the data is preserved as
+	// evidence.
 	rebuild bool
 }
 

@@ -75,9 +75,9 @@ func (wr *workerRepairs) tick(h *replicaHandle) {
 	}
 }
 
-// mayRequestCopy reports whether a suspended replica may ask other members for a snapshot to replace its data. That
-// requires a readable applied index, to check that the snapshot is new enough. Without that index the replica rejoins
-// with a new ID instead, and gets a snapshot from its leader.
+// mayRequestCopy reports whether a suspended replica may ask other members for a snapshot to replace its data. The
+// replica must know its applied index, in order to reject a snapshot that is too old. If corruption has destroyed
+// that index, the replica instead rejoins with a new ID, and the leader sends a snapshot.
 func (h *replicaHandle) mayRequestCopy() bool {
 	return h.repair.rebuild && h.appliedIndex.Load() > 0 && len(h.joinTargets()) > 0
 }
@@ -95,9 +95,11 @@ func (wr *workerRepairs) freeze(h *replicaHandle) {
 	h.publishStatus()
 }
 
-// hasRoomFor reports whether the replica has memory for the entries of an append message. Only a frozen replica is
-// limited: it applies nothing, so its log cannot be compacted, and would use up the memory of the worker's other
-// logs. Even a frozen replica accepts a few entries, because a new leader may need to commit them.
+// hasRoomFor reports whether the replica has memory for the entries of an append message.
+//
+// Only a frozen replica has a limit here. It applies nothing, so its log cannot be compacted. Without the limit, that
+// log would use up the memory of the worker's other logs. The first few entries are always accepted, because a new
+// leader may need to commit them.
 func (wr *workerRepairs) hasRoomFor(h *replicaHandle, m *raftpb.Message) bool {
 	if !h.isFrozen() || len(m.Entries) == 0 || m.Index < h.appliedIndex.Load()+minFrozenEntries {
 		return true
@@ -119,9 +121,9 @@ func (wr *workerRepairs) continueAttempt(h *replicaHandle) {
 		wr.endAttempt(h, nil)
 		return
 	}
-	// Ask for a snapshot at intervals, to replace the frozen replica's data. A leader does not ask, because its shard
-	// would be unavailable during the whole transfer. It lets the attempt time out instead. The timeout restarts the
-	// replica as a follower, even if a leadership transfer has failed.
+	// At intervals, ask for a snapshot to replace the frozen replica's data. A leader does not ask, because its shard
+	// would be unavailable until the whole snapshot had arrived. Instead, the leader's attempt to rebuild times out,
+	// which restarts the replica as a follower.
 	if a.ticks%requestEveryTicks == 0 && h.mayRequestCopy() && !h.raft.Leads() {
 		wr.requestCopy(h, a.ticks/requestEveryTicks)
 	}
@@ -154,9 +156,9 @@ func (wr *workerRepairs) requestCopy(h *replicaHandle, turn int) {
 // earlier releases ignore.
 const requestCanWait = 1
 
-// postpones reports whether this replica should ignore a request for a snapshot for now. A request that is not urgent
-// must wait while this replica helps another member to catch up. That can happen if two replicas start to rebuild
-// their data at about the same time.
+// postpones reports whether this replica should ignore a request for a snapshot for now. The result is true if the
+// request is not urgent, and this replica is already helping another member to catch up. For example, two replicas
+// may start to rebuild their data at about the same time.
 func (h *replicaHandle) postpones(request *transport.Envelope) bool {
 	return request.Message.Vote == requestCanWait && h.raft.CatchUps().FeedsOtherThan(request.From)
 }
@@ -251,8 +253,8 @@ type copySettled struct {
 	conf  fsm.Configuration
 }
 
-// handle restarts a frozen replica with a new replicaHandle. The old handle cannot be reused: it still waits for the
-// results of entries that were dropped from the apply queue while the replica was frozen.
+// handle restarts a frozen replica, and gives it a new replicaHandle. The old replicaHandle would wait forever for
+// entries to be applied, because the freeze has dropped them from the apply queue.
 func (e *copySettled) handle(w *worker) {
 	old := e.replica
 	if w.replicas[old.shard] != old {

@@ -52,9 +52,9 @@ func (s *Store) resumeSuspensions() error {
 type resumedState struct {
 	fsm.State
 	conf fsm.Configuration
-	// unreadable is set if the replica's data is so corrupt that its applied index cannot be read. The replica then
-	// rejoins as if it were empty, but keeps the corrupt data until it has a snapshot. This counts as lost state, so
-	// a recovery of the shard would wait for an administrator (R24).
+	// unreadable is the error if corruption hides even the replica's applied index. The replica then rejoins as if it
+	// were empty, but keeps the corrupt data until a snapshot arrives. Meanwhile, a recovery of the shard needs an
+	// administrator, because this replica may have lost writes (R24).
 	unreadable error
 }
 

@@ -17,14 +17,14 @@ import (
 // After a power failure, the saved plan tells the store whether it may have lost writes and votes. So the store must
 // always sync at least as much as the saved plan promises. It switches plans in three steps:
 //
-//  1. It follows the stricter rules of the old and the new plan.
+//  1. It syncs as much as the old or the new plan requires, whichever is stricter.
 //  2. It saves and syncs the new plan. That also syncs all writes and votes that were sent under the old rules.
 //  3. It follows the new plan alone, and confirms that to the placement driver.
 //
 // A change of raft.log, which moves the Raft log between memory and disk, takes effect only at the next start.
 //
-// Plans also turn read leases on or off, one stage per plan (R80). The store switches its leases in step 3, just
-// before it confirms the plan. So the driver can rely on a confirmed stage, even after a power failure.
+// A plan also says whether the store honours and uses read leases (R80). The store switches that in step 3, just
+// before it confirms the plan. So the driver can rely on the confirmed lease setting, even after a power failure.
 type Durability struct {
 	store  *Store
 	rules  atomic.Pointer[syncRules]
@@ -51,8 +51,8 @@ func SyncOf(d *metapb.Durability) (SyncPolicy, time.Duration) {
 	d = d.Settled()
 	switch d.WalSync {
 	case metapb.WalSync_WAL_SYNC_ALWAYS:
-		// SyncAlways needs the periodic sync too. Its other syncs are triggered by responses, and followers answer no
-		// writes. The periodic sync keeps followers well within MaxSyncLag.
+		// Even SyncAlways needs the periodic sync. This policy syncs before it answers a write, but only leaders
+		// answer writes. So followers rely on the periodic sync to stay within MaxSyncLag.
 		return SyncAlways, defaultSyncEvery
 	case metapb.WalSync_WAL_SYNC_NEVER:
 		return SyncNever, defaultSyncEvery
@@ -114,11 +114,12 @@ func (d *Durability) leaseStage(plan *metapb.DurabilityPlan) metapb.LeaseStage {
 	return plan.LeaseStage(d.store.config.Leases)
 }
 
-// rulesOf derives this store's sync rules from the cluster's durability settings. Some rules depend on what the other
-// stores do. If plan.Revision is zero, the settings have never changed, so all stores behave like this one.
+// rulesOf derives this store's sync rules from the plan, which holds the cluster's durability settings. Some rules
+// depend on the settings of the other stores. Revision zero means that the settings have never changed, so all stores
+// have the same settings.
 //
-// While the settings are changing, every store syncs at least every defaultSyncEvery. Some leader may still run with
-// wal.sync=always, and would refuse writes if its followers synced late.
+// During a change, the sync interval is at most defaultSyncEvery. With a longer interval, a leader that still uses
+// wal.sync=always would refuse writes, because its followers would sync too late.
 func (d *Durability) rulesOf(plan *metapb.DurabilityPlan, sync SyncPolicy, every time.Duration) *syncRules {
 	unchanged := plan.Revision == 0
 	r := &syncRules{sync: sync, every: every}

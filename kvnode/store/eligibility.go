@@ -13,16 +13,16 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// workerEligibility detects conditions, such as a slow disk, that make a replica unfit to lead. It covers both this
-// worker's replicas and the other stores. shard.Fitness then acts on the conditions, without the placement driver
-// (R72). A bad disk makes a replica unfit only if a majority of the voters have better disks (R50).
+// workerEligibility detects conditions that make a replica unfit to lead, such as a slow disk. It judges this
+// worker's replicas, and their peers on other stores. shard.Fitness then moves the leadership, without the placement
+// driver (R72). A bad disk counts only if a majority of the voters have better disks (R50).
 //
-// A hung disk causes two further problems:
+// A hung disk needs special handling:
 //
 //   - A leadership transfer may never finish, because it waits for pending writes and membership changes. So after an
 //     election timeout the leader stops sending messages, and its followers elect a new leader.
-//   - Requests in a blocked goroutine cannot be answered. So the store refuses new requests, and tells the routers to
-//     resend all unanswered ones.
+//   - Goroutines that are blocked on the disk cannot answer their requests. So the store refuses new requests, and
+//     tells the routers to resend all unanswered ones.
 type workerEligibility struct {
 	feature
 	// disk is the state of this store's disk at the last tick, as judged by the watchdog.

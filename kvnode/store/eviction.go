@@ -23,8 +23,8 @@ import (
 //  3. The worker proposes to delete each key, provided that the key's version is unchanged.
 //  4. The worker takes the sweep back. It answers with the remaining size, and the age of the next keys to evict.
 //
-// The next request with the sweep thus sees these deletions, and does not evict the same excess again. A request that
-// proposes nothing does not wake a quiesced shard.
+// A request holds the sweep until its deletions have ended, so that the next request does not evict for the same
+// excess. A request that proposes no deletion does not wake a quiesced shard.
 type workerEviction struct{ feature }
 
 // replicaEviction is a leader's eviction state for the namespaces in its shard. The maps are keyed by namespace
@@ -192,9 +192,9 @@ func (s *evictionStep) handle(w *worker) {
 
 func (s *evictionStep) abandon() { s.request.refuse(s.request.store.shuttingDown(s.replica.shard)) }
 
-// refuseSteps refuses the Evict requests that a discarded replica had queued for the applier, and returns the rest of
-// the queued work. It must run before the function "abandon", which would wrongly tell these requests that the whole
-// store is stopping.
+// refuseSteps refuses the Evict requests among a discarded replica's queued work, and returns the remaining work.
+// Call it before passing the work to abandon(). Otherwise the routers would wrongly be told that the whole store is
+// stopping.
 func (we *workerEviction) refuseSteps(jobs []job) []job {
 	return slices.DeleteFunc(jobs, func(j job) bool {
 		step, isStep := j.task.(*evictionStep)
@@ -215,8 +215,9 @@ func (s *evictionStep) propose(w *worker) {
 	w.touch(s.replica)
 }
 
-// respond answers the Evict request with the namespace's remaining size. It subtracts only the keys that were really
-// deleted. No key is deleted if a transaction has locked one of them, or if the shard currently allows no writes.
+// respond answers the Evict request with the namespace's remaining size: the size before the eviction, minus the
+// deleted keys. It checks the outcome of each proposed deletion. All deletions fail if one of the chosen keys is
+// locked, or if the shard currently allows no writes.
 func (s *evictionStep) respond() {
 	got, prefix := s.response, s.request.Call.GetEvict().Prefix
 	if s.proposal != nil {

@@ -18,9 +18,9 @@ import "sync"
 // the driver is down.
 type EvictionFence struct {
 	mu sync.Mutex
-	// These are revisions of the access policy, which holds the namespaces' quotas and eviction settings. "current"
-	// is the last revision that the placement driver has reported. "highest" is the highest one, and is larger only
-	// after the driver was restored from an older copy. Both are zero until a revision is known.
+	// These are the latest and the highest revision of the access policy that the placement driver has reported, or
+	// zero. The policy holds the namespaces' quotas and eviction settings. The two revisions differ only after the
+	// driver was restored from an older copy.
 	current, highest uint64
 }
 

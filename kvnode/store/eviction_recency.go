@@ -11,10 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// recency records when keys were last used, in the namespaces that evict keys (R57). It is safe for concurrent use.
+// recency tracks when each key was last used, so that eviction can choose idle keys (R57). It is safe for concurrent
+// use.
 //
-// A store learns of these namespaces from the routers' Evict requests. If there are none, no table of uses is
-// allocated, and the cost per request is one atomic load.
+// It covers only the namespaces for which routers send Evict requests. Without such namespaces it allocates no table,
+// and costs each request one atomic load.
 type recency struct {
 	// current lists the namespaces that evict keys, and is nil if there are none. Replacing it requires the mutex.
 	current atomic.Pointer[trackedCaches]

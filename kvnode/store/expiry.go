@@ -24,9 +24,9 @@ func (at readTime) undecided(r *keys.Record) bool {
 // readTime returns the two times by which a read decides whether a key has expired. One is the timestamp of the last
 // applied log entry, and the other is the leader's clock.
 //
-// If a key expires between these times, the read is retried once the log has caught up with the clock. A retry passes
-// its earlier times as the argument, and keeps the earlier clock reading. A fresh reading would be ahead of the log
-// again, and could force another retry.
+// If a key's expiry lies between these times, the read waits for the log to catch up, and is retried. "before" holds
+// the times of the previous try, or zero. A retry reuses before.leader, because the current clock would be ahead of
+// the log again.
 func (h *replicaHandle) readTime(before readTime) readTime {
 	at := readTime{shard: h.time.Load(), leader: before.leader}
 	if at.leader == 0 {
@@ -49,12 +49,11 @@ func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
 // read waits for such an entry.
 var expiryPending = &kvpb.Response{}
 
-// noteExpiry records in the request that the read has met expired data. A read must call it for each record that it
-// finds.
+// noteExpiry checks a record for expired data. A read must call it for each record that it finds.
 //
-// An expired record sets r.sawExpired. A hash with expired fields is added to r.reaps, the command that removes such
-// fields. The read starts over after that command (C29). A backup's read removes nothing, and returns the fields with
-// their expiry times.
+// If the whole record has expired, noteExpiry sets r.sawExpired. If fields of a Redis hash have expired, noteExpiry
+// adds their removal to the command r.reaps. The read starts over once that command is applied (C29). A backup's read
+// removes no fields, but returns them with their expiry times.
 func (r *Request) noteExpiry(key []byte, record *keys.Record, at readTime) {
 	r.sawExpired = r.sawExpired || record.Expired(at.shard)
 	if !record.HasExpiredFields(at.leader) || r.pin != nil {

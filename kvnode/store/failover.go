@@ -2,8 +2,8 @@ package store
 
 import "github.com/miruvor/miruvor/internal/ident"
 
-// Suspect reports that another store refuses connections, so its process has probably died. The Raft groups that the
-// suspected store led hold an election without waiting for the timeout (R41).
+// Suspect tells this store that the given store refuses connections, and so has probably died. If a Raft group has
+// its leader on that store, the group starts an election without waiting for the timeout (R41).
 func (s *Store) Suspect(store ident.StoreID) {
 	for _, w := range s.workers {
 		w.inbox.post(suspected{store})

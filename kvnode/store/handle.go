@@ -34,8 +34,8 @@ type replicaHandle struct {
 	raft   *shard.Replica
 	spill  *replicaSpill // nil without Config.SpillDir
 	repair *repair       // nil unless the replica is suspended
-	// leader lets a router in this process read without going through the worker (see LocalReads). It is nil unless
-	// the replica leads and serves such reads.
+	// A router in this process can read from a leader directly, without the worker (see LocalReads). "leader" holds
+	// what such reads need. It is nil while the replica does not serve them.
 	leader     *leaderRecord
 	permitted  bool
 	quiescence quiescence
@@ -64,9 +64,9 @@ type replicaHandle struct {
 	waits  *waits.Replica
 	cuts   *cuts.Replica
 
-	// The following fields describe the applied state. The applier updates them after each commit, and the worker
-	// after installing a snapshot. They may lag behind the data, but must never be ahead of it: a stale read judges
-	// the age of the data by "time".
+	// The following fields describe the applied state. The applier updates them after each commit. The worker updates
+	// them after a snapshot is installed. They may lag behind the data, but must never be ahead of it. Otherwise a
+	// stale read could mistake old data for recent data.
 	appliedIndex atomic.Uint64
 	time         atomic.Uint64
 	version      atomic.Uint64 // the version of the newest write

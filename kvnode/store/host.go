@@ -156,8 +156,9 @@ func (q requestHost) WaitUntil(waitMs uint32) uint64 {
 	return now + min(uint64(waitMs), (deadline-min(deadline, now))/2)
 }
 
-// leaveInFlight stops counting a request against MaxInFlightBytes, and returns the request's size. It is for requests
-// that may wait for many seconds. They have a separate limit, and must not keep other requests out.
+// leaveInFlight stops counting the request against MaxInFlightBytes, and returns the request's size. It is for
+// watches and blocking commands, which have their own limits. They may wait for many seconds, and would otherwise
+// keep other requests out.
 func (r *Request) leaveInFlight() (bytes int64) {
 	bytes, r.bytes = r.bytes, 0
 	r.store.inFlight.Add(-bytes)

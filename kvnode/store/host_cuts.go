@@ -54,8 +54,9 @@ func (s cutStep) Admit() *kvpb.ErrorDetail {
 	return s.replica.raft.CheckLeading()
 }
 
-// RespondIfLeader sends the response once a ReadIndex round has shown that the replica still leads. It does not rely
-// on the read lease. A lease can expire, and worker.confirm sends the response without checking it again.
+// RespondIfLeader sends the response once a ReadIndex round has shown that the replica still leads. Setting Lapsed
+// forces that round even if the leader has a read lease. Relying on the lease would be unsafe, because nothing on
+// this path checks whether the lease has expired.
 func (s cutStep) RespondIfLeader(response *kvpb.Response) {
 	r := s.request
 	r.found = response

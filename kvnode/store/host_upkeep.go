@@ -55,9 +55,10 @@ func (t upkeepSearch) execute(a *applier) bool {
 	return true
 }
 
-// targetLevel returns the feature level to which the worker should raise its shards. As a side effect, it raises
-// Store.ClusterLevel to the highest level among these shards. The store thus learns the cluster's level even without
-// the placement driver.
+// targetLevel returns the feature level to which the worker should raise its shards.
+//
+// If one of the shards is already above Store.ClusterLevel, targetLevel also raises ClusterLevel to match. In this
+// way the store learns of an upgrade even without the placement driver.
 func (w *worker) targetLevel() level.Level {
 	s := w.store
 	if s.config.PeerLevel == nil {

@@ -29,10 +29,10 @@ func newWatchdog(s *Store) *watchdog.Watchdog {
 }
 
 // kindOfResponseSync tells the disk watchdog how to classify the syncs that responses wait for. They are normally
-// foreground work: if they are slow, the store gives up its leaderships.
+// foreground writes, which means that slow ones make the store give up its leaderships.
 //
-// Under SyncNever they are background work, because only leaders run them. Otherwise every leader's disk would look
-// slower than its followers' disks.
+// Under SyncNever, only leaders run such syncs, so a leader's disk would always look slower than a follower's. Under
+// that policy the syncs therefore count as background writes.
 func (s *Store) kindOfResponseSync() watchdog.Kind {
 	if s.Durability.rules.Load().sync == SyncNever {
 		return watchdog.BackgroundWrite

@@ -141,11 +141,11 @@ func (b *inbox) drain(l *lanes) {
 	}
 }
 
-// deferLarge keeps a turn short by limiting its input, l, to about turnBytes of large Raft messages. Further large
-// messages go back into the inbox for later turns.
+// deferLarge keeps a turn short. It leaves about turnBytes of large Raft messages in l, the turn's input. The other
+// large messages go back into the inbox.
 //
-// Once a shard's message is deferred, its later messages are deferred too. Raft would otherwise treat the first
-// message as lost. Heartbeats are never deferred, because a delay could trigger an election.
+// A deferred message also holds back all later messages for the same shard. If they overtook it, Raft would assume
+// that it was lost. Heartbeats are never deferred, because a delay could trigger an election.
 func (b *inbox) deferLarge(l *lanes) {
 	var taken, left int
 	little := b.turnBytes / 16

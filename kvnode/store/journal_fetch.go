@@ -18,33 +18,34 @@ import (
 //
 //	addRequest      the replica asks another store for the missing entries
 //	journalReader   the other store answers with the next batch of these entries
-//	receive         the worker checks that they continue the replica's state, and enters phaseSealing
+//	receive         the worker checks that they continue the replica's state
 //	excerptApply    the applier applies and syncs them; the worker asks for more, or starts the replica
 //
 // Invariants:
 //
 //   - The replica stays sealed, and applies only entries that lead to the base. So nothing ever has to be undone,
 //     even if a crash or another recovery interrupts the fetch.
-//   - Entries are applied only in phaseSealing, and never while a snapshot is arriving. In that phase, another
-//     recovery cannot seal the replica. So once a replica has reported its state to a recovery, the state stays fixed
-//     until that recovery has chosen its base (R19).
-//   - No failure here loses data, because the replica falls back to a snapshot.
+//   - Once a replica has reported its state to a recovery, the state stays fixed until that recovery has chosen its
+//     base (R19). To ensure that, entries are applied only in phaseSealing, during which no other recovery can seal
+//     the replica.
+//   - No entries are applied while a snapshot is arriving.
+//   - A failed fetch loses no data, because the replica falls back to a snapshot.
 type workerJournal struct {
 	feature
 	queuedBytes int // bytes of fetched entries that are queued for the applier
 }
 
-// wantsEntries reports whether the sealed replica should ask for log entries, rather than a snapshot, to reach the
-// base of its next generation. Entries cannot help if the disk has lost synced data, because the replica's state may
-// then match no prefix of the log.
+// wantsEntries reports whether the sealed replica should catch up with log entries rather than a snapshot. If this
+// store's disk may have lost synced data, only a snapshot will do. The replica could then lack old writes, which
+// newer entries would not restore.
 func (x *snapshotRequest) wantsEntries() bool {
 	d := x.sealed
 	return !x.entriesFailed && d.damage.GetSuspect() == "" &&
 		0 < d.state.Applied.Index && d.state.Applied.Index < x.promised.Formation.BaseIndex
 }
 
-// A snapshotRequest can also ask for missing log entries. endsParent reports whether this request is for the final
-// entries of a shard that has split. In that case x.sealed is the parent, and x.promised is one of its children.
+// endsParent reports whether this request fetches the last log entries of a split's parent shard, in order to
+// complete the split. In that case x.sealed is the parent's replica, and x.promised is one of the child shards.
 func (x *snapshotRequest) endsParent() bool { return x.promised.Id != x.sealed.row.Shard.Id }
 
 // addRequest extends the snapshot request m, so that it asks for just the missing log entries. A store of an earlier
@@ -177,9 +178,9 @@ func (t *excerptApply) apply(a *applier) error {
 		if t.refusal != nil {
 			return nil
 		}
-		// Several entries normally share one engine batch. Commit the batch only after the last entry, when it is
-		// full, and before and after a boundary entry. A boundary entry, such as a change of the feature level, needs
-		// a batch of its own (L5).
+		// Keep adding entries to the engine batch, unless it must be committed now. A commit is due at the last
+		// entry, or when the batch is full. It is also due before and after a boundary entry, such as a change of the
+		// feature level. Such an entry needs a batch of its own (L5).
 		if i+1 < len(entries) && !run.Full && !run.Boundary() && !fsm.IsBoundary(&entries[i+1]) {
 			continue
 		}

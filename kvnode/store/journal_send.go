@@ -70,8 +70,8 @@ func (r *journalReader) answer(m transport.Envelope) {
 	after := raftlog.Position{Index: m.Message.Index, Term: m.Message.LogTerm}
 	goal := raftlog.Position{Index: q.GoalIndex, Term: q.GoalTerm}
 	x, err := fsm.ReadExcerpt(s.config.Engine, m.Shard, after, goal, excerptBatches*s.config.TurnBytes)
-	// Warn only during the requester's first attempts, so that the warning does not repeat forever. Its later
-	// attempts set OrSnapshot, which means that it also accepts a snapshot.
+	// The other store keeps repeating its request, so warn only for its first few requests. Later requests have
+	// OrSnapshot set, which means that a snapshot is acceptable too.
 	if err != nil && !q.OrSnapshot {
 		s.log.Warn("cannot read the journal; a replica may need a snapshot", "shard", m.Shard, "replica", m.From, "cause", err)
 	}

@@ -29,9 +29,8 @@ type KeptCopies struct {
 	records []*localpb.Kept // each record is immutable
 }
 
-// resume loads the list of kept copies (data preserved from former replicas), and removes each entry whose space is
-// gone. A space is gone if Discard was interrupted, or if an older release that does not know kept copies has run
-// here.
+// resume loads the list of kept copies at startup. If a copy's space no longer exists, resume removes the copy from
+// the list. That happens after an interrupted Discard, or after an older release has dropped the space as unused.
 func (k *KeptCopies) resume() error {
 	records, err := k.store.config.Local.Kept()
 	if err != nil {
@@ -51,11 +50,8 @@ func (k *KeptCopies) resume() error {
 	return nil
 }
 
-// dropLeftovers drops unused spaces at startup. A space is in use if it belongs to a replica or a split, or is kept
-// for an administrator.
-//
-// No other space holds needed data. When the store stopped, it was either still filling that space, or about to drop
-// it.
+// dropLeftovers runs at startup, and drops each space that belongs to no replica, split or kept copy. Such a space
+// holds no needed data. The previous boot either had not finished filling it, or was about to drop it.
 func (k *KeptCopies) dropLeftovers(rows []*localpb.Replica, ofSplits []engine.Space) error {
 	for _, space := range k.store.config.Engine.Spaces() {
 		if space == engine.Local || inCatalogue(rows, space) || slices.Contains(ofSplits, space) || k.holds(space) {
@@ -68,11 +64,11 @@ func (k *KeptCopies) dropLeftovers(rows []*localpb.Replica, ofSplits []engine.Sp
 	return nil
 }
 
-// release detaches a replica from its space, by committing and syncing b. The caller's batch must delete the store's
-// record of the replica, or point that record at another space.
+// release detaches a replica from its space. The caller passes a batch that deletes the store's record of the
+// replica, or points that record at another space. release commits and syncs this batch.
 //
-// The old space is dropped if other replicas provably hold all its writes. Otherwise it is kept for an administrator.
-// Reads in progress on the old space can still finish. release runs on the shard's applier.
+// If other replicas provably hold every write in the old space, the space is dropped. Otherwise it becomes a kept
+// copy. Reads in progress can finish in either case. release runs on the shard's applier.
 func (k *KeptCopies) release(b engine.Batch, id ident.ShardID, others coverage.Others) error {
 	e, local := k.store.config.Engine, k.store.config.Local
 	row, err := local.Replica(id)

@@ -10,21 +10,22 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// workerAcknowledgements saves, for each of a worker's followers, the log index up to which the leader has synced
-// (R64).
+// A leader tells its followers up to which log index it has synced. workerAcknowledgements saves that index for each
+// follower of one worker (R64).
 //
-// The index later helps to decide whether the follower's data may be deleted. A follower that has missed a recovery
-// can hold entries that the new generation lacks. Only the index tells two cases apart:
+// The index matters if the follower misses a recovery, and holds entries that the new generation lacks. The store
+// must then decide whether it may delete the follower's data:
 //
-//   - The old leader lost power before it synced the entries. No client got an acknowledgement, so deleting is safe.
-//   - The old leader had synced the entries, but its disk lost them. They may be acknowledged writes.
+//   - Entries up to the index were synced by the old leader, so they may be acknowledged writes. The data must be
+//     kept.
+//   - Later entries were probably never synced by the old leader, and so never acknowledged to a client.
 type workerAcknowledgements struct {
 	feature
 	unrecorded map[ident.ShardID]*localpb.Acknowledged
 }
 
-// A leader tells its followers up to which log index it has synced. note picks up a newly announced index, which a
-// later tick saves to disk. The worker calls note after each message that the replica has accepted.
+// note checks whether the leader has announced a higher synced log index to this follower. If so, a later tick saves
+// that index to disk. The worker calls this method after each message that the replica has accepted.
 func (wa *workerAcknowledgements) note(h *replicaHandle) {
 	index, risen := h.raft.SyncLag().TakeLeaderSynced()
 	if !risen {

@@ -15,11 +15,11 @@ func (c *Config) configureLeases() {
 	}
 }
 
-// boottime reads the monotonic clock that times read leases. This clock keeps running while the machine is suspended,
-// so a suspend cannot extend a lease.
+// boottime returns the time on the monotonic clock for read leases. This clock keeps running while the machine is
+// suspended, so a suspend cannot extend a lease.
 //
-// RawSyscall is safe here, because the call cannot block. A normal system call would wake the Go scheduler's monitor
-// thread for each LocalRead.
+// The function uses RawSyscall, because Syscall would wake the Go scheduler's monitor thread for each LocalRead.
+// RawSyscall is safe here, since reading the clock cannot block.
 func boottime() shard.Instant {
 	var t unix.Timespec
 	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0); errno != 0 {
@@ -28,11 +28,11 @@ func boottime() shard.Instant {
 	return shard.Instant(t.Nano())
 }
 
-// finishReads answers reads with their results. A read is retried instead in three cases:
+// finishReads sends the response of each read in the batch. In three cases, it has the read retried instead:
 //
-//   - It relied on a lease that no longer holds now, after the value was read (R17). The retry uses ReadIndex.
-//   - There is no memory for its reply.
-//   - It found expired data whose expiry must first be committed to the log.
+//   - The read relied on a lease, and that lease has ended by now (R17). The retry uses ReadIndex.
+//   - There is no memory for the reply.
+//   - The read found data that has just expired. The expiry must first be committed to the log.
 func finishReads(batch []*Request) {
 	s := batch[0].store
 	now := shard.Instant(0)

@@ -46,10 +46,11 @@ func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	return nil
 }
 
-// expiresFields reports whether a command sets the expiry of hash fields, which needs level.FieldExpiry.
+// expiresFields reports whether a command sets the expiry of hash fields. Such a command needs the feature level
+// FieldExpiry.
 //
-// This check is deliberately not part of Command.Level, which also runs when log entries are decoded. A leader of an
-// older release may put such an op in an entry of a lower feature level, and that entry must still decode.
+// Do not move this check into Command.Level, which also validates log entries during decoding. A leader of an older
+// release may log such a command at a lower level. Decoding would then reject that entry.
 func expiresFields(c command.Command) bool {
 	return (c.Kind == command.Collection || c.Kind == command.CollectionRead) && collection.ExpiresFields(c.Value)
 }

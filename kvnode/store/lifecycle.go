@@ -51,13 +51,12 @@ type lifecycle struct {
 	// incoming is the snapshot being received. It may still be set after the replica has been removed.
 	incoming *incomingSnapshot
 	shortage shortage
-	// These fields apply to the child of a split.
+	// These fields are used only if the shard is the child of a split.
 	//
-	// The child waits for this store's replica of the parent to complete the split. "hold" is the timer that limits
-	// this wait.
+	// "hold" limits how long the child waits for this store's replica of the parent to complete the split.
 	//
-	// If no reachable store has the child's data, the data is copied from the parent again. "rescuing" is set during
-	// that copy.
+	// "rescuing" is true while the child's data is being restored from the parent, because no reachable store has
+	// that data.
 	hold     copyHold
 	rescuing bool
 }

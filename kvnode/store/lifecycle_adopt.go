@@ -135,16 +135,16 @@ func (x *snapshotRequest) nextSource(own ident.StoreID) ident.PeerID {
 	from := ident.StoreID(x.promised.Formation.Source)
 	source := slices.IndexFunc(others, func(p ident.PeerID) bool { return p.Store() == from })
 	if source < 0 && from != own && from != 0 {
-		// Formation.Source is the store that is known to have the data up to the base. Ask it too, even though it is
-		// not a member. Its replica ID is made up, because only the store part of the ID matters.
+		// Formation.Source is a store that is known to have the missing data. Add it to the stores to ask, although
+		// it is not a member. A placeholder replica ID is enough, because only the store in the ID matters.
 		source = len(others)
 		others = append(others, ident.NewPeerID(from, 1, 1))
 	}
 	if len(others) == 0 {
 		return 0
 	}
-	// Send every second request to the source, the store that is known to have the data. The other requests rotate
-	// through the whole list. The first request goes to the source.
+	// Choose where to ask for the missing data. Requests 0, 2, 4 and so on go to the source, the store that is known
+	// to have the data. The remaining requests go to each of "others" in turn.
 	turn /= requestEveryTicks
 	if turn%2 == 0 && source >= 0 {
 		return others[source]

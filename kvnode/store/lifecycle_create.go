@@ -55,9 +55,9 @@ func (s *Store) recordReserved(l *lifecycle, row *localpb.Replica) {
 // form starts a generation of a shard on this store. The first generation starts from an empty replica. A later
 // generation starts from a sealed replica that has reached the base (R20).
 //
-// For a later generation, the replica may not be sealed yet. It may have missed the end of its generation. Or it may
-// be a split's child that has no local copy of the parent's data (S17). In both cases this call only seals the
-// replica, and a later call starts it.
+// If the replica still needs that seal, this call only seals it, and a later call starts the generation. That happens
+// if the replica has missed the end of its generation. It also happens to a split's child that has no local copy of
+// the parent's data (S17).
 func (s *Store) form(l *lifecycle, promised *metapb.Shard) {
 	h, d := l.running, l.sealed
 	switch row := l.reserved; {
@@ -126,9 +126,9 @@ type creation struct {
 	// is being replaced, if any. If writeState is set, "state" and "conf" are written into the new replica's space.
 	space, former engine.Space
 	writeState    bool
-	// heldIndex is set if the store gives up a replica's old data to free disk space for a snapshot (R74). Other
-	// stores hold the shard's writes up to this log index. The index helps to decide whether the old data may be
-	// deleted.
+	// heldIndex is the log index up to which other stores hold the shard's writes. It is set when an empty replica
+	// replaces an old one, to free disk space for a snapshot (R74). The store uses the index to check that deleting
+	// the old data loses no write.
 	heldIndex    uint64
 	incoming     *incomingSnapshot // the snapshot that supplied the space, if any
 	origin       *splitChild       // set if the replica is a split's child that starts from a local copy
@@ -275,8 +275,8 @@ func (e *created) handle(w *worker) {
 	replica.Durable(e.state.Applied.Index) // the state was synced when the replica was created
 	w.addReplica(h)
 	if e.origin != nil {
-		// This replica is a split's child, and has taken over a space that the split filled. Tell the split so before
-		// the phase changes below. Otherwise the split would consider the space unused, and drop it.
+		// This replica is a split's child. Record that it has taken over its space from the split. This must happen
+		// before the replica enters phaseRunning, or the split would drop the space as unused.
 		e.origin.begun.Store(true)
 	}
 	phaseReached{id.Shard, phaseRunning, reported{running: h}}.handle(w)

@@ -20,8 +20,7 @@ import (
 // its log, because it then has a new ID. It asks at every tick, until it has applied a non-joint configuration in
 // which it votes.
 //
-// A replica that has no data yet asks too. It may also have lost its log, in which case the group knows only its old
-// ID.
+// An empty replica always asks, in case it has lost its log and the group knows only its old ID.
 func (w *worker) requestJoin(h *replicaHandle) {
 	conf := h.raft.Configuration()
 	if h.rejoinReason == "" && h.damage == nil && conf.Index > 0 {
@@ -34,8 +33,9 @@ func (w *worker) requestJoin(h *replicaHandle) {
 		h.rejoinReason = ""
 		fallthrough
 	case joined:
-		// The replica has joined its group, so delete any record that says it may have lost data. Do so even without
-		// a rejoinReason. A replica that lost its log while still empty has such a record, but no rejoinReason.
+		// The replica has joined its group, so delete its Damage record, which warns of possibly lost data. Do so
+		// even if h.rejoinReason was never set. A replica that lost its log before it had any data has only the
+		// Damage record.
 		w.clearDamage(h)
 		return
 	case h.rejoinReason == "" && conf.Index > 0:

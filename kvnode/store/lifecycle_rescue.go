@@ -12,21 +12,21 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// ErrCopiedLog says that the store refuses to start, because its Raft log files are copies of the files that it
-// wrote. A copy may be outdated, so the store cannot trust it. But ignoring these files would lose entries that the
-// database lacks.
+// ErrCopiedLog says that the store refuses to start because its Raft log files were copied, for example to another
+// disk. The store cannot trust the copies, which may be outdated. It cannot ignore them either, because they hold
+// entries that the database lacks.
 var ErrCopiedLog = errors.New("the Raft log is a copy")
 
-// checkCopiedLogs handles Raft log files that are copies of the originals, for example after a move to another disk
-// (R31a). A copy may be outdated, so the store normally ignores it and gives the replicas new IDs.
+// checkCopiedLogs runs at startup, and handles Raft log files that were copied, for example to another disk (R31a).
+// Copied files may be outdated, so the store normally ignores them and gives the replicas new IDs.
 //
-// If a copy has entries that the database lacks, ignoring it would lose them. checkCopiedLogs then fails the start.
-// An administrator must choose whether to use or to discard the copy.
+// If the files hold entries that the database lacks, checkCopiedLogs returns ErrCopiedLog instead. An administrator
+// must then choose whether to use or to discard the files.
 func (s *Store) checkCopiedLogs(recovery *segment.Recovery, rows []*localpb.Replica) error {
-	// Skip the check in two cases, where it is safe to ignore log files that are copies of the originals:
+	// In two cases the store may ignore copied log files, whatever entries they hold:
 	//
-	//   - The database has lost synced data. No log can be used then anyway (R39).
-	//   - The policy is SyncAlways. Every acknowledged write is then in some store's database.
+	//   - If the disk may have lost synced data, no log can be used anyway (R39).
+	//   - Under SyncAlways, every acknowledged write is already in some store's database.
 	if s.config.Suspect != nil || s.config.Sync == SyncAlways {
 		return nil
 	}

@@ -131,9 +131,11 @@ func (s *Store) resumeUnstarted(row *localpb.Replica, p phase, k replicaRecords)
 	return s.config.Suspect != nil
 }
 
-// resumeSealed loads a sealed replica at startup. Sealing gave the replica a fresh ID for its next generation, and it
-// normally keeps that ID. But if the disk may have lost synced data, the replica may already have run under that ID.
-// It then gets another one.
+// resumeSealed loads a sealed replica at startup. The replica normally keeps the unused ID that it got when it was
+// sealed.
+//
+// If the disk may have lost synced data, the replica gets a new ID. It might have run under the stored ID already,
+// and the disk might have lost the record of that.
 func (s *Store) resumeSealed(row *localpb.Replica, k replicaRecords) (renamed bool, err error) {
 	id := ident.ShardID(row.Shard.Id)
 	if s.config.Suspect != nil {

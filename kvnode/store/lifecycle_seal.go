@@ -182,8 +182,8 @@ func (e sealWritten) handle(w *worker) {
 		"applied", e.sealed.state.Applied.Index)
 }
 
-// unseal restarts a sealed replica after the recovery attempt that sealed it was canceled. The replica rejoins as it
-// would after losing its log. If it has no data, it returns to phaseReserved.
+// unseal restarts a sealed replica after its recovery attempt was canceled. The replica rejoins its group with a new
+// ID and an empty log. A replica without data does not start, but only keeps its reserved ID (phaseReserved).
 func (s *Store) unseal(l *lifecycle, attempt uint64) {
 	d := l.sealed
 	if d == nil || d.row.Seal.GetAttempt() > attempt {
@@ -191,8 +191,9 @@ func (s *Store) unseal(l *lifecycle, attempt uint64) {
 	}
 	row := proto.CloneOf(d.row)
 	if generation := row.Seal.Generation; generation > 1 && d.state.Generation < generation {
-		// The canceled seal ended generation N, but this replica never started N. It must not run again in an older
-		// generation. So keep it sealed, but only up to N-1. It can then still start N later.
+		// The canceled seal ended generation N, but this replica's data is from an older generation. Removing the
+		// seal would let the replica run in that older generation again. So change the seal to end generation N-1.
+		// The replica can then still start generation N later.
 		row.Seal.Generation--
 		next := *d
 		next.row = row

@@ -27,8 +27,8 @@ const (
 )
 
 // A worker yields the CPU before each turn, so that more requests can arrive (worker_yield.go). In an overloaded
-// process, a yield can take long enough to delay Raft heartbeats. After such a yield, the worker stops yielding for
-// yieldPause. The pause is long, because each new try risks another delay.
+// process, a yield can be slow enough to delay Raft heartbeats. yieldPause is how long the worker stops yielding
+// after a slow yield. The pause is long, because the next yield may be slow too.
 const yieldPause = 30 * time.Second
 
 // Limits on the committed entries that wait to be applied (applyqueue.go).
@@ -39,12 +39,12 @@ const (
 	// maxDeferredBytes bounds the size of the committed entries that all followers of one worker may put off
 	// applying.
 	maxDeferredBytes = 1 << 20
-	// maxDeferredTicks is how long a follower may defer applying a committed entry. The time counts from the entry's
-	// arrival in the log, not from its commit. The limit keeps stale reads on followers recent. It also bounds the
-	// writes that only the leader has applied.
+	// maxDeferredTicks is how long a follower may put off applying a committed entry, counted from the entry's
+	// arrival in the log. The limit keeps followers recent enough for stale reads. It also limits how long the leader
+	// is the only replica that has applied a write.
 	maxDeferredTicks = shard.MaxAgeTicks
-	// A follower batches committed entries before it applies them. A batch may wait for more than one tick only while
-	// it is below both of these limits. A larger batch gains little by growing further, and applying it would delay
+	// A follower collects committed entries into a run, and applies them together. Only a run below both of these
+	// limits may wait longer than one tick. Letting a larger run grow would save little, and applying it would delay
 	// the shards that this store leads.
 	smallRunEntries, smallRunBytes = 16, 8 << 10
 
@@ -62,16 +62,16 @@ const (
 
 // Limits on sending parts of a collection to a router (collection_fetch.go).
 const (
-	// maxFetchBytes bounds the read-ahead when a router fetches one stored part of a collection. The response carries
-	// up to this many bytes of further parts.
+	// maxFetchBytes limits the extra data in one FetchNodes response. A large collection is stored in parts. When a
+	// router fetches one part, the store adds the parts that the router will need next.
 	maxFetchBytes = 4 << 20
 )
 
 // Limits on reading a collection (collection_nodes.go).
 const (
-	// shortReadNodes separates short reads of a collection from long ones. A large collection is stored as a tree,
-	// and a short read loads at most this many nodes: a few paths from root to leaf. A read that needs more starts
-	// over, and is served after the gets of its batch, so that it does not delay them.
+	// A large collection is stored as a tree of nodes. shortReadNodes is how many nodes a read may load and still
+	// count as short. That is enough for a few paths from root to leaf. Beyond this limit, the read is aborted and
+	// requeued, so that waiting gets can run first.
 	shortReadNodes = 32
 	// readYieldBytes is how much of a collection a long read loads before it lets other goroutines run.
 	readYieldBytes = 256 << 10
@@ -120,9 +120,9 @@ const (
 
 // Limits on what a clean stop saves (lifecycle_stop.go).
 const (
-	// A clean stop saves each replica's unapplied log entries in the database. maxTailBytes is the limit for one
-	// replica, and maxTailsBytes the limit for the store. If a replica's entries do not fit, a reboot may lose its
-	// log. The replica must then rejoin with a new ID.
+	// A clean stop saves each replica's tail (its unapplied log entries) in the database. maxTailBytes limits one
+	// tail, and maxTailsBytes limits all tails of the store. A tail that does not fit is not saved. If a reboot then
+	// wipes the log from memory, the replica must rejoin with a new ID.
 	maxTailBytes  = 16 << 20
 	maxTailsBytes = 64 << 20
 )
@@ -150,8 +150,8 @@ const (
 	maxPageBytes   = 4 << 20
 	maxPageRecords = 64 << 10
 	maxPageRows    = 128 << 10
-	// A scan can ask for the sizes of values instead of the values. The store must still read each value. To bound
-	// that work, every sizedPerPageByte bytes read count as one byte towards the page's size limit.
+	// A scan can ask for only the sizes of values, but the store must still read each value. To bound that work, a
+	// value of n bytes uses up n/sizedPerPageByte bytes of the page's size limit.
 	sizedPerPageByte = 16
 )
 
@@ -181,9 +181,9 @@ const (
 const (
 	// maxReadBatch bounds one reader's batch, so that the other readers get work.
 	maxReadBatch = 128
-	// A reader goroutine serves several gets of one space with one engine call. Its first call reads at most
-	// firstMultiGet keys. If the values average more than largeValueBytes, the next call has the same limit.
-	// Otherwise the limit rises to maxReadBatch. Small calls let large values be sent while the next ones are read.
+	// A reader goroutine serves several gets with one engine call. Large values need small calls, so that some values
+	// can be sent while the rest are read. So the first call reads at most firstMultiGet keys. A later call may read
+	// maxReadBatch keys, unless the previous call's values averaged more than largeValueBytes.
 	firstMultiGet   = 16
 	largeValueBytes = 64 << 10
 )
@@ -195,9 +195,9 @@ const (
 	freeReplyBytes = 1 << 10
 	// smallReplyBytes is the most that one request may reserve in the pool for small replies.
 	smallReplyBytes = 256 << 10
-	// maxReservationWaitMs bounds how long a request waits to reserve memory for its reply. The wait is long enough
-	// for a burst of some dozens of the largest replies to be sent. Waiting also slows down clients that repeat a
-	// refused request at once; refusing them in a tight loop would use up the CPU.
+	// maxReservationWaitMs is how long a request may wait for memory for its reply before it is refused. In this
+	// time, the store can send a few dozen replies of the maximum size. The wait also slows down clients that retry
+	// without a pause, which would otherwise use up the CPU.
 	maxReservationWaitMs = 2000
 	// reservationRetryMs is the pause before a router repeats a request that could not reserve memory for its reply.
 	reservationRetryMs = 50
@@ -263,9 +263,9 @@ const (
 	// hash table with unsyncedSlots slots of 8 bytes. With 500 keys in the table, collisions make 3 % of other reads
 	// wait needlessly.
 	unsyncedSlots = 16 << 10
-	// A router may send a TxnFinish in the background, with no client waiting for it. The response then tries to
-	// share a sync that is needed anyway. After maxBackgroundWaitMs, it triggers a sync of its own. The value is
-	// above defaultSyncEvery, and far below the age at which a transaction counts as abandoned (X9).
+	// maxBackgroundWaitMs is how long the store may put off the sync for a background TxnFinish, for which no client
+	// waits. The value is above defaultSyncEvery, so the periodic sync usually makes an extra sync needless. It is
+	// far below the age at which a transaction counts as abandoned (X9).
 	maxBackgroundWaitMs = 250
 	// maxGather bounds how long a sync waits for writes that are already proposed, in order to cover them too. It is
 	// about the time that a fast disk takes for two syncs.
@@ -289,8 +289,8 @@ const (
 	// counts from the sender's last try. Senders retry much more often than this, so the report lasts as long as they
 	// keep trying.
 	shortageReportedMs = 60_000
-	// After a snapshot has run out of disk space, the store refuses further tries while it estimates that they would
-	// fail too. The estimate may be wrong, so the store allows another try after shortageRetryMs.
+	// If an incoming snapshot has filled the disk, the store refuses to receive it again until enough space seems to
+	// be free. That estimate may be wrong, so after shortageRetryMs the store allows another try anyway.
 	shortageRetryMs = 600_000
 	// snapshotErrorParts allows for the error in a snapshot's estimated size. When a store checks whether the
 	// snapshot fits on its disk, it adds size/snapshotErrorParts to the estimate.
@@ -299,13 +299,13 @@ const (
 
 // Limits for followers whose disks are almost full (room.go).
 const (
-	// A follower with an almost full disk drops new entries, and so misses deletions too. A snapshot lets it skip to
-	// the smaller, current data. Every roomReviewTicks, the leader offers a snapshot to each such follower that lags
-	// by a whole interval.
+	// A follower with an almost full disk drops new entries, including deletions that would free space. It must catch
+	// up through a snapshot instead. roomReviewTicks is the interval at which a leader looks for such followers. A
+	// follower is offered a snapshot once it is at least one interval behind.
 	roomReviewTicks = 100
-	// A follower with an almost full disk can catch up through a snapshot, but only if the snapshot fits in its
-	// remaining space. So the leader arranges this only for shards of up to maxScarceSnapshotBytes. That is roughly
-	// the space that a store keeps free on a large disk.
+	// maxScarceSnapshotBytes is the largest shard size at which a leader arranges a snapshot for a follower with an
+	// almost full disk. A larger snapshot would not fit, because a store keeps only about this much free, even on a
+	// large disk.
 	maxScarceSnapshotBytes = 512 << 20
 )
 
@@ -348,8 +348,7 @@ const (
 	// evictionTicks is the interval at which a worker drops the eviction state of namespaces that have had no Evict
 	// request for cacheLeaseMs.
 	evictionTicks = 200
-	// maxTrackedNamespaces bounds the number of namespaces for which a store tracks when keys were last used. It also
-	// bounds the number for which evicted and expired keys are counted. It is above the number of namespaces that a
-	// cluster can have.
+	// maxTrackedNamespaces limits how many namespaces get eviction statistics: the times of their keys' last use, and
+	// counts of evicted and expired keys. A cluster cannot have this many namespaces.
 	maxTrackedNamespaces = 4096
 )

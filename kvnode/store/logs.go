@@ -35,8 +35,8 @@ type logs struct {
 	tombstones []raftlog.Frame
 	// lowRoomTicks counts the ticks for which the free space in the segment files has been below minRoomBytes.
 	lowRoomTicks int
-	// rewriting is set if segment files have disappeared, until the logs have been written from memory to new files.
-	// rewritingTicks counts how long that has lasted.
+	// If segment files disappear, the worker writes the Raft logs from memory to new files. "rewriting" is true until
+	// that is done, and rewritingTicks counts the ticks meanwhile.
 	rewriting      bool
 	rewritingTicks int
 	errors         logErrors
@@ -62,8 +62,9 @@ func (l *logs) admit(bytes int) bool {
 	return true
 }
 
-// admitReserved is like the method admit, for a request that ends a transaction. Such a request may use half of the
-// space that admit keeps free. A full log thus cannot prevent the release of locks (X8).
+// admitReserved reports whether the log has room for a request that ends a transaction, and if so counts its bytes.
+// Ordinary requests must leave minRoomBytes free, but this request may use half of that reserve. So transactions can
+// release their locks even when the log is full (X8).
 func (l *logs) admitReserved(bytes int) bool {
 	if l.writer.Room()-l.admitted-int64(bytes) < minRoomBytes/2 {
 		return false
@@ -133,9 +134,11 @@ func (w *worker) compact() {
 		limit += reserved
 		total = w.compactLargest(total, limit, (*shard.Replica).CompactUnreserved)
 	}
-	// If the logs are still far too large, refuse new entries until the next sync. Applied entries can be compacted
-	// only after a sync (R28). But do not refuse if no log is waiting for a sync. The logs may then be full of
-	// uncommitted entries, which need further appends in order to commit.
+	// Refuse new entries if the logs are still far above the limit, and a sync would help. A sync allows applied
+	// entries to be compacted (R28).
+	//
+	// If a sync would not help, keep accepting entries. The logs may be full of uncommitted entries, which can commit
+	// only after further appends.
 	w.logs.overLimit = total > limit+max(share/4, minRoomBytes) &&
 		slices.ContainsFunc(w.byShard, func(h *replicaHandle) bool { return h.raft.AwaitsSync() })
 	w.logs.slackBytes = share - total
@@ -144,15 +147,15 @@ func (w *worker) compact() {
 	}
 }
 
-// compactMatched drops old entries that no follower is waiting for. It leaves each log a minimum size, because
-// shrinking a small log would free little memory. The remaining entries can spare a member a snapshot if that member
-// loses its log.
+// compactMatched drops old entries that no follower is waiting for. It does not shrink a log below a minimum size,
+// because that would free little memory. If a member loses its log, the remaining entries may let it catch up without
+// a snapshot.
 func (w *worker) compactMatched(r *shard.Replica, keep int) {
 	r.CompactMatched(max(keep, w.logBudget()/4/len(w.byShard)))
 }
 
-// compactReplicated drops the entries that no member needs, until the logs use a sixteenth of the worker's memory for
-// logs. The rest of that memory is used only while a member lags.
+// compactReplicated drops old entries that no member needs. It shrinks the worker's Raft logs to a sixteenth of their
+// memory limit. So the logs use more memory only while a member lags.
 func (w *worker) compactReplicated() {
 	for _, h := range w.byShard {
 		base := h.raft.LogBase()
@@ -236,12 +239,12 @@ func (w *worker) freeOldest() {
 	}
 }
 
-// trimHolder shrinks a holder, which is a Raft log that still has entries in the oldest segment. Each holder must be
-// copied to a newer segment before the oldest can be removed. Copying a large log would stall the worker. So
-// trimHolder drops a large log's entries in that segment, which only followers far behind would need.
+// The oldest segment can be removed only after each holder, a Raft log with entries in that segment, is copied to a
+// newer one. Copying a large log would stall the worker. So trimHolder first drops a large log's entries from the
+// oldest segment. Only followers that are far behind would need them.
 //
-// The result says whether the caller should copy the log now. It is false if the log no longer needs the segment. It
-// is also false if a sync would let the log shrink further; trimHolder then requests that sync.
+// The result says whether the caller should copy the log now. It is false if the log no longer needs the oldest
+// segment. It is also false if a sync would let the log shrink further; trimHolder then requests that sync.
 func (w *worker) trimHolder(h *replicaHandle, holder segment.Holder) bool {
 	perishable := h.raft.Shed(w.store.config.TurnBytes, holder.Last)
 	w.logs.writer.Compacted(holder.Peer, h.raft.LogBase())

@@ -91,9 +91,8 @@ func (e replies) handle(w *worker) {
 	}
 }
 
-// Raft replies, such as acknowledgements of entries, must be held until the log is persisted. releaseReplies lets the
-// replicas deliver the held replies. With a log in memory that happens at once, and with a log on disk after the next
-// sync.
+// releaseReplies delivers this turn's Raft replies, such as acknowledgements of entries, once the log is persisted. A
+// log in memory is already persisted. If the log is on disk, the replies wait for the next sync.
 func (w *worker) releaseReplies() {
 	switch {
 	case len(w.out.Replies) == 0:

@@ -25,8 +25,9 @@ func (w *worker) showsLostEntries(h *replicaHandle, m *transport.Envelope) bool 
 	return lost != nil
 }
 
-// stopForLostEntries stops the store because a Raft log has lost acknowledged entries, although the log files show no
-// damage. The store's other logs may have lost entries too, so the next start gives all replicas new IDs (R39d).
+// stopForLostEntries stops the store. It is called when a Raft log that looked intact turns out to have lost
+// acknowledged entries. The store's other logs may have lost entries too, so the next start gives all replicas new
+// IDs (R39d).
 func (s *Store) stopForLostEntries(lost error) {
 	if s.Failed() {
 		return

@@ -57,26 +57,26 @@ func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.
 	if !h.raft.SyncLag().Exceeds(uint64(s.config.MaxSyncLag.Milliseconds()), nowMs) || w.eligibility.waivesSyncLag(h) || r.useReserve() {
 		return nil
 	}
-	// Wake the leader. It learns of its followers' syncs only through heartbeats, so a quiesced leader would refuse
-	// writes forever. It can be quiesced here if the durability settings have changed while it was idle.
+	// Wake the leader, in case it quiesced before a change of the durability settings turned this check on. A leader
+	// learns of its followers' syncs only through heartbeats. If it stayed quiesced, it would refuse writes forever.
 	w.touch(h)
 	s.metrics.syncLagRefusals.Inc()
 	return busy(h.shard, 20, "most replicas of shard %v have not synced its writes for %v; it accepts writes again when their disks have caught up",
 		h.shard, s.config.MaxSyncLag)
 }
 
-// awaitsFollowerSyncs reports whether a leader must stay awake to exchange news about disk syncs. The leader must
-// learn that its followers have synced its writes. It must also tell them how far it has synced itself (R64). Both
-// need heartbeats, which a quiesced leader does not send.
+// awaitsFollowerSyncs reports whether a leader must stay awake because it still needs heartbeats, which carry the
+// progress of disk syncs. That is so until its followers have reported its writes as synced, and until it has
+// announced its own synced index (R64).
 func (w *worker) awaitsFollowerSyncs(h *replicaHandle) bool {
 	return w.store.Durability.rules.Load().boundsLag && (h.raft.SyncLag().Pending() || h.raft.SyncLag().Unannounced())
 }
 
-// useReserve tries to admit a request despite a full queue, and reports whether it succeeded. The request then counts
-// against a separate limit, maxReservedBytes.
+// useReserve tries to admit a request despite a full queue, and reports whether it succeeded. Only a request that
+// ends a transaction qualifies, and it counts against maxReservedBytes (X8).
 //
-// Only requests that end a transaction qualify (X8). This prevents a deadlock: the queues may be full of requests
-// that wait for that transaction's locks.
+// Without this reserve, the store could deadlock: the queue may be full of requests that wait for that transaction's
+// locks.
 func (r *Request) useReserve() bool {
 	if r.reserved {
 		return true

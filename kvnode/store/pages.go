@@ -90,8 +90,8 @@ func (b *pageBuilder) full() bool {
 	return len(b.page.Records) == b.limit || b.room <= 0 || b.rows == maxPageRows
 }
 
-// reserveRow reserves memory for a row in the store's reply budget. If that fails, the page ends early. A scan
-// therefore waits for memory only if the first record of a page does not fit.
+// reserveRow reserves memory for adding one row (a key and its value) to the scan page. It returns false if no memory
+// is free. The caller then ends the page early, or waits for memory if the page is still empty.
 func (b *pageBuilder) reserveRow(key, value []byte) bool {
 	if b.ask.KeysOnly {
 		value = nil

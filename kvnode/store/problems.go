@@ -48,9 +48,9 @@ func (w *worker) checkLogs() {
 		l.lowRoomTicks++
 	}
 	if l.lowRoomTicks >= backpressureTicks {
-		// Start a new segment file if the current one is full, so that the full file can be freed. Normally the next
-		// write does this. But writes are being refused for lack of room, so the log could otherwise stay full
-		// forever.
+		// Switch to a new segment file if the current one is full, so that the old file can be freed. Normally the
+		// next write makes that switch. But that write might never come, because writes are being refused for lack of
+		// room.
 		l.writer.RotateIfDue()
 		l.errors.set(admitEntries, fmt.Errorf("%w: its files have reached their size limit", segment.ErrFull))
 	}
@@ -66,8 +66,9 @@ func (w *worker) checkLogs() {
 	}
 }
 
-// noteMissingFiles logs a message when segment files are found missing, and another when the Raft logs have been
-// rewritten to new files (R29b). Missing files count as a problem only if the rewrite fails or takes long.
+// If segment files disappear, the worker rewrites the Raft logs to new files (R29b). noteMissingFiles logs a message
+// at the start and at the end of that rewrite. The store reports a health problem only if the rewrite fails or is
+// slow.
 func (w *worker) noteMissingFiles() {
 	l := &w.logs
 	if l.rewriting == l.writer.Missing() {

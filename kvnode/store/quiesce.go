@@ -23,8 +23,8 @@ import (
 // quiescence records whether a replica is quiesced, and which events must wake it.
 type quiescence struct {
 	quiesced bool
-	// notified is set when the leader tells this follower that the group quiesces. If the follower is still awake at
-	// the next tick, it wakes the leader again, and clears the flag.
+	// notified is set when the leader tells this follower to quiesce. The follower may stay awake anyway, for example
+	// if its state differs from the leader's. Its next tick then wakes the leader, and clears the flag.
 	notified bool
 	// ticking is set while the replica is in liveness.ticking, the worker's list of replicas that get Raft ticks.
 	ticking bool
@@ -134,8 +134,8 @@ func (w *worker) tickReplicas() {
 	w.checkLiveness()
 	w.store.LocalReads.leaders.tick(w)
 	ticking := v.ticking
-	// Empty v.ticking, so that it collects only the replicas that wake during the loop. After the loop, they are
-	// merged with the replicas that stayed awake.
+	// The loop below rebuilds v.ticking, the list of replicas that are awake. Empty the field first, because a
+	// replica that wakes during the loop is appended to it. Such replicas are merged into the new list at the end.
 	v.ticking = nil
 	awake := ticking[:0]
 	for _, h := range ticking {
@@ -176,8 +176,8 @@ func (w *worker) tickOne(h *replicaHandle) bool {
 		h.publishStatus()
 	}
 	if h.status.Load().Conf.Index != h.peersConf {
-		// The members have changed, so rebuild the list of stores that get heartbeats. Without heartbeats, a new
-		// member's store would report that its link to this store is broken.
+		// The group's members have changed, so mark the list of stores that get heartbeats as outdated. Otherwise a
+		// new member's store might get no heartbeats, and would report a broken link to this store.
 		w.liveness.stale = true
 	}
 	return true

@@ -36,8 +36,8 @@ type LocalReads struct {
 	// leave the field "leaders" empty, to avoid needless work.
 	wanted  atomic.Bool
 	leaders leaderRecords
-	// slots limits how many reads can run on the router's goroutines at once, and thus their memory. Each read
-	// occupies one slot, through which the disk watchdog sees whether the read hangs.
+	// Each local read occupies one of these slots while it runs. That limits the number of concurrent reads, and so
+	// their memory. The disk watchdog checks the slots for reads that hang.
 	slots  []LocalRead
 	served prometheus.Counter
 }
@@ -95,8 +95,9 @@ func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
 	if l == nil {
 		return nil
 	}
-	// Take a reference to the replica's data. This must happen after takeSlot has locked l.inUse. LocalReads.close
-	// waits on that mutex to be sure that no read still holds a reference.
+	// Take a reference to the replica's data only now that takeSlot has locked l.inUse. LocalReads.close uses that
+	// mutex to wait until all reads have released their references. It could miss a reference that was taken without
+	// the mutex.
 	if !leader.tryRetain() {
 		l.inUse.Unlock()
 		return nil
@@ -158,8 +159,8 @@ func (l *LocalRead) confirm() bool {
 	return !l.leader.locks.Locked()
 }
 
-// Run reads from the engine. If the read fails, the later call of Finish returns nil. The router then submits the
-// request in the normal way, and a reader goroutine reports any damaged data.
+// Run reads from the engine. It reports no error, not even for damaged data, but makes Finish return nil. The router
+// then repeats the request through Store.Submit, which handles the error.
 func (l *LocalRead) Run() {
 	var err error
 	switch r := &l.request; {

@@ -59,8 +59,10 @@ func (v *cachedView) GetMany(keys [][]byte, found func(int, []byte, bool)) error
 func (*cachedView) Iterate(_, _ []byte) (engine.Iterator, error) { return nil, engine.ErrNotCached }
 
 // leaderRecords lists the leaders from which a router in this process can read directly, without going through a
-// worker. A leader is added when it serves a read through its worker. Direct reads then keep its read lease renewed.
-// The leader is removed when that lease has ended, so an idle shard costs nothing.
+// worker.
+//
+// A leader's first read still goes through the worker, which adds the leader to the list. The leader's read lease is
+// renewed as long as direct reads arrive. When the lease ends, the leader is removed, so an idle shard costs nothing.
 type leaderRecords struct {
 	// byShard maps an ident.ShardID to its *leaderRecord. A lookup takes no lock.
 	byShard sync.Map
@@ -74,9 +76,9 @@ func (t *leaderRecords) find(id ident.ShardID) *leaderRecord {
 	return record
 }
 
-// publish creates a leaderRecord, through which a router in this process can read directly from a leader. The leader
-// needs a read lease. If the replica already has a record, publish does nothing, even if that record's lease has
-// ended. The next tick removes such a record.
+// publish creates a leaderRecord, through which a router in this process can read directly from the replica. It does
+// nothing if the replica cannot get a read lease, or already has a record. A record with an ended lease stays until
+// the next tick.
 //
 // publish runs on the worker, which must then call w.touch to collect the replica's Raft output.
 func (t *leaderRecords) publish(w *worker, h *replicaHandle) {

@@ -33,8 +33,8 @@ func (r *Request) outlastedItsTerm() bool {
 	if r.merged != nil {
 		return slices.ContainsFunc(r.merged.shards, func(p pageShard) bool { return p.term != 0 && p.replica.term.Load() > p.term })
 	}
-	// If r.replica is nil, the request confirms a backup's snapshot. That snapshot was taken before the leadership
-	// check, so no later change of leader can affect it.
+	// Only the request that confirms a cut has no replica. The shard's snapshot for the cut was taken before this
+	// request arrived, so it cannot contain entries of a later term.
 	if r.replica == nil {
 		return false
 	}

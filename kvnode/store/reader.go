@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// readers is the pool of goroutines that read from the engine. A worker passes a read to them once Raft allows it to
-// be served, together with a reference to the replica's data.
+// readers is the pool of goroutines that read from the engine. Once Raft allows a read, the worker takes a reference
+// to the replica's data, and queues the read for this pool.
 type readers struct {
 	jobs mailbox[*Request]
 	disk *iowait.Detector
@@ -31,9 +31,11 @@ func (p *readers) run(ctx context.Context, step *watchdog.Step) {
 	}
 }
 
-// nextBatch moves the oldest reads into the given buffer, and wakes another reader if reads remain. A batch has at
-// most one slow read, such as a page of a scan. That read comes last, because it may take as long as thousands of
-// gets.
+// nextBatch moves the oldest queued reads into the given buffer. If the queue is not empty afterwards, it wakes
+// another reader goroutine.
+//
+// A slow read, such as a page of a scan, may take as long as thousands of gets. So a batch has at most one slow read,
+// and the gets run before it.
 func (p *readers) nextBatch(empty []*Request) []*Request {
 	clear(empty)
 	taken, page := empty[:0], (*Request)(nil)

@@ -110,9 +110,8 @@ func (e voteRecorded) handle(w *worker) {
 	}
 }
 
-// recordSpan writes the range of this worker's segment files to the manifest, the store's saved list of valid Raft
-// log files (R29a). The write is synced only for a log on disk, because files in memory do not survive a reboot
-// anyway.
+// recordSpan saves the worker's span, which says which segment files are in use, in the store's manifest of Raft log
+// files (R29a). The write is synced only if the log is on disk. Files in memory do not survive a reboot anyway.
 func (w *worker) recordSpan(span segment.Span) {
 	w.store.recorder.records.post(record{
 		worker: w,
@@ -125,8 +124,8 @@ func (w *worker) recordSpan(span segment.Span) {
 	})
 }
 
-// A worker's span is the range of segment files that it uses. When the span changes, the store must save it, but only
-// after the log writes so far are persisted. spanWritten is the event that says that they are.
+// spanWritten is the event that tells a worker to save its new span, which says which segment files are in use. The
+// event is handled only after the worker's preceding log writes are persisted.
 type spanWritten struct{ span segment.Span }
 
 func (e spanWritten) handle(w *worker) { w.recordSpan(e.span) }

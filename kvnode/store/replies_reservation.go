@@ -13,8 +13,8 @@ import (
 // replyReservation is a request's share of the replyBudget. It belongs to the goroutine that currently owns the
 // request.
 type replyReservation struct {
-	// small and large are the bytes reserved in the pools for small and for large replies. At least one of the two is
-	// zero.
+	// The memory for replies has two pools, one for small and one for large replies. These fields are the bytes that
+	// the request has reserved in each pool. A request uses only one pool at a time.
 	small, large int
 	// used is the size of the reply that has been built so far.
 	used int
@@ -93,14 +93,15 @@ type opMeter struct {
 
 	// peak is the most memory that the op has asked for. It is zero while the op is too small to need a reservation.
 	peak int
-	// id is a hash of the key and the op, under which opSizes remembers how much memory the op needs. It is set when
-	// the op first has to reserve memory.
+	// id identifies this op in opSizes, a cache of how much memory recent ops have needed. The value is a hash of
+	// "key" and "op", and is computed when the op first has to reserve memory.
 	id uint32
 }
 
-// Allow reserves memory for an op whose total need has grown to the given size, or fails with errReplyBudgetFull. A
-// small op needs no reservation: only one op runs on each reader goroutine, so all small ops together use little
-// memory.
+// Allow is called by a running op, with the total memory that the op now needs. It reserves that memory, or returns
+// errReplyBudgetFull.
+//
+// A small op reserves nothing. Each reader goroutine runs only one op at a time, so small ops cannot add up to much.
 func (m *opMeter) Allow(bytes int) error {
 	if bytes <= max(m.peak, budget.FreeBytes) {
 		return nil
@@ -127,11 +128,11 @@ func (m *opMeter) Allow(bytes int) error {
 	return errReplyBudgetFull
 }
 
-// An op that fails to reserve memory must wait, and then start over with a larger reservation. estimateOpSize returns
-// the size of that reservation, given the size that failed.
+// If an op cannot reserve the given bytes of memory, it must wait and then start over. estimateOpSize returns how
+// much to reserve for the next try.
 //
-// A large op jumps straight to the worst case: the largest possible reply, plus the data from which it is built. With
-// smaller steps, many large ops would run together, run out of memory halfway, and all start over.
+// A large op gets enough for the worst case: the largest possible reply, plus the data from which it is built. With a
+// lower estimate, many large ops would run together, run out of memory halfway, and all start over.
 func estimateOpSize(bytes int) int {
 	if bytes <= smallReplyBytes {
 		return reservationGrowth * bytes
@@ -139,8 +140,9 @@ func estimateOpSize(bytes int) int {
 	return max(reservationGrowth*bytes, 2*collection.MaxReply)
 }
 
-// reserve makes sure that the op has the given bytes of memory, and reports whether it succeeded. If the request's
-// reservation must grow, the second argument is added as a margin. A meter with a limit only checks that limit.
+// reserve reserves memory for the op, and reports whether it succeeded. If the request's reservation must grow, it
+// grows by an extra margin of "ahead" bytes. If m.limit is set, the method reserves nothing, and only compares
+// "bytes" with that limit.
 func (m *opMeter) reserve(bytes, ahead int) bool {
 	if m.limit > 0 {
 		return bytes <= m.limit

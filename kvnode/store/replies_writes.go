@@ -104,9 +104,9 @@ func (w *worker) beginMeasuring(h *replicaHandle, r *Request) {
 	w.confirmed = append(w.confirmed, r)
 }
 
-// measureWrite estimates from the stored values how much memory a write needs. If that memory can be reserved the
-// write resumes, and otherwise the write waits. measureWrite runs on a reader. It ignores read errors, because the
-// applier decides the outcome of the write.
+// measureWrite runs on a reader goroutine, and reserves memory for a write. To estimate the amount, it reads the
+// current values of the write's keys. The write resumes as soon as that much memory is free. Read errors are ignored,
+// because the applier decides the outcome of the write.
 func (r *Request) measureWrite() {
 	c := &r.proposal.Command
 	bytes, _ := outputOf(c)
@@ -125,7 +125,7 @@ func (r *Request) measureWrite() {
 		bytes += reply
 		work += opWork
 		// Running ops just to measure their replies is expensive. So stop once their work reaches MaxTxnReturned, the
-		// maximum that a transaction may return. Reserve memory for that maximum instead.
+		// most that a transaction may return. For the remaining ops, reserve memory for the worst case.
 		if work >= command.MaxTxnReturned {
 			// Double the maximum, to cover both the replies and the data that is read to build them.
 			bytes += 2 * command.MaxTxnReturned
@@ -146,9 +146,11 @@ func (r *Request) valueLength(key []byte) (bytes int) {
 	return bytes
 }
 
-// measureOp runs a read-only op, and returns the size of its reply and its cost. The cost is roughly the bytes read
-// and returned. An op that needs more than smallReplyBytes is aborted. Its cost is then reported as MaxTxnReturned,
-// which makes the caller assume the worst case.
+// measureOp runs a read-only op to learn the size of its reply. "work" is roughly the bytes that the op has read and
+// returned.
+//
+// An op that needs more than smallReplyBytes of memory is aborted. "work" is then the most that a transaction may
+// return, so that the caller assumes the worst case.
 func (r *Request) measureOp(c *command.Command) (replyBytes, work int) {
 	op, err := collection.ParseOp(c.Value)
 	if err != nil || op.Code.Writes() {
@@ -166,8 +168,8 @@ func (r *Request) measureOp(c *command.Command) (replyBytes, work int) {
 	return len(result.Reply), result.Work
 }
 
-// writeReserved is the event that returns a write to its worker once memory has been reserved for the write. The
-// worker admits the write again, because the leadership or the locks may have changed meanwhile.
+// writeReserved is the event that hands a waiting write back to its worker, once the write's memory is reserved. The
+// worker repeats its admission checks, because the leadership or the locks may have changed meanwhile.
 type writeReserved struct{ request *Request }
 
 func (e writeReserved) handle(w *worker) {

@@ -52,17 +52,17 @@ type Request struct {
 	// A disk sync may wait briefly so that more writes can share it. expected is true while this write is one that
 	// syncs wait for. Transaction steps such as TxnPrepare do not use the flag, because syncs always wait for them.
 	expected bool
-	// long is set once a read has turned out to need a large part of a collection. It is then scheduled as a slow
-	// read, like a page of a scan (see isPage).
+	// long marks a read that has turned out to need a large part of a collection. Like a page of a scan, such a read
+	// runs after the quick reads in its batch (see isPage).
 	long bool
-	// sawExpired is set once a read has met an expired record. Every log entry advances the shard's time, so a write
-	// to any key may have caused the expiry. If the response needs a sync, that sync must therefore cover all writes
-	// of the shard.
+	// sawExpired is set once a read has met an expired record. Under SyncAlways, the read then waits until all writes
+	// of the shard are synced, not just the writes to its own keys. Any write advances the shard's time, and so may
+	// have caused the expiry.
 	sawExpired bool
 	// reservation is the request's share of the store's memory for replies.
 	reservation replyReservation
-	// reader lets the disk watchdog see that this read is making progress. A long read must call Advance on it
-	// repeatedly. Otherwise the watchdog would conclude that the disk hangs.
+	// A long read must call reader.Advance repeatedly, to show the disk watchdog that the read is making progress.
+	// Otherwise the watchdog would conclude that the disk hangs.
 	reader *watchdog.Step
 	// bytesSinceYield is how much collection data the read has loaded since it last let other goroutines run.
 	bytesSinceYield int
@@ -120,8 +120,8 @@ func (r *Request) releaseView() {
 		r.pin.Snapshot().Release()
 		return
 	}
-	// The request may be a write, which normally has no view. A write gets one only while a reader goroutine
-	// estimates its need for memory.
+	// Release the view if there is one. A write has a view only while measureWrite estimates how much memory the
+	// write needs.
 	if r.read.View != nil {
 		r.read.View.Release()
 	}
@@ -170,9 +170,9 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 	if err := c.Validate(); err != nil {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "%v", err)
 	}
-	// AnsweredBelow says that the session's writes below that sequence number have been answered. Refuse the write if
-	// that would include the write itself. Validate cannot make this check, because it also runs on existing log
-	// entries, which must stay valid.
+	// A session numbers its writes, and AnsweredBelow claims that all writes below that number have been answered.
+	// Refuse a write that claims to be answered already. This check cannot be part of Validate, because it could then
+	// reject existing log entries.
 	if s := &c.Session; s.AnsweredBelow > s.Sequence {
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(),
 			"write %d of the session says that those below %d are answered, itself included", s.Sequence, s.AnsweredBelow)
@@ -201,8 +201,8 @@ func (r *Request) expectSync() {
 func writeDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	if r.expected {
-		// The next disk sync may be waiting briefly in order to cover this write too. End that wait. Clear the flag,
-		// because writeDone runs a second time if the write hits a lock and is proposed again.
+		// A disk sync may be waiting briefly for this write. Tell the response syncer that the write has ended. Clear
+		// r.expected to do that only once: writeDone runs again if the write hits a lock and is retried.
 		r.expected = false
 		defer r.store.responseSyncer.arrive()
 	}

@@ -26,12 +26,12 @@ import (
 // decision to commit, each shard finishes, and the decision is deleted. A step that changes nothing waits too,
 // because it reports the effect of an earlier entry that may not be synced yet.
 //
-// The steps for which no client waits cause no sync. The response to a background TxnFinish waits for a sync that has
-// another cause, such as a read of its keys, the next write or the periodic sync. TxnForget needs no sync.
+// Steps for which no client waits normally cause no sync. A background TxnFinish waits up to maxBackgroundWaitMs to
+// share another sync, such as the periodic one. TxnForget needs no sync.
 //
-// A sync waits briefly for further writes that are already in a Raft log. A lone write never waits. The wait saves
-// syncs. It also answers clients together, so their next requests share messages and entries. The table shows the CPU
-// of a put with the wait, relative to a put without it:
+// If further writes are already in a Raft log, the syncer delays a sync briefly to cover them too. The delay saves
+// syncs. Clients also get their answers together, so their next requests share messages and entries. The table shows
+// the CPU cost of a put with the delay, relative to the cost without it:
 //
 //	                   64 callers  256 callers  median of
 //	AMD EPYC           88%         93%          seven pairs of runs
@@ -49,8 +49,8 @@ type responseSyncer struct {
 	syncing    inFlightTimer
 	disk       *iowait.Detector
 
-	// Responses that are not urgent trigger no sync at first, but hope to share one, such as the periodic sync.
-	// awaitsTick is set while there are such responses. Each tick then wakes the response syncer to check them.
+	// A response for which no client waits does not trigger a sync at once, because the periodic sync may come first.
+	// awaitsTick is true while such responses are held. Each tick then wakes the response syncer to check them.
 	awaitsTick atomic.Bool
 
 	// The response syncer's goroutine owns the fields below.
@@ -62,8 +62,9 @@ type heldResponse struct {
 	request  *Request
 	response *kvpb.Response
 	needs    syncPoint
-	// dueMs is when this response triggers a sync, on the store's monotonic clock. It is normally zero, which means
-	// at once. A background request gets a later time, in the hope that another sync covers it first.
+	// dueMs is the deadline for starting the sync that this response needs, on the store's monotonic clock. Zero
+	// means at once. Only a TxnFinish for which no client waits has a later deadline, so that it can share another
+	// sync.
 	dueMs uint64
 }
 
@@ -112,8 +113,8 @@ func (t *responseSyncer) sendWhenSynced(r *Request, response *kvpb.Response) {
 	t.held.post(h)
 }
 
-// tick wakes the response syncer to check the waiting responses again. A periodic sync may have made their writes
-// durable, or they may have waited long enough to trigger a sync of their own.
+// tick wakes the response syncer if it holds responses whose sync has been put off. By now, the periodic sync may
+// have made their writes durable, or their deadline for a sync may have passed.
 func (t *responseSyncer) tick() {
 	if t.awaitsTick.Load() {
 		t.held.signal.notify()

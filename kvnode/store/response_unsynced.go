@@ -44,9 +44,8 @@ func (u *unsyncedWrites) track(open engine.Batch) engine.Batch {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// slot returns the hash table entry that holds the number of the last batch that wrote the given key. With a nil key,
-// it returns the entry for any write to the space. The hash has no random seed, so that simulated runs are
-// reproducible.
+// slot returns a key's entry in the hash table. The entry says which batch last wrote the key. A nil key selects the
+// entry for the space as a whole. The hash has no random seed, so that simulated runs are reproducible.
 func (u *unsyncedWrites) slot(space engine.Space, key []byte) *atomic.Uint64 {
 	return &u.slots[crc32.Update(uint32(space), castagnoli, key)%unsyncedSlots]
 }
@@ -57,8 +56,8 @@ type trackedBatch struct {
 	engine.Batch
 	writes *unsyncedWrites
 	number uint64
-	// lastSpace is the space of the previous write, so that consecutive writes to one space mark it as unsynced only
-	// once. The zero value safely stands for no previous write: it is engine.Local, to which no state machine writes.
+	// lastSpace is the space of the previous write. It avoids marking the same space as unsynced for every write.
+	// Zero means that there was no write yet, since state machines never write to space 0 (engine.Local).
 	lastSpace engine.Space
 }
 

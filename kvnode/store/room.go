@@ -18,32 +18,30 @@ const (
 	roomScarce = peerpb.DiskRoom_DISK_ROOM_SCARCE
 )
 
-// workerRoom keeps the replicas from filling their disks. Each store announces its free disk space in its heartbeats:
-// enough, low or, worst, scarce. What a shard does depends on its voters:
+// workerRoom keeps the replicas from filling their disks. In its heartbeats, each store rates its free disk space as
+// enough, low or scarce (almost none). For each shard there are two cases:
 //
-//   - If no majority has enough space, the shard is out of space. Its leader refuses new data, with an error that
-//     routers do not retry.
-//   - If a majority has enough space, writes go on. A follower with scarce space drops the new entries, and falls
-//     behind.
+//   - If half or more of the voters are short of space, the leader refuses new data. Routers do not retry that error.
+//   - Otherwise writes go on. A follower with scarce space drops the new entries, and falls behind.
 //
-// Later deletions cannot reach such a follower through the log, because the entries before them do not fit on its
-// disk. It catches up with a snapshot instead, once the snapshot is smaller than its own data.
+// Deleting keys does not directly help such a follower, because it has no room for the entries that precede the
+// deletions. Instead, it catches up with a snapshot, once the shard has become smaller than the follower's outdated
+// copy.
 //
-// These rules only refuse requests, drop messages and compact logs. So they are safe even if the knowledge of a disk
-// is outdated.
+// These rules only refuse requests, drop messages and compact logs. So they are safe even if a rating is outdated.
 type workerRoom struct {
 	feature
 }
 
 // replicaRoom holds a replica's state for coping with almost full disks (see workerRoom).
 type replicaRoom struct {
-	// keepsUp is true if this follower gets entries as soon as the leader creates them. It is false if the follower
-	// is behind. An append with an uncommitted entry sets the flag, because only the newest entries are uncommitted.
-	// Dropping an append for lack of disk space clears it.
+	// keepsUp is true if this follower is receiving the leader's newest entries, rather than catching up on old ones.
+	// The follower recognizes the newest entries because they are not committed yet. The flag is cleared when the
+	// follower drops entries for lack of disk space.
 	keepsUp bool
-	// skipTo lets a leader make a follower skip entries that do not fit on the follower's disk. Each call of
-	// workerRoom.review sets it to the applied index. The next call compacts the log up to that index, so Raft must
-	// send a snapshot instead. skipTo is zero unless a voter's disk is almost full.
+	// skipTo is the index up to which this leader will compact its log at the next workerRoom.review. A follower with
+	// an almost full disk then gets a snapshot, and skips the entries that it has no room for. skipTo is zero unless
+	// a voter's disk is almost full.
 	skipTo uint64
 }
 
@@ -126,9 +124,9 @@ func (wr *workerRoom) checkWrite(h *replicaHandle, r *Request) *kvpb.ErrorDetail
 // admitAppend reports whether a follower accepts the entries of an append message. A follower with an almost full
 // disk normally drops them.
 //
-// But if no majority of the voters has enough disk space, the shard needs this follower in order to commit deletions.
-// The leader refuses new data in that state, so the follower can safely accept newly proposed entries. It still drops
-// older entries, because those may add data.
+// The exception is a shard in which half or more of the voters are short of disk space. That shard needs this
+// follower in order to commit deletions. Its leader refuses new data, so the follower can safely accept newly
+// proposed entries. The follower still drops older entries, which may add data.
 func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftpb.Message) bool {
 	current := m.Commit < m.Index+uint64(len(m.Entries))
 	switch {
@@ -139,19 +137,20 @@ func (wr *workerRoom) admitAppend(h *replicaHandle, m *raftpb.Message) bool {
 		h.room.keepsUp = false
 	case !h.room.keepsUp:
 		h.room.keepsUp = current && m.Index <= h.appliedIndex.Load()
-		// Accept the append only if it includes an entry that is not committed yet. If the follower lacks the
-		// preceding entries, Raft rejects the append anyway.
+		// This follower may be behind, and old entries could fill its disk. So accept the message only if it has a
+		// new entry, one that is not committed yet. Raft still rejects the message if it would leave a gap in the
+		// log.
 		return current
 	}
 	return h.room.keepsUp
 }
 
-// review helps followers that have fallen behind because their disks are almost full. They have no room to replay the
-// missed entries. But after deletions, a snapshot may be small enough to fit.
+// A follower with an almost full disk has no room for the entries that it has missed. But once keys have been
+// deleted, a snapshot may fit. This method makes leaders offer snapshots to such followers.
 //
-// Every roomReviewTicks, the leader compacts its log up to the applied index of the previous review. Raft must then
-// offer such followers a snapshot. Shards above maxScarceSnapshotBytes are skipped, because their snapshots would not
-// fit.
+// Every roomReviewTicks, a leader compacts the entries that it had already applied one interval ago. Raft must then
+// send a snapshot to any follower that lacks them. Shards larger than maxScarceSnapshotBytes are skipped, because
+// their snapshots would not fit.
 func (wr *workerRoom) review() {
 	w := wr.worker
 	if w.ticks%roomReviewTicks != 0 {

@@ -24,11 +24,12 @@ import (
 //  3. makeRoom replaces the replica by an empty one, in one synced batch. The empty replica rejoins with a new ID
 //     (R7).
 
-// shortage says that a snapshot would fit on the disk only if the replica's old data were deleted first. "bytes" is
-// the missing disk space. It is only an estimate, so the store reports it only after a transfer has really failed.
+// shortage says that an incoming snapshot would fit on the disk only if the replica's old data were deleted first.
+// "bytes" estimates how much more free space is needed. The store reports a shortage only after a snapshot has really
+// failed.
 //
-// failedMs is the time of that failure, and offeredMs the time of the sender's last try. Both are on the store's
-// monotonic clock.
+// failedMs is the time of that failure. offeredMs is when another store last tried to send the snapshot. These times
+// are on the store's monotonic clock.
 type shortage struct {
 	space               engine.Space
 	bytes               uint64
@@ -46,8 +47,9 @@ func (l *lifecycle) copySpace() engine.Space {
 	return 0
 }
 
-// roomNeeded returns how many more free bytes the disk needs to receive the replica's snapshot. It returns zero if
-// the last attempt to send the snapshot was more than shortageReportedMs ago. The caller holds Store.mu.
+// roomNeeded returns how many bytes of disk space must be freed before the replica can receive its snapshot. It
+// returns zero if no store has tried to send the snapshot within the last shortageReportedMs. The caller holds
+// Store.mu.
 func (l *lifecycle) roomNeeded(nowMs uint64) uint64 {
 	if l.shortage.space != l.copySpace() || l.incoming == nil && nowMs > l.shortage.offeredMs+shortageReportedMs {
 		return 0
@@ -116,11 +118,11 @@ func (r *incomingSnapshot) noteFailure(err error) {
 	r.store.changed()
 }
 
-// makeRoom carries out an instruction to free disk space for a snapshot. It replaces a sealed replica by an empty
-// one. The old data is deleted only if other replicas provably hold all its writes (R63).
+// makeRoom frees disk space for a snapshot, as instructed by the placement driver. It replaces a sealed replica by an
+// empty one. The old data is deleted only if other replicas provably hold all its writes (R63).
 //
-// A recovery may have sealed the replica again since the instruction was issued. The replica must then stay sealed
-// (R19), so makeRoom does nothing.
+// If the replica's seal is newer than the instruction, makeRoom does nothing. That seal belongs to a recovery, so the
+// replica must stay sealed (R19).
 func (s *Store) makeRoom(l *lifecycle, promised *metapb.Shard, instr *pdpb.MakeRoom) {
 	d := l.sealed
 	if d == nil || d.row.Peer != instr.Peer || d.row.Space == 0 {

@@ -31,16 +31,17 @@ func (r *Request) serveMergedPage() {
 	r.respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}})
 }
 
-// read merges the records of the shards into one page. It returns nil if there is no memory for even one record. If
-// reading a shard fails, the page omits that shard. The router then asks the shard separately, and gets the error
-// there.
+// read builds one scan page by merging the records of several shards. It returns nil if there is no memory for even
+// one record.
 //
-// Each shard needs an open iterator, which holds a block in the engine's cache. Blocks can be large. Once the cache
-// is full, the page omits the shards that have no iterator yet.
+// The page omits a shard in these cases, and the router then asks that shard separately:
 //
-// An iterator shows its shard as of the moment when it is opened. That may be long after the leadership check.
-// Transactions may have locked keys since then, and keys may have expired. So this method checks the locks and the
-// shard's time again.
+//   - Reading the shard fails.
+//   - The engine's cache is too full for another iterator. Each open iterator holds a block, which can be large.
+//   - A transaction has locked keys in the range, or a key's expiry is not committed yet.
+//
+// The worker has already looked at each shard's locks and replicated time. This method checks them again, because it
+// may open the iterator much later, and so see newer data.
 func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageResponse {
 	ask := b.ask
 	h := &shardHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.shards))}

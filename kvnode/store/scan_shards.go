@@ -17,12 +17,12 @@ import (
 // that its own shards may be read, confirms their leadership and takes a reference to their data. The last worker to
 // finish passes the page to a reader goroutine.
 //
-// Only the common case is served here. A shard is left out if its read would be refused, or would wait for a lock, or
-// for a key's expiry to be committed. The router then sends a separate request to that shard. Refusing and waiting
-// are thus implemented only once, for single shards.
+// Only the common case is served here. The page omits a shard that would refuse the read. It also omits a shard that
+// would make the read wait, for example for a lock. The router sends separate requests to the omitted shards, so only
+// single-shard scans need code to refuse and wait.
 type mergedPage struct {
-	// shards has one element for each shard of the page, and "workers" counts the workers that are still preparing
-	// theirs. Until that count is zero, each element belongs to its shard's worker.
+	// "shards" holds the state of each shard in the page. "workers" counts the workers that have not finished
+	// preparing their shards. Until that count is zero, each element of "shards" belongs to that shard's worker.
 	shards  []pageShard
 	workers atomic.Int32
 }
@@ -36,8 +36,8 @@ type pageShard struct {
 	worker     *worker // worker is the shard's worker. The field never changes, so all workers may read it.
 
 	replica *replicaHandle
-	// view reads the shard's data. It is set once the shard has passed its checks. If the scan page omits the shard,
-	// view is nil.
+	// view gives access to the shard's data. It is nil until retainView includes the shard in the scan page, and nil
+	// again if the shard is later left out.
 	view  engine.View
 	locks *fsm.Txns // the transaction locks on the data in the view
 	at    readTime
@@ -49,8 +49,8 @@ type pageShard struct {
 type workerScans struct{ feature }
 
 // beginMergedPage starts to read one scan page from several shards. It returns false if the request has no valid list
-// of further shards, or if this replica cannot serve the read. The caller then handles the request as a scan of this
-// shard alone, so that a refusal can redirect the router as usual.
+// of further shards, or if this replica cannot serve the read. The caller then treats the request as an ordinary scan
+// of one shard, and redirects the router if necessary.
 func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 	ask := r.Call.GetScanPage()
 	if !validOthers(ask.GetOthers(), h.shard) || h.suspended() || !h.raft.Leads() && !ws.isFresh(h, ask.Stale) {
@@ -112,9 +112,9 @@ func (m *mergedPage) shardsOf(w *worker) iter.Seq[*pageShard] {
 	}
 }
 
-// admitShards checks this worker's shards for a scan page that covers several shards. If the scan allows stale data,
-// a replica that is recent enough is included at once. Any other replica must prove that it leads. In that case, the
-// request is queued for the next round of leadership checks.
+// admitShards decides which of this worker's shards can take part in a scan page that covers several shards. If the
+// scan allows stale data, a replica that is recent enough is included at once. Otherwise the replica must lead, and
+// the request waits in termChecks until other stores have confirmed the leadership.
 func (ws *workerScans) admitShards(r *Request) {
 	ask, needsRound := r.Call.GetScanPage(), false
 	for one := range r.merged.shardsOf(ws.worker) {
@@ -159,7 +159,8 @@ func (ws *workerScans) confirmShards(r *Request) {
 // retainView includes the shard in the scan page, by taking a reference to its data. It leaves the shard out if the
 // shard has split (S13), or if a transaction has a lock in the scanned range (X6).
 //
-// "at" decides which keys have expired. As in worker.confirm, these times must be read before the locks are checked.
+// "at" is the time by which the scan decides which keys have expired. That time must be taken before the locks are
+// checked, as in worker.confirm.
 func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 	h := p.replica
 	p.locks, p.at = h.locks, at

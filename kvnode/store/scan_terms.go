@@ -48,8 +48,9 @@ type confirmation struct {
 	at readTime
 }
 
-// advance drives the leadership checks for scans. It ends the current round once all results are known or the round
-// has timed out. If more scans are waiting, it then starts the next round. The worker calls it once in each turn.
+// Before a scan reads several shards, other stores must confirm their leaders, in one round of messages. advance ends
+// the current round if all results are known or the round has timed out. It then starts the next round if more scans
+// are waiting. The worker calls it once in each turn.
 func (tc *termChecks) advance() {
 	for {
 		if len(tc.inFlight) > 0 && !tc.endRound() {
@@ -86,9 +87,9 @@ type termQuestion struct {
 	check *peerpb.TermCheck
 }
 
-// addReplica adds a leader to the current round of leadership checks. A majority of the voters must confirm the
-// leader's Raft term. "questions" has one request for each store to be asked. addReplica adds the term to the
-// requests for the other voters' stores, and returns the updated list.
+// addReplica prepares to ask the other voters of h whether they are still in the Raft term of h. If a majority is, h
+// still leads. "questions" holds one outgoing message for each store. addReplica adds the shard to the message for
+// each voter's store, and returns the updated list.
 func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []termQuestion {
 	round := tc.round
 	made, ok := h.raft.ReadPoint()
@@ -117,8 +118,8 @@ func (tc *termChecks) addReplica(h *replicaHandle, questions []termQuestion) []t
 	return questions
 }
 
-// answers reports whether a store is likely to answer a request to confirm Raft terms. The store must be live, and
-// its heartbeats must say that its release supports such requests.
+// answers returns true if the given store can be asked to confirm Raft terms. The store must be live, and its
+// heartbeats must say that its release supports such requests.
 func (tc *termChecks) answers(store ident.StoreID) bool {
 	return tc.worker.isLive(store) && tc.worker.liveness.of(store).checksTerms
 }
@@ -167,8 +168,8 @@ func (tc *termChecks) answer(m *transport.Envelope) {
 	}
 }
 
-// countAnswers records a store's answer to the leadership checks of the given shards. "confirmations" is 1 if the
-// store has confirmed their Raft terms, and 0 if it has denied them. A duplicate answer is ignored.
+// This store has asked another store to confirm that the given shards are still in the same Raft terms. countAnswers
+// records the answer: "confirmations" is 1 for yes, and 0 for no. A duplicate answer is ignored.
 func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirmations int) {
 	for _, id := range shards {
 		h := tc.worker.replicas[ident.ShardID(id)]
@@ -182,8 +183,8 @@ func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirma
 	}
 }
 
-// endRound ends the current round of leadership checks, and resumes the scans that waited for it. It returns false
-// instead if some checks have no result yet and the round has not timed out.
+// endRound tries to end the current round of messages in which other stores confirm this worker's leaders. The round
+// ends once every leader has a result, or at a timeout. endRound then resumes the waiting scans, and returns true.
 func (tc *termChecks) endRound() (ended bool) {
 	tc.open = slices.DeleteFunc(tc.open, (*replicaHandle).decideReadPoint)
 	if len(tc.open) > 0 && tc.worker.ticks < tc.endTick {
@@ -197,9 +198,9 @@ func (tc *termChecks) endRound() (ended bool) {
 	return true
 }
 
-// decideReadPoint evaluates the replica's leadership check for a scan, and reports whether the outcome is final. The
-// check succeeds once a majority has confirmed the Raft term and the read index is applied. The outcome is also final
-// if the check can no longer succeed.
+// Before a scan reads a replica, a majority must confirm the leader's Raft term, and the read index must be applied.
+// decideReadPoint sets h.confirmation.holds if these conditions are met. It returns true if they are met or can no
+// longer be met.
 func (h *replicaHandle) decideReadPoint() (decided bool) {
 	c := &h.confirmation
 	c.holds = c.missing <= 0 && h.raft.HasApplied(&c.ReadPoint)

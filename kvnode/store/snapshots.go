@@ -196,9 +196,9 @@ func (s *Store) beginReceiving(r *incomingSnapshot) error {
 			h.To, h.Generation, s.config.Store, id.Peer, id.Generation, h.Shard)
 	}
 	if at, own := h.Message.Snapshot.Metadata.Index, running.appliedIndex.Load(); at < own || at == own && !rebuilds {
-		// The snapshot brings nothing new, so refuse it. If Raft sent the snapshot, also tell the local Raft replica.
-		// Do not do so for a snapshot that a repair has requested. It may come from a follower, which Raft would
-		// mistake for the leader.
+		// The snapshot brings nothing new, so refuse it. Still pass its message to Raft, so that the leader learns
+		// how far this replica is. Skip that if this replica has requested the snapshot to rebuild its data. The
+		// sender may then be a follower, which Raft would mistake for the leader.
 		if !rebuilds {
 			s.workerOf(h.Shard).inbox.post(snapshotObsolete{running, *h})
 		}
@@ -327,8 +327,8 @@ func (a *applier) switchTo(h *replicaHandle, r *incomingSnapshot, staged *shard.
 	view.Retain() // The view has two holders: the state machine and the replica's handle.
 	h.machine = fsm.NewMachine(h.shard, r.header.To, view, state, conf)
 	former.Close()
-	// The event makes the worker switch to the new view. Reads in progress can still finish on the old data, because
-	// they hold their own references to it.
+	// Return the event that makes the worker switch to the snapshot's data. Reads in progress can still finish,
+	// because they hold their own references to the old data.
 	return &snapshotInstalled{
 		replica: h, incoming: r, view: view, conf: conf, state: state, nextDue: h.machine.NextDue(), locks: h.machine.Txns(),
 	}, nil

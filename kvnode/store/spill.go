@@ -81,8 +81,8 @@ func (w *worker) reviewSpills() {
 		switch {
 		case w.store.diskLow.Load():
 			h.raft.Spilling().Abandon()
-		// If a follower is catching up, free only the entries that are no longer needed. Do not abandon the spill,
-		// even after a failure, because the follower will need the entries that are spilled next.
+		// If a follower is catching up, free only the spilled entries that are no longer needed. Keep spilling even
+		// after an I/O error, because the follower will need the next entries.
 		case h.raft.CatchUps().FeedsFollower():
 			h.raft.Spilling().Trim()
 		case failed || h.spillExceedsShard():

@@ -68,8 +68,8 @@ func (p *spiller) run(ctx context.Context) {
 	}
 }
 
-// runOnce performs the queued writes and removals of spilled entries, and then as many reads as the rate limit
-// allows. A read thus sees all entries that were queued before it.
+// runOnce does the queued I/O on the spill files. Writes and removals come first, so that a read never misses entries
+// that are still queued for writing. runOnce then does as many reads as the rate limit allows.
 func (p *spiller) runOnce() {
 	defer p.step.End()
 	for _, job := range p.jobs.drain(nil) {
@@ -102,8 +102,8 @@ func (r *spillRead) handle(w *worker) {
 	}
 }
 
-// tick refills allowanceBytes, the number of bytes that the spiller may read, if it is used up. Each refill is
-// CopyBytesPerSecond times the length of a tick. The store's ticker calls this method.
+// The spiller's reads have a rate limit, CopyBytesPerSecond. If the spiller has used up its allowance of bytes, tick
+// adds one tick's worth. The store's ticker calls this method.
 func (p *spiller) tick() {
 	if !p.awaitsTick.Swap(false) {
 		return

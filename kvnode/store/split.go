@@ -19,8 +19,8 @@ import (
 
 // split is this store's part in one attempt to split a shard (docs/internals/split.md).
 //
-// Each store of the parent builds the children from its own replica, while the parent serves. The writes that the
-// parent applies during the copy are collected in a space of their own, called the track:
+// Every store with a replica of the parent shard copies that replica's data into the two child shards. The parent
+// keeps serving meanwhile. Its new writes are collected in a separate space, called the track. The steps are:
 //
 //	prepare  the children get replica IDs, and the track a space       split_prepare.go
 //	mark     at the Mark entry the copy and the track both start       split_follow.go
@@ -28,14 +28,13 @@ import (
 //	follow   the track is replayed into those spaces                   split_follow.go
 //	begin    at the EndShard entry the children start on them          split_begin.go
 //
-// A split belongs to the parent's applier, whichever workers the children will have. That is the only loop that
-// writes, replaces or drops the parent's space, so the split needs no lock to stay consistent with the parent. The
-// split refers only to the parent's space, and so survives if the parent is sealed.
+// The parent's applier owns the split. No other loop writes, replaces or drops the parent's space, so the split needs
+// no lock to stay consistent with the parent. The split does not need a running replica, and so survives if the
+// parent is sealed.
 //
-// A child that waits for its copy is called building. The store's persisted list of replicas has only the child's ID,
-// and the split owns the child's space until the child runs. Sealing or discarding a child therefore need not wait
-// for the applier, which drops the space when it next reviews the split. The split is over when no child is building
-// any more.
+// A child is "building" while it waits for its copy. During that time, the child has only a persisted replica ID, and
+// its space belongs to the split. So the store can seal or discard the child without waiting for the applier, which
+// drops the space later. The split is over when no child is building any more.
 //
 // Invariants:
 //
@@ -182,8 +181,9 @@ func (a *applier) review(x *split) error {
 	}
 	view, err := a.store.config.Engine.View(x.parentSpace)
 	if errors.Is(err, engine.ErrNoSpace) {
-		// The parent's space is gone, so a snapshot has replaced it. Fail the split even if copying has not begun.
-		// The snapshot may have skipped the Mark log entry, at which all stores must start their copies.
+		// A missing space means that a snapshot has replaced the parent's data. Fail the split, even if copying has
+		// not begun. All stores must start copying at the same log entry, called Mark, and the snapshot may have
+		// skipped that entry.
 		return a.failSplit(x, "a snapshot replaced its replica")
 	}
 	if err != nil {

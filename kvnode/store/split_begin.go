@@ -86,19 +86,20 @@ func (ws *workerSplits) childBegun(h *replicaHandle) {
 	}
 }
 
-// copyHold is a timer for a split's child, which waits for the parent to apply the entry that completes the split.
-// The timer restarts whenever the parent applies any entry. Store.mu guards the fields.
+// copyHold limits how long a split's child waits for this store's replica of the parent to complete the split. The
+// child gives up once the parent has applied no entry for Config.CopyHold. Store.mu guards the fields.
 type copyHold struct {
 	applied uint64
 	sinceMs uint64
 	begun   bool
 }
 
-// holdsCopy reports whether a split's child should hold on to its local copy of the parent's data, and wait (S17).
+// holdsCopy reports whether a split's child should keep waiting to start from its local copy of the parent's data
+// (S17). The caller holds s.mu.
 //
-// The placement driver has already told the child to start. But the copy is usable only once the local parent has
-// applied EndShard, the entry that completes the split. That usually happens soon, whereas fetching a snapshot would
-// take minutes. The caller holds s.mu.
+// The copy becomes usable when this store's replica of the parent applies EndShard, the entry that completes the
+// split. That usually happens soon. A child that gives up waiting needs a snapshot from another store, which takes
+// minutes.
 func (s *Store) holdsCopy(l *lifecycle, promised *metapb.Shard) bool {
 	id := ident.ShardID(promised.Parent)
 	x, parent := s.splits[id], s.lifecycleOf(id)

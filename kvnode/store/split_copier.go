@@ -26,8 +26,8 @@ type copyJob struct {
 	// the number of entries in its index of expiry times.
 	size     engine.Size
 	expiries uint64
-	// done is called on the applier when the copy has ended. Afterwards, the applier drops each space that is still
-	// in the field "spaces". So the function must clear the elements whose spaces it wants to keep.
+	// done is a callback that runs on the applier when the copy has ended. Afterwards, the applier drops every space
+	// in the field "spaces". To keep a space, the callback must set its element to zero.
 	done func() error
 
 	cancelled   atomic.Bool
@@ -111,9 +111,9 @@ func (j *copyJob) step(limit int) (bytes int, done bool) {
 	return bytes, done || j.err != nil
 }
 
-// finish turns the copied data into a space for each child, and hands the copy back to the applier. If the store
-// crashes before the applier records these spaces, the next start drops them. An error, such as a full disk, fails
-// only the copy and does not stop the store.
+// finish turns the copied data into one space for each child of the split, and hands j back to the applier. If the
+// store crashes before the applier records these spaces, the next start drops them. An error, such as a full disk, is
+// saved in j.err and does not stop the store.
 func (c *copier) finish(j *copyJob) {
 	j.copy.Export.Close() // stop reading the parent, so that its old memtables and table files can be freed
 	for i, importer := range j.copy.To {

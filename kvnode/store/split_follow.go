@@ -62,26 +62,26 @@ func (a *applier) advance(x *split, runs []job) error {
 	case m.Configuration().End != nil:
 		return a.beginChildren(x, m)
 	case backlog > uint64(a.batchBytes):
-		// The backlog is the size of the parent's writes that the split's children still lack. Replay some of them
-		// into the children now. Replay twice as much as this batch has added, so that the backlog shrinks under any
-		// load (S10). A small backlog does not get here: leaving it for the next tick saves a commit.
+		// The backlog holds the parent's writes that the split's children still lack. Replay twice as many bytes as
+		// this batch has added, so that the backlog shrinks under any load (S10). A backlog of at most one batch
+		// waits for the next tick instead, which saves a commit.
 		return a.follow(x, max(2*(backlog-before), uint64(a.batchBytes)))
 	}
 	return nil
 }
 
-// mark starts to copy the parent shard's data for a split, and to collect the parent's later writes. A log entry
-// called Mark tells the stores when to start. Only the first Mark of a split attempt counts, so that all stores copy
-// the same state (S7).
+// mark handles Mark, the log entry at which a split starts to copy the parent shard's data. From then on, the
+// parent's new writes are collected for replay into the children. If a split attempt has several Mark entries, all
+// stores use the first, and so copy the same state (S7).
 func (a *applier) mark(x *split, parent *fsm.Machine, value []byte) error {
 	marked, err := parseSplit(value)
 	if err != nil || !x.is(marked) {
 		return err
 	}
 	if parent.Space() != x.parentSpace {
-		// A snapshot has replaced the parent's data, so fail the split. All stores must start copying at the same log
-		// entry: the split's first Mark command. The snapshot may have skipped that entry, and this Mark may be a
-		// repeat.
+		// Fail the split, because a snapshot has replaced the parent's data. All stores must start copying at the
+		// split's first Mark entry, and the snapshot may have skipped that entry. Starting at a later Mark would copy
+		// a different state.
 		return a.failSplit(x, "a snapshot replaced its replica")
 	}
 	j, err := a.export(parent.Space(), cutOf(x.parent), [fsm.Children]bool{true, true})
@@ -97,8 +97,8 @@ func (a *applier) mark(x *split, parent *fsm.Machine, value []byte) error {
 	return a.store.openTrack(x)
 }
 
-// recordCopy durably records that the parent's data has been copied into the children (S8). The same sync persists
-// the list of writes that the parent has applied during the copy, which the children still need.
+// recordCopy records, with a synced write, that a split has copied the parent's data into the children (S8). The
+// children still lack the writes that arrived during the copy. The sync makes the list of those writes durable too.
 func (a *applier) recordCopy(x *split, j *copyJob, markIndex uint64) error {
 	if !slices.Contains(a.splits, x) || x.track == nil {
 		return nil

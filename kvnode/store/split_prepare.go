@@ -88,8 +88,8 @@ func (a *applier) prepare(x *split) error {
 	return nil
 }
 
-// checkRoom fails if a split would raise the number of spaces above MaxReplicas. A split creates its children's
-// spaces by bulk import, for which the engine does not check that limit.
+// checkRoom fails if a split would exceed MaxReplicas, the limit on the engine's spaces. The engine cannot be relied
+// on here: it does not check the limit for bulk imports, which create the children's spaces.
 func (s *Store) checkRoom() error {
 	if most := s.config.MaxReplicas; most > 0 && len(s.config.Engine.Spaces())-1+splitSpaces > most {
 		return engine.ErrSpaceLimit

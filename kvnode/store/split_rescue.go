@@ -17,8 +17,8 @@ import (
 // from this store's replica of the parent into the child's empty, sealed replica. The child is then started or
 // recovered like any other sealed replica.
 //
-// If the parent replica has applied the split, it has exactly the child's initial state. If it has not, its state is
-// older. An older state is copied only in a forced recovery, and the child then gets a new generation.
+// Normally the parent's replica has completed the split, so the copy is exactly the child's initial state. A parent
+// replica that lags is used only if an administrator forces a recovery. The child then gets a new generation.
 type rescue struct {
 	child  *metapb.Shard // the child shard's metadata, as sent by the placement driver
 	sealed *sealedReplica
@@ -123,9 +123,9 @@ func basisOf(parent *fsm.Machine) uint64 {
 	return parent.State().Applied.Index
 }
 
-// record makes a finished copy of the parent's data the space of the split's child, with a synced write. It does
-// nothing if either replica has changed during the copy. The placement driver then repeats its instruction if
-// necessary.
+// record runs when the parent's data has been copied for a split's child. It assigns the new space to the child, with
+// a synced write. If the parent or the child has changed during the copy, it does nothing. The placement driver then
+// repeats its instruction if necessary.
 func (t *rescue) record(a *applier, j *copyJob, child int, exported uint64) error {
 	s := a.store
 	defer t.end(s)

@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// StepDriver runs the loops of a store that was not started, one turn at a time, for the simulator and tests. Each
-// method that runs a turn reports whether the loop had work.
+// StepDriver lets the simulator and tests run a store's loops one turn at a time, instead of calling Store.Start.
+// Each method that runs a turn reports whether the loop had work.
 type StepDriver struct{ s *Store }
 
 // StepDriver returns a driver with which the simulator and tests run the store's loops one turn at a time.

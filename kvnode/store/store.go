@@ -96,9 +96,9 @@ type Store struct {
 	quiescedCount atomic.Int64
 	clocks        atomic.Pointer[clockStatus]
 	runs          atomic.Uint64 // counts applied batches
-	// syncedRuns is the value that "runs", the count of applied batches, had at the last sync. If the two differ,
-	// some applied state is not synced yet. "runs" starts at 1, so that the state from the previous boot counts as
-	// unsynced. The goroutine of syncLoop owns this field.
+	// syncedRuns is the value of "runs" at the last sync. If the two fields differ, some applied batches are not
+	// synced yet. They also differ at startup, because the state from the previous boot may be unsynced. The
+	// goroutine of syncLoop owns this field.
 	syncedRuns   uint64
 	stateSync    watchdog.Step // shows the state syncer's progress to the watchdog
 	stalledTicks atomic.Int64  // the number of ticks for which the engine has held writes back
@@ -125,8 +125,8 @@ type Store struct {
 	incomingCount int    // the number of replicas with an incoming snapshot
 	driverTerm    uint64 // the highest term of a placement driver that this boot has seen
 	stopping      bool
-	// splits holds the splits in progress. The map refusedSplits holds the reports of the attempts that this store
-	// refused to prepare. Both are keyed by the parent shard.
+	// These maps are keyed by the parent shard. "splits" holds the splits in progress. If this store refuses to
+	// prepare a split, refusedSplits holds the report for the placement driver.
 	splits        map[ident.ShardID]*split
 	refusedSplits map[ident.ShardID]*pdpb.SplitReport
 
@@ -171,8 +171,8 @@ func Open(c Config) (*Store, error) {
 		w.applier = newApplier(s, w)
 		w.logSyncer = &logSyncer{store: s, worker: w, jobs: newMailbox[*logSync]()}
 		w.logs.disk = c.Segments.Disk()
-		// Start the count of the worker's leaders at 1, until the worker has counted them. A stopping store would
-		// take zero to mean that all leaderships are already transferred.
+		// Assume that the worker leads one shard, until it first counts its leaders. With a count of zero, a stopping
+		// store would conclude too early that all leaderships are transferred.
 		w.leaderships.Store(1)
 		s.workers = append(s.workers, w)
 		s.appliers = append(s.appliers, w.applier)

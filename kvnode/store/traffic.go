@@ -21,9 +21,9 @@ func (s *served) count(r *Request) {
 	s.writes.Add(1)
 }
 
-// loadCounters helps the placement driver to avoid harmful splits (S25). firstPages measures how often clients scan
-// all shards, because a split slows such scans down. "overloads" counts the requests refused due to overload, because
-// a split would add more work.
+// loadCounters helps the placement driver to avoid harmful splits (S25). A split slows down scans of all shards, and
+// adds work to an overloaded store. So firstPages counts the first pages served for such scans, and "overloads"
+// counts the requests refused due to overload.
 type loadCounters struct{ firstPages, overloads atomic.Uint64 }
 
 // FirstScanPages measures how often clients start a scan of all shards. Such a scan reads a first page from every
@@ -33,8 +33,8 @@ func (s *Store) FirstScanPages() uint64 { return s.load.firstPages.Load() }
 // OverloadRefusals counts the requests that were refused because they would wait too long.
 func (s *Store) OverloadRefusals() uint64 { return s.load.overloads.Load() }
 
-// latencyAverage is the moving average of the latency of one kind of disk write. A store reports the highest of its
-// averages, from which the placement driver detects slow stores.
+// latencyAverage is a moving average of how long one kind of disk write takes. The placement driver detects slow
+// stores by comparing the highest average of each store.
 type latencyAverage struct {
 	micros atomic.Uint64
 	// observed is set if a write was measured since the average was last read.
@@ -49,8 +49,8 @@ func (p *latencyAverage) observe(took time.Duration) {
 	p.observed.Store(true)
 }
 
-// recent returns the average latency in microseconds. It first halves the average if no write was timed since the
-// previous call, so that an idle store does not keep looking slow.
+// recent returns the average latency in microseconds. If no write was measured since the previous call, the average
+// is halved. Otherwise an idle store would keep looking slow.
 func (p *latencyAverage) recent() uint64 {
 	if !p.observed.Swap(false) {
 		p.micros.Store(p.micros.Load() / 2)

@@ -12,8 +12,8 @@ import (
 // replicaTxns is a replica's in-memory state for cross-shard transactions (docs/internals/transactions.md).
 //
 // A part is the share of a transaction that one shard prepares. The state machine stores parts, locks and commit
-// decisions, and publishes them as fsm.Txns. The store adds what depends on a clock, on memory or on leadership, and
-// so cannot be in the log:
+// decisions, and publishes them as fsm.Txns. Some decisions depend on a clock, on free memory or on leadership, so
+// they cannot go through the log. The store makes them in these files:
 //
 //	txn.go            which steps are admitted
 //	response_sync.go  their responses wait until they are durable
@@ -22,15 +22,15 @@ import (
 //	txn_reads.go      reads of many keys that need no lock; the list of open transactions
 //	txn_report.go     abandoned transactions go to routers, figures to the driver and the metrics
 //
-// None of this state is needed after a restart or on another replica. Only a leader has waiting requests or a pause
-// in taking parts. The worker checks both after each Raft Ready of the replica. A Ready follows whenever entries are
-// applied, a tick passes, or the replica stops leading.
+// None of this state is needed after a restart or on another replica. After each Raft Ready, the worker checks
+// whether a waiting request, split or backup can go on. A Ready follows whenever entries are applied, a tick passes,
+// or the replica stops leading.
 type replicaTxns struct {
 	// Owned by the worker.
 	// queues holds the requests that are blocked by locks, with one queue for each blocking transaction.
 	queues []*lockQueue
-	// held counts, for each key, the writes that were blocked by a lock and are not answered yet. New transactions
-	// may not lock these keys, so that those writes do not starve.
+	// held maps each key to the number of unanswered writes that have had to wait for a lock. New transactions may
+	// not lock these keys, so that the writes do not starve.
 	held   map[string]int
 	drains drains
 	// ending is true while a split waits for the shard's prepared transactions to finish. Once they have finished,
@@ -38,9 +38,9 @@ type replicaTxns struct {
 	ending bool
 	// partBytes is the memory of this replica's prepared transactions, as included in the total Store.partBytes.
 	partBytes int64
-	// A leader regularly announces some of its long-unfinished transactions to a router, which completes them.
-	// "announced" counts the transactions announced so far. It serves as the offset for the next announcement, so
-	// that every transaction gets its turn.
+	// A leader regularly sends a router a batch of long-unfinished transactions to complete. "announced" counts the
+	// transactions sent so far. The next batch starts at this offset in the shard's list of transactions, so that
+	// none is left out.
 	announced uint32
 
 	// preparing counts the TxnPrepare requests that are admitted and have neither been applied nor failed.
@@ -99,8 +99,8 @@ func (wt *workerTxns) setPartBytes(h *replicaHandle, bytes int64) {
 // (X2). The request must have a proposal.
 func (r *Request) isStep() bool { return r.proposal.Command.Step != nil }
 
-// admitStep is the last check before a step of a transaction, such as TxnPrepare, is proposed. If it returns nil, the
-// step already counts as in flight, so the caller must propose it.
+// admitStep checks whether a step of a transaction, such as TxnPrepare, may be proposed. On success it counts the
+// step as in flight. The caller must then propose the step, or that count would never drop.
 func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	c := &r.proposal.Command
 	if d := h.checkStepHashes(c); d != nil {
@@ -125,8 +125,8 @@ func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail 
 	return nil
 }
 
-// checkTimeLimit refuses a transaction whose time limit has passed or is far ahead. A distant limit would be costly,
-// because the shard that decides a transaction must remember an abort until that limit (X1).
+// checkTimeLimit refuses a transaction whose time limit is in the past or too far in the future. A distant limit is
+// costly, because an aborted transaction must be remembered until its limit has passed (X1).
 func (wt *workerTxns) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.ErrorDetail {
 	now := h.raft.Now()
 	if now < limitMs && limitMs <= now+command.MaxTxnAhead {
@@ -138,8 +138,9 @@ func (wt *workerTxns) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.Err
 	return d
 }
 
-// checkNewPart decides whether this shard may prepare its part of a new transaction. It returns a refusal if memory
-// is short. It also refuses if the new locks would delay a waiting split, backup or write.
+// checkNewPart decides whether this shard may prepare its part of a new transaction. It refuses if memory is short.
+// It also refuses if the transaction would delay a split, backup or write that is already waiting for locks to be
+// released.
 func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.ErrorDetail {
 	s := wt.store
 	switch limit := s.config.MaxInFlightBytes / 4; {
@@ -178,8 +179,8 @@ func stepDone(p *fsm.Proposal) {
 		s.metrics.txns.conflicts.Inc()
 	}
 	response := responseOf(r, &p.Command, &p.Outcome)
-	// A successful step of a transaction may need a disk sync before its response, because later steps rely on it.
-	// Nothing relies on a refused step, so answer that like an ordinary write.
+	// If this step of the transaction was refused, respond as for an ordinary write. Only a successful step may have
+	// to wait for a disk sync, because later steps rely on it.
 	if p.Outcome.Refusal != 0 {
 		r.respond(response)
 		return

@@ -67,8 +67,8 @@ func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	if d := h.raft.CheckLeading(); d != nil {
 		return d
 	}
-	// Refuse if a transaction has been prepared for AbandonedAfter or longer. The shard that decides whether it
-	// commits is probably down, so it will not finish soon.
+	// Refuse to start a drain if a transaction has been prepared for AbandonedAfter or longer. The drain would wait
+	// for that transaction in vain, because the shard that decides its outcome is probably down.
 	if oldest := h.oldestPart(); oldest != nil && oldest.PreparedMs+uint64(wd.store.config.AbandonedAfter.Milliseconds()) <= h.raft.Now() {
 		return h.lockedBy(oldest)
 	}
@@ -109,9 +109,8 @@ func (wd *workerDrains) draining(h *replicaHandle) bool {
 
 // drained reports whether the shard has no prepared transaction and no TxnPrepare in flight.
 //
-// It must read the counter before the locks. When a TxnPrepare is applied, its locks appear first, and the counter
-// drops afterwards. If the locks were read first, both changes could happen between the two reads, and the
-// transaction would be missed.
+// The order of the two checks matters. Applying a TxnPrepare first takes the locks, and then decrements "preparing".
+// If the locks were checked first, a TxnPrepare applied between the two checks would be missed.
 func (h *replicaHandle) drained() bool { return h.txns.preparing.Load() == 0 && !h.locks.Locked() }
 
 // review notifies the splits and backups that wait for the replica's prepared transactions to finish. It reports
@@ -162,9 +161,9 @@ func (s *Store) prepareEnded(h *replicaHandle) {
 	}
 }
 
-// preparesEnded is the event that tells a worker that its replica has no TxnPrepare in flight any more. A split or
-// backup may be waiting for this moment. The worker also checks whenever entries have been applied, but the counter
-// replicaTxns.preparing may drop only after that check.
+// preparesEnded is the event that tells a worker that a replica's last TxnPrepare in flight has finished. A split or
+// backup may be waiting for this moment. The usual notice of applied entries is not enough, because it can arrive
+// while the TxnPrepare still counts as in flight.
 type preparesEnded struct{ replica *replicaHandle }
 
 func (e preparesEnded) handle(w *worker) {

@@ -141,8 +141,8 @@ func (e writeLocked) handle(w *worker) {
 
 func (e writeLocked) abandon() { e.request.refuse(e.request.store.shuttingDown(e.request.shard())) }
 
-// heldKeys lists the keys that new transactions may not lock while the given write waits. For a range deletion, that
-// is only the locked key at which the deletion stopped.
+// heldKeys lists the keys to reserve for a write that is waiting for a lock. New transactions may not lock these
+// keys. A range deletion reserves only the key at which it was blocked.
 func heldKeys(c *command.Command, lock *effect.Lock) (keys []string) {
 	if c.Kind == command.DeleteRange {
 		return []string{string(lock.Key)}
@@ -153,10 +153,9 @@ func heldKeys(c *command.Command, lock *effect.Lock) (keys []string) {
 	return keys
 }
 
-// heldWriteDone completes the retry of a write that a transaction's lock had blocked. While the write waited, its
-// keys were reserved, so that no new transaction could lock them. heldWriteDone ends that reservation.
-//
-// If the retry is blocked too, by a transaction that was admitted earlier, the keys stay reserved.
+// heldWriteDone handles the result of a write that was retried after waiting for a transaction's lock. During the
+// wait, the write's keys were reserved, so that no new transaction could lock them. heldWriteDone ends that
+// reservation, unless the retry has run into another lock.
 func heldWriteDone(p *fsm.Proposal) {
 	if r := p.Owner.(*Request); p.Outcome.Refusal != effect.Locked {
 		r.store.workerOf(r.shard()).inbox.post(heldWriteEnded{r.replica, r.wait.held})
@@ -194,8 +193,8 @@ func (t *replicaTxns) unhold(keys []string) {
 	}
 }
 
-// holdsKeyOf reports whether the command needs a key that is held for an earlier write. When a lock blocks a write,
-// the replica holds the write's keys back from new transactions. The keys are free again once the write is answered.
+// holdsKeyOf reports whether the command needs a key that is reserved for a blocked write. When a write must wait for
+// a lock, the replica reserves its keys until the write is answered. New transactions may not lock reserved keys.
 func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
 	if len(t.held) == 0 {
 		return false
@@ -223,9 +222,9 @@ func (wl *workerLocks) beginWait(r *Request, blockers []fsm.Blocker) {
 	wl.advanceWaiter(r)
 }
 
-// advanceWaiter makes a request wait for the next transaction that still blocks it. If none is left, the request
-// resumes: a write is proposed again, and a read is served. The read keeps the timestamp and shard version that it
-// got before it began to wait.
+// advanceWaiter makes a request wait for the next transaction that still blocks it. If there is no such transaction,
+// the request resumes. A write is proposed again. A read is served with the timestamp and shard version that it had
+// before the wait.
 func (wl *workerLocks) advanceWaiter(r *Request) {
 	h, wait := r.replica, r.wait
 	for len(wait.blockers) > 0 && wait.blockers[0].Part.Released() {
@@ -256,8 +255,9 @@ func (wl *workerLocks) queueOf(h *replicaHandle, part *fsm.Part) *lockQueue {
 	return q
 }
 
-// reviewQueues checks the requests that wait for transaction locks. It resumes them if their blocking transaction has
-// released its locks, and refuses them if that transaction has blocked requests for longer than LockWait.
+// reviewQueues checks the queues of requests that wait for locks. Each queue waits for one transaction. If that
+// transaction has released its locks, the requests go on. Otherwise they are refused once the queue is older than
+// LockWait.
 func (wl *workerLocks) reviewQueues(h *replicaHandle) {
 	now, limit := wl.store.config.Raft.Elapsed(), uint64(wl.store.config.LockWait.Milliseconds())
 	var ended []*lockQueue

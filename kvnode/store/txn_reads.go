@@ -18,8 +18,8 @@ type txnRead struct {
 	locks   *fsm.Txns
 }
 
-// readAtLeader starts a read that only a leader serves. A router marks a read as unconfirmed if it will verify the
-// result later. Such a read is served from the applied state, without a ReadIndex round (X23).
+// readAtLeader starts a read that only a leader may serve. Normally Raft first confirms that this replica still
+// leads. A read marked as unconfirmed skips that step, because the router will verify the result later (X23).
 func (w *worker) readAtLeader(h *replicaHandle, r *Request) {
 	if local := w.store.LocalReads; local.wanted.Load() {
 		local.leaders.publish(w, h)

@@ -12,8 +12,8 @@ import (
 // announceAbandoned asks a router to complete transactions that have been open for too long (X9). Otherwise they
 // would stay open until a request ran into their locks.
 //
-// It sends one list for each shard that the worker leads. A list has a limited length, and continues where the
-// previous list ended. So transactions that cannot be completed do not crowd out the others.
+// Each shard's leader announces a limited batch of such transactions. The next batch continues where this one ends.
+// So transactions that cannot be completed do not crowd out the others.
 func (wt *workerTxns) announceAbandoned() {
 	if c := &wt.store.config; wt.worker.ticks%uint64(max(1, c.AnnounceEvery/c.TickEvery)) != 0 {
 		return

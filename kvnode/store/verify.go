@@ -41,8 +41,9 @@ type verifyJob struct {
 	export  engine.Iterator
 }
 
-// verifyProposal keeps a shard's leader from proposing the same Verify command twice. It identifies the last one
-// proposed. This is needed because the placement driver keeps asking for a verification until the command is applied.
+// verifyProposal identifies the last Verify command that a shard's leader has proposed. The placement driver repeats
+// its request until the command is applied. The leader uses this value to recognise the repeats, and proposes the
+// command only once.
 type verifyProposal struct{ id, term uint64 }
 
 func newVerifier(s *Store) *Verifier {
@@ -145,9 +146,8 @@ func (v *Verifier) runOnce() {
 	v.store.changed()
 }
 
-// read hashes the requested key range, and then closes its data source, j.export. It also checks the range's SST
-// files for corruption. Hashing alone could miss corruption, because it may read from the cache, and skips
-// overwritten values.
+// read hashes the requested key range, and closes j.export. It then checks the range's SST files for corruption.
+// Hashing alone could miss a corrupt file, because cached values and overwritten values are not read from disk.
 func (j *verifyJob) read(report *pdpb.VerifyReport) error {
 	digest, err := fsm.ReadDigest(j.export, j.request.Start, int(j.request.Parts), int(j.request.PartBytes))
 	j.export.Close()

@@ -32,9 +32,8 @@ func (s *Store) readRecords() (k replicaRecords, err error) {
 // notePossibleLoss runs at startup. It adds an entry to k.damages if the replica may have lost data. There are two
 // such cases:
 //   - The disk is suspected of having lost synced writes.
-//   - The machine has rebooted, the replica's log is lost, and the sync policy was not SyncAlways.
-//
-// The sync policy from before the restart counts, even if the cluster has changed it since (R53).
+//   - The machine has rebooted, the replica's log is lost, and the store was not using SyncAlways before the reboot.
+//     A later change of the cluster's sync policy makes no difference (R53).
 func (s *Store) notePossibleLoss(k replicaRecords, id ident.ShardID) {
 	l, was := s.config.Local, k.damages[id]
 	powerLost := s.config.Sync != SyncAlways && l.Former.GetOsBootId() != l.Boot.OsBootId
@@ -50,9 +49,9 @@ func (s *Store) notePossibleLoss(k replicaRecords, id ident.ShardID) {
 
 // restoreVote loads the replica's Raft vote at startup.
 //
-// A vote may be sent only once it is in both the Raft log and the engine (R4). After a crash, the vote may be only in
-// the log, and Raft could still send it. restoreVote puts such a vote into k.votes. The store writes that map to the
-// engine before it sends any message.
+// A vote must be saved in both the Raft log and the engine before it is sent (R4). A crash can leave a vote in the
+// log but not in the engine. restoreVote puts such a vote into k.votes, which the store writes to the engine before
+// sending any message.
 func (h *replicaHandle) restoreVote(k replicaRecords, hard raftpb.HardState) {
 	was := k.votes[h.shard]
 	h.maxVote = max(was.GetMaxTerm(), was.GetTerm())

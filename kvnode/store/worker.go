@@ -30,8 +30,9 @@ type worker struct {
 	replicas map[ident.ShardID]*replicaHandle
 	byShard  []*replicaHandle // the replicas, in the order of shard IDs
 	touched  []*replicaHandle
-	// collecting is the previous value of "touched". worker.collect iterates over it, so that replicas with new Raft
-	// output can be added to "touched" meanwhile.
+	// collecting holds the replicas whose Raft output worker.collect is currently taking. collect swaps this slice
+	// with "touched", the list of replicas that may have output. So replicas can be added to "touched" during the
+	// loop.
 	collecting []*replicaHandle
 	applyQueue applyQueue
 	lanes      lanes
@@ -373,8 +374,8 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 // read must wait for transaction locks (X6).
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
-	// A request for a cut (a backup's snapshot) reads no data here. Its response is already in r.found, and only
-	// needed proof that this replica still leads. Send that response now.
+	// If the request belongs to a cut (a backup's snapshot), send the prepared response in r.found. Such a request
+	// was only waiting for Raft to confirm that this replica still leads.
 	if r.isOfCut() {
 		r.respond(r.found)
 		return

@@ -1,12 +1,12 @@
-// Package transport carries Raft messages between stores.
+// Package transport carries Raft messages between stores. The store that uses a Transport is called its host.
 //
-// Each peer has one sender: a goroutine, a bounded queue and a stream of internal/net/hop.
-// Messages queued while a frame is being written are batched into the next frame. Send never
-// waits for a peer: a full queue drops messages, and Raft retransmits.
+// Each peer has one sender: a goroutine, a bounded queue and a stream of internal/net/hop. Messages queued while a
+// frame is being written are batched into the next frame. Send never waits for a peer: a full queue drops messages,
+// and Raft retransmits.
 //
-// A stream begins with a handshake (R1, handshake.go): the sender's hello and the receiver's
-// welcome each carry store ID, boot, nonce and earlier boots. Both sides refuse an old copy of a
-// data directory (lives.go).
+// A stream begins with a handshake (R1, handshake.go): the sender's hello and the receiver's welcome each carry store
+// ID, boot, nonce and earlier boots. Each side refuses a peer that runs on an old copy of its data directory
+// (lives.go).
 //
 //	goroutine              owns                       reached by
 //	sender (per peer)      its stream and backoff     queue
@@ -15,8 +15,8 @@
 //	reader (per snapshot)  what the host gathers      ends with the stream
 //	listener (snapshot out) the response                ends with the stream
 //
-// The package checks sender and recipient; the host drops messages for replicas that are not
-// running (R5). Of this module it imports only proto and internal.
+// The transport checks each message's sender and recipient. The host must drop messages for replicas that are not
+// running (R5). This package may import only proto and internal from the rest of the project.
 //
 //	to change                                    edit
 //	queue and frame sizes, timeouts, backoff     config.go

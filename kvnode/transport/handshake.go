@@ -27,8 +27,9 @@ type Refused struct {
 	// directory.
 	Mutual bool
 
-	// witness holds the store ID and boots of the peer that refused the handshake. The refused store uses them to
-	// check whether that peer itself runs on an old copy of its data. Releases up to 0.5 leave it nil.
+	// witness identifies the peer that refused the handshake, and lists that peer's boots. The refused store uses it
+	// to check whether the peer runs on an old copy of its data directory. The field is nil if the peer runs release
+	// 0.5 or older.
 	witness *peerpb.Welcome
 }
 

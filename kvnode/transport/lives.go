@@ -70,9 +70,8 @@ func (l *lives) admit(ctx context.Context, store ident.StoreID, claim lineage.Cl
 // persist saves the highest engine sequence number that a peer has reported as synced. If the peer later reports a
 // lower number, it has restarted from an old copy of its data directory.
 //
-// persist is called when the peer's stream ends. That is early enough, because the peer must stop before its
-// directory can be swapped. This store could lose power first, so it also saves these numbers periodically (see
-// Witnessed).
+// persist is called when the peer's stream ends, which happens before any such restart. The store also saves these
+// numbers periodically, in case it loses power while the stream is open.
 func (l *lives) persist(store ident.StoreID) error {
 	<-l.lock
 	defer func() { l.lock <- struct{}{} }()

@@ -38,8 +38,8 @@ func newQueue(maxCount, maxBytes int, m *meter) *queue {
 	return q
 }
 
-// push queues the sendable messages that fit, and returns how many it dropped. A full queue drops the newest messages
-// and not the oldest, because a follower cannot use appends that follow a gap.
+// push adds messages to the queue, and returns how many it had to drop. A full queue drops the new messages. Dropping
+// old messages would leave a gap in a follower's log, and make the remaining appends useless.
 func (q *queue) push(envelopes []Envelope) (dropped int) {
 	var drops [dropReasons]int
 	q.mu.Lock()

@@ -108,7 +108,8 @@ func (t *Transport) receive(stream serverStream, welcomed chan<- *incoming) erro
 }
 
 // endStream marks an incoming stream as finished, so that a newer stream from the same peer can start. It also saves
-// how far the peer had synced its data. That reveals a later restart of the peer from an old copy.
+// how far the peer had synced its data. If the peer comes back with less data, this store can tell that the peer uses
+// an old copy of its directory.
 func (t *Transport) endStream(in *incoming) {
 	close(in.done)
 	if err := t.lives.persist(in.from); err != nil {
@@ -184,8 +185,9 @@ func (t *Transport) noteRefusal(from ident.StoreID, err error) {
 	t.config.Log.Warn("stream of a store refused", "peer", uint64(from), "error", err)
 }
 
-// replaceStream makes the given stream the only one from its store, and waits until the previous stream stops
-// delivering. It refuses the given stream if a later boot of that store has connected during the handshake.
+// replaceStream makes "in" the current stream from its peer. It ends the peer's previous stream, and waits until that
+// stream delivers no more messages. If the previous stream has a higher boot number, replaceStream refuses the new
+// stream instead.
 func (t *Transport) replaceStream(in *incoming) error {
 	t.mu.Lock()
 	former := t.inbound[in.from]

@@ -66,8 +66,9 @@ func (s *sender) run() {
 		retry := s.retry
 		if welcomed {
 			pause.Reset()
-			// The stream broke after a successful handshake. Wait for the whole backoff, and ignore retryNow.
-			// Otherwise two stores whose streams break immediately would reconnect to each other in a tight loop.
+			// The stream broke after a successful handshake. Wait for the whole backoff, even if the peer connects to
+			// this store meanwhile. Otherwise two stores whose streams keep breaking would make each other reconnect
+			// in a tight loop.
 			retry = nil
 		}
 		select {

@@ -83,11 +83,11 @@ func (s *sender) exchange(ctx context.Context) (stream, *peerpb.Welcome, error) 
 		return nil, nil, fmt.Errorf("open a stream: %w", err)
 	}
 	hello := &peerpb.Frame{Hello: s.transport.config.hello(s.store)}
-	// Tell the peer how far this store's engine has synced. If the peer has already seen a higher number, it refuses
-	// this store as an old copy of the data.
+	// Send the last sequence number that this store's engine has synced. If the peer has seen a higher number, it
+	// concludes that this store runs on an old copy of its data, and refuses the stream.
 	//
-	// Heartbeats carry this number too, but they follow on the same stream, so they cannot overtake the Hello. They
-	// could overtake the Hello of a snapshot, which has its own connection. So a snapshot's Hello omits the number.
+	// The Hello of a snapshot omits this number, because it uses a separate connection. A heartbeat with a newer
+	// number could overtake that Hello, and cause a false refusal.
 	hello.Hello.SyncedSequence = s.transport.config.Synced()
 	if err := stream.Send(hello); err != nil && !errors.Is(err, io.EOF) {
 		return nil, nil, fmt.Errorf("send the handshake: %w", err)

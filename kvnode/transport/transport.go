@@ -32,8 +32,8 @@ type Envelope struct {
 	// Dead is used only with Quiesce. It lists the group's stores that were unresponsive when the leader quiesced the
 	// group.
 	Dead []ident.StoreID
-	// Nonce is the random ID of the sender's process. It is set only in heartbeats between stores, so a nonzero value
-	// marks a heartbeat. The field From then names only a store and its boot, not a replica.
+	// Nonce is the random ID of the sender's process. It is nonzero only in heartbeats between stores. In such a
+	// heartbeat, Envelope.From identifies a store and its boot instead of a replica.
 	Nonce uint64
 	// Synced is set in a heartbeat. It is the last sequence number that the sender's engine has synced. The receiver
 	// remembers it, to detect a restart from an old copy of the data directory (R1).
@@ -51,12 +51,12 @@ type Envelope struct {
 	// Journal marks a request for journal entries, or the answer (R61). A request also has Want set, and asks for the
 	// entries after Message.Index. In an answer, Message holds those entries, and must not change after Send.
 	Journal *peerpb.Journal
-	// ChecksTerms is set in a heartbeat if the sender's release understands TermCheck messages. With one such
-	// message, a store checks that it still leads many shards.
+	// ChecksTerms is set in a heartbeat if the sender's release understands TermCheck messages. One such message
+	// confirms the leaders of many shards at once.
 	ChecksTerms bool
-	// TermCheck lets a store check, before it serves reads, that it still leads many shards. The request lists
-	// replicas, and asks whether each is still in a given Raft term. The answer comes back in this field too. Such an
-	// envelope has no Raft message. Do not modify the value after Send.
+	// TermCheck confirms the leaders of many shards at once, before they serve reads. It holds either a request or
+	// the answer. A request lists replicas, and asks whether each is still in a given Raft term. If this field is
+	// set, Message is unused. Do not modify the value after Send.
 	TermCheck *peerpb.TermCheck
 }
 

@@ -24,9 +24,9 @@ const (
 	RemoteKey = "miruvor-remote"
 )
 
-// errNoUsers means that the router requires authentication, but the driver's release is too old to support users. The
-// router then tries another driver. Such a driver normally cannot lead a cluster that has users. So it is a former
-// leader, or its etcd was restored from an old copy.
+// errNoUsers means that the router requires authentication, but the driver's release is too old to support users. A
+// driver of such a release normally cannot lead a cluster that has users. It is either a former leader, or runs on an
+// old copy of etcd. After this error, the router tries another driver.
 var errNoUsers = errors.New("this cluster has users, and the placement driver is too old to know them: " +
 	"upgrade it, or restart this router to serve without users")
 
@@ -99,9 +99,9 @@ func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.A
 			return nil, err
 		}
 		policy := read.GetPolicy()
-		// atLevel is true if the cluster's feature level supports namespaces, which the driver shows by setting
-		// Keyspaces. Below that level, a policy with namespaces is refused, because a driver of an older release
-		// could become leader and drop them.
+		// atLevel is true if the cluster's feature level supports namespaces. Only then does the driver fill in
+		// Keyspaces. At a lower level, the edit must not add namespaces. A driver of an older release could still
+		// become leader, and would drop the namespaces.
 		atLevel := policy.GetKeyspaces() != pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED
 		if err := edit(policy); err != nil {
 			return nil, err

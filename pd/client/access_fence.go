@@ -24,8 +24,8 @@ type accessFence struct {
 func (f *accessFence) advance(update *pdpb.RouteUpdate) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	// Check that the policy is not outdated, unless it comes from a different cluster than the last one did.
-	// Revisions of two clusters are not comparable. The cluster can change only while the router has no routes yet.
+	// Refuse a policy that is older than the enforced policy. Skip this check if the two come from different
+	// clusters, whose revisions are not comparable. That case arises only before the router has its first routes.
 	if update.Cluster == f.cluster {
 		if err := checkSuccessor(f.enforced, update.Access); err != nil {
 			f.refusal = err.Error()

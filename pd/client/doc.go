@@ -1,16 +1,13 @@
 // Package client is the client of the placement driver for stores, routers and tools.
 //
-// A Client knows several endpoints, learns of others from them, finds the one that leads, and
-// follows it when it moves. Calls are bounded by their context; the calls that run for the
-// life of a process (Heartbeat, WatchRoutes, AttachRouter) reconnect by themselves, with
-// bounded backoff, and log the cause of an outage once rather than once per attempt. Nothing
-// on the data path may wait for any of them.
+// A Client starts with a list of endpoints, and learns the other drivers' addresses from them. It sends each call to
+// the current leader. A call ends at the latest when its context does. The long-lived streams (Heartbeat,
+// WatchRoutes, AttachRouter) reconnect automatically, with bounded backoff. They log each cause of an outage only
+// once. Reads and writes of user data must never wait for a driver.
 //
-// A Client that is bound to a cluster accepts no response and no refusal from a
-// placement driver of another cluster (foreign.go).
+// Once a Client knows its cluster ID, it accepts no response or refusal from another cluster's drivers (foreign.go).
 //
-// It imports proto and internal, nothing of the placement driver itself: in
-// particular no etcd.
+// This package imports proto and internal. It must not import etcd or the driver's server packages.
 //
 //	to change                                      edit
 //	a fixed limit, timeout or interval             limits.go

@@ -114,8 +114,8 @@ func (c contact) routers(given []string) (addrs []string) {
 // explore sends a Discover call to each endpoint in turn, until the callback accepts an answer by returning nil. If
 // o.Cluster is set, endpoints of other clusters are skipped.
 //
-// No user or password is sent, because discovery needs neither. The server would have to hash the password, which is
-// slow enough that the call could time out.
+// Discovery needs no login, so explore sends no password. If it sent one, the server's slow password hashing could
+// make the call time out.
 func explore(ctx context.Context, endpoints []string, o Options, accept func(contact) error) error {
 	o.User, o.Secret = "", ""
 	o.MaxBackoff = explorePause

@@ -110,9 +110,9 @@ func (c Caller) checkDetails(err error) error {
 	return err
 }
 
-// CheckRefusal keeps a store or router from exiting because the wrong server has refused it. If err is a final
-// refusal, it calls "discover" to get the server's cluster ID. The refusal stands only if that is the caller's own
-// cluster. Otherwise CheckRefusal returns an error that is retried.
+// CheckRefusal checks that a final refusal comes from the caller's own cluster. A store or router exits after such a
+// refusal, so it must not trust one from the wrong server. The function "discover" supplies the server's cluster ID.
+// If that ID is different or unknown, CheckRefusal replaces err with a retryable error.
 func (c Caller) CheckRefusal(err error, discover func() (*pdpb.DiscoverResponse, error)) error {
 	err = c.checkDetails(err)
 	if !Refused(err) || c.Cluster == 0 || c.Member == "" {

@@ -37,9 +37,9 @@ type stop struct {
 	passing bool
 }
 
-// round makes one pass over the endpoints, the last known leader first. If an endpoint names the leader, that address
-// is tried too. The result is nil, a refusal, the NotYet error of a leader that is not ready, or an error that says
-// why each endpoint failed.
+// round tries the endpoints in turn, starting with the last known leader, and follows their redirects. It stops at
+// the first success or refusal, or when a new leader answers that it is not ready. If all endpoints fail, the error
+// gives the cause for each.
 func (c *Client) round(ctx context.Context, try attempt) error {
 	queue := c.candidates()
 	var failures, foreign []string

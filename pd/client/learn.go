@@ -38,11 +38,11 @@ func (c *Client) discoverLoop(ctx context.Context, at endpoint) {
 	}
 }
 
-// findForeign asks the configured endpoints for their cluster IDs, and returns those that belong to another cluster.
-// It skips the addresses in "own", which are known to be this cluster's drivers.
+// findForeign returns the configured endpoints that belong to another cluster. It asks each endpoint for its cluster
+// ID, except for this cluster's known drivers, which are listed in "own".
 //
-// Asking has a useful side effect. A driver that has lost its data creates a new cluster. The question shows such a
-// driver that its old cluster still runs.
+// These calls also help a driver that has lost its data and created a new cluster. The driver learns from them that
+// its old cluster still runs.
 func (c *Client) findForeign(ctx context.Context, own []string) (foreign []*pdpb.ForeignDriver) {
 	for _, addr := range c.endpoints {
 		if c.cluster.Load() == 0 || slices.Contains(own, addr) {
@@ -75,8 +75,8 @@ func (c *Client) learn(found *pdpb.DiscoverResponse) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := found.Pds
-	// Keep some previously known drivers, even if this response omits them. They may only be down for now, and be
-	// back when the current driver fails.
+	// Keep some previously known drivers, even if this response omits them. An omitted driver may be down only
+	// briefly, and the client will need it if the current driver fails.
 	for _, addr := range c.learned {
 		if len(now) < maxRemembered && !slices.Contains(now, addr) {
 			now = append(now, addr)

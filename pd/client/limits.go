@@ -45,8 +45,8 @@ const (
 	// these requests grows from firstLearnPause to maxLearnPause.
 	firstLearnPause = time.Second
 	maxLearnPause   = 10 * time.Second
-	// A Discover response may omit drivers that are down for now. If it lists fewer than maxRemembered drivers, the
-	// client fills the list up to this number with drivers that it knew before.
+	// maxRemembered limits how many old driver addresses the client keeps. A Discover response may omit drivers that
+	// are briefly down. So the client adds previously known drivers to that list, but only up to this total.
 	maxRemembered = 3
 )
 

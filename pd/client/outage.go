@@ -27,8 +27,8 @@ func (o *outage) recordFailure(err error) {
 	cause := err.Error()
 	limit := maxCauses
 	if failed, ok := errors.AsType[roundFailed](err); ok && failed.foreign {
-		// A driver of another cluster has answered, which is important enough to log. So double the limit on errors
-		// logged per outage. Connection errors may have used up the normal limit while that driver was restarting.
+		// A driver of another cluster has answered. Raise the limit on logged errors, so that this important error
+		// gets logged. Ordinary connection errors may already have used up the limit for this outage.
 		limit *= 2
 	}
 	if len(o.causes) >= limit || slices.Contains(o.causes, cause) {

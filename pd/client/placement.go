@@ -57,9 +57,8 @@ func (p Placement) ListOperators(ctx context.Context, history uint32) (*pdpb.Lis
 	return placement(ctx, p, "list operators", pdpb.PlacementClient.ListOperators, &pdpb.ListOperatorsRequest{History: history})
 }
 
-// CancelOperator cancels a running operation. If the request names the operation by number, CancelOperator looks up
-// its shard and sends both. The shard is needed if the leading driver changes meanwhile, because the new leader gives
-// the operation a new number.
+// CancelOperator cancels a running operation. If the request has an operation number, CancelOperator adds the
+// operation's shard to it. A new leading driver renumbers the operations, but can still find this one by its shard.
 func (p Placement) CancelOperator(ctx context.Context, req *pdpb.CancelOperatorRequest) error {
 	if req.Number != 0 {
 		ops, err := p.ListOperators(ctx, 0)

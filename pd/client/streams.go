@@ -21,12 +21,12 @@ type Heartbeat struct {
 	// Interval between reports. Default 1 s; a store that is silent for 5 s
 	// counts as disconnected.
 	Interval time.Duration
-	// Wake asks for a report before the interval is over, for instance when a
-	// leader changed. It may be nil. A capacity of one is enough.
+	// Wake triggers a report ahead of schedule, for example after a shard's leader has changed. The channel may be
+	// nil, and needs no more than one buffer slot.
 	Wake <-chan struct{}
-	// Report builds the next report. If its argument is true, the report has everything, and otherwise only the
-	// changes since the last report. The client sets the report's Full field. Changes that a broken stream lost are
-	// covered by the full report that opens the next stream.
+	// Report builds the next report. If "full" is false, it includes only the changes since the last report. Each
+	// stream starts with a full report, so no change is lost when a stream breaks. The callback need not set the
+	// report's Full field.
 	Report func(full bool) *pdpb.StoreReport
 	// Obey receives each response of the placement driver, in order. Report and Obey are called from the same
 	// goroutine.
@@ -126,20 +126,21 @@ func (h *Heartbeat) runStream(stream pdpb.PD_HeartbeatClient, in inbound, alive 
 	}
 }
 
-// WatchRoutes passes every update of the route table to the callback, in order and from one goroutine, until the
-// context ends. The first update is a full table. After a broken stream, the watch resumes at the last version
-// received; if the placement driver cannot continue from there, it sends a full table again. The first table that has
-// shards binds the client to that table's cluster (see Bind).
+// WatchRoutes passes each update of the route table to the callback, until the context ends. The calls are made in
+// order, from one goroutine.
+//
+// The first update is a full table. After a broken stream, the watch resumes where it stopped, or else gets a full
+// table again. Once the client has received routes from a cluster, it accepts only that cluster's drivers (see Bind).
 func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
 	return c.WatchRoutesAndAccess(ctx, apply, nil)
 }
 
-// WatchRoutesAndAccess passes route updates to apply(), as WatchRoutes does, and each new access policy to enforce().
-// While the policy is unchanged, enforce() gets nil about once per second. The policy is delivered first, so a router
-// never has routes without their policy.
+// WatchRoutesAndAccess passes route updates to apply(), and each new access policy to enforce(). It calls enforce()
+// before apply(), so a router never has routes without a policy. A nil policy, passed about once per second, confirms
+// that nothing has changed.
 //
-// If a driver is too old to send a policy, enforce() gets an empty one. Once authentication is on, the client skips
-// any driver whose policy is outdated (access_fence.go).
+// If a driver is too old to send a policy, enforce() gets an empty policy. Once authentication is on, the client
+// skips any driver whose policy is outdated (access_fence.go).
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
@@ -174,9 +175,9 @@ func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.Rout
 				continue
 			}
 			apply(update)
-			// Remember the route version at which the next stream resumes, but only if the client's cluster ID is
-			// fixed (see Bind). Until then, the next stream could reach another cluster, whose versions are
-			// unrelated.
+			// Remember this version of the routes, so that the next stream can resume from it. Skip this if the
+			// client is not yet tied to one cluster. The next stream could then reach another cluster, whose versions
+			// are unrelated.
 			if update.Cluster == c.cluster.Load() {
 				seen = update.Version
 			}

@@ -36,8 +36,8 @@ func CallID(ctx context.Context) uint64 {
 	return id
 }
 
-// takeoverText marks the error of a new leading driver that cannot answer a call until the stores have reported. The
-// mark is part of the error's text, because routers of older releases forward only the text.
+// takeoverText appears in the error that a new leading driver returns while it waits for the stores' reports. Clients
+// recognise the error by this text, because routers of older releases forward only an error's text.
 const takeoverText = "this placement driver has only just begun to lead"
 
 // NotYet returns the error with which a new leading driver tells the caller to retry, because the answer depends on
@@ -49,8 +49,10 @@ func TakingOver(err error) bool {
 	return err != nil && !Refused(err) && strings.Contains(err.Error(), takeoverText)
 }
 
-// SetTimeout sets the timeout of all later calls. It must not be used while a call is running. A call does not time
-// out while a new leading driver answers that it is not ready yet; only the context ends that wait.
+// SetTimeout sets the timeout of all later calls. Do not call it while another call is running.
+//
+// If a new leading driver says that it is not ready yet, a call keeps retrying beyond the timeout. Only the call's
+// context limits that wait.
 func (c *Client) SetTimeout(d time.Duration) { c.timeout = d }
 
 // call makes a unary call to the leader.

@@ -22,8 +22,8 @@ type catchUp struct {
 	// slowsWrites says that the leader throttles writes to the shard, so that this member can catch up.
 	slowsWrites bool
 
-	// left is how much the replica has yet to receive: bytes during a snapshot transfer, and otherwise log entries.
-	// leftAtStart is the same amount at the time "started". Their difference gives the rate of progress.
+	// left is how much the replica still has to receive: bytes during a snapshot transfer, and otherwise log entries.
+	// To measure the rate of progress, leftAtStart holds an earlier value of "left", sampled at the time "started".
 	left, leftAtStart uint64
 	started           time.Time
 }
@@ -78,9 +78,11 @@ func (c *catchUp) timeLeft(now time.Time) time.Duration {
 	return time.Duration(float64(now.Sub(c.started)) * float64(c.left) / float64(c.leftAtStart-c.left))
 }
 
-// noteLaggingVoters marks a store as lagging if a shard's leader reports that the store's voter needs a snapshot. No
-// leadership is transferred to a lagging store. Learners do not count: every replica that moves to a store begins as
-// a learner that needs a snapshot, so the store would be lagging throughout the moves.
+// noteLaggingVoters marks a store as lagging if the leader's report r says that the store's voter needs a snapshot.
+// No leadership is transferred to a lagging store.
+//
+// Learners are ignored, because every new learner needs a snapshot. Otherwise a store would count as lagging whenever
+// replicas were moving to it.
 func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
 	for _, p := range r.Peers {
 		if p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !slices.Contains(r.NeedsSnapshot, p.Id) {
@@ -92,9 +94,10 @@ func (v *View) noteLaggingVoters(r *pdpb.ReplicaReport, now time.Time) {
 	}
 }
 
-// noteMissedEntries marks the stores of a shard's voters as lagging if they are far behind. It compares their
-// progress in the leader's report r with the commit index in the previous report, "was". Stores that are down are
-// marked too, so that they are not given a leadership as soon as they return (R84).
+// noteMissedEntries marks a store as lagging if its voter is far behind the shard's leader. The voter's progress
+// comes from the leader's report r. It is compared with the commit index in the leader's previous report, "was".
+//
+// A store that is down is marked too, so that it gets no leadership right after it returns (R84).
 func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 	for _, f := range r.Followers {
 		s := v.stores[ident.PeerID(f.Peer).Store()]
@@ -111,8 +114,9 @@ func (v *View) noteMissedEntries(was, r *pdpb.ReplicaReport, now time.Time) {
 	}
 }
 
-// noteApplyBacklog marks the store as lagging if a replica has not yet applied what it had committed at the previous
-// report. It must be called before the new report is stored in s.replicas.
+// noteApplyBacklog marks the store as lagging if one of its replicas applies entries too slowly. Each replica should
+// have reached the commit index that it reported last time. Call this method before the new report is stored in
+// s.replicas.
 func (s *store) noteApplyBacklog(report *pdpb.StoreReport, now time.Time) {
 	if now.Sub(s.lastReport) < maxApplyDelay {
 		return

@@ -1,22 +1,22 @@
-// Package cluster holds the placement driver's soft state: live stores, their replicas and the
-// leader of each shard. A View combines store reports with the records in etcd. From them it
-// derives routes, instructions to stores, and the steps of recoveries and splits. A shard's first
-// generation is formed like a recovered one, from an empty state (R20).
+// Package cluster holds the placement driver's in-memory state: live stores, their replicas and the leader of each
+// shard. A View combines store reports with the records in etcd. From them it derives routes, instructions to stores,
+// and the steps of recoveries and splits. A new shard starts in the same way as a recovered shard, but with empty
+// data (R20).
 //
-// Two packages build on it. pd/schedule gets a Snapshot, and chooses which replicas move, and when and at
-// which hash a shard splits. pd/health gets an Inspector, and finds and words the issues of cluster health.
+// Two packages use the View. pd/schedule gets a Snapshot, from which it plans replica moves and splits. pd/health
+// gets an Inspector, from which it derives the issues of cluster health.
 //
-// A "term" here is the leadership of one placement driver, unless a comment speaks of Raft. A "record" is what
-// etcd stores about a store or shard. A shard's "allowed stores" are those that its record lists. A "generation"
-// lasts from a shard's creation or recovery to its next recovery, and its "formation" names its first members and
-// the state from which they start. docs/internals/architecture.md defines seal, fence, base and boot.
+// A "term" here is the leadership of one placement driver, unless a comment speaks of Raft. A "record" is what etcd
+// stores about a store or shard. A shard's "allowed stores" are those that its record lists. A "generation" lasts
+// from a shard's creation or recovery to its next recovery, and its "formation" names its first members and the state
+// from which they start. docs/internals/architecture.md defines seal, fence, base and boot.
 //
-// It is pure: no goroutine, clock, lock or I/O. Time is an argument, and the owner serialises
-// all calls. A View lasts one leadership term and starts with the records only, so all it
-// knows about replicas was reported in this term.
+// This package uses no goroutine, clock, lock or I/O. Time is an argument, and the caller serialises all calls. Each
+// term starts with a new View that holds only the records. So everything that a View knows about replicas was
+// reported in the current term.
 //
-// It must not import pd/meta: it receives a record as a proto/metapb message once etcd has
-// stored it.
+// The package must not import pd/meta. It receives each record as a proto/metapb message, after etcd has stored the
+// record.
 //
 //	to change                                       edit
 //	a fixed limit, timeout or interval              limits.go

@@ -50,9 +50,8 @@ func (d Durability) Plan() *metapb.DurabilityPlan {
 	return metapb.FirstPlan(d.view.settings.GetDurability())
 }
 
-// Certain returns the durability that clients can rely on now. That is the weakest of what etcd records and what each
-// store reports. The reports matter because a store may have restarted on an old copy of its directory, and thus with
-// old settings.
+// Certain returns the durability that clients can rely on now. It takes the weakest settings found in etcd or in any
+// store's report. A store can have weaker settings than etcd if it has restarted on an old copy of its directory.
 func (d Durability) Certain() *metapb.Durability {
 	certain := d.Plan().Certain
 	for _, id := range d.view.StoreIDs() {

@@ -11,8 +11,8 @@ import (
 // Contact records that a store or router has called a placement driver of a different cluster.
 type Contact struct {
 	Member string // the caller, such as "store at 10.0.0.1:7610"
-	// Driver is the address of another cluster's driver that a store or router of this cluster has called. It is
-	// empty in the opposite case, where another cluster's store or router has called this driver.
+	// Driver is the address of the foreign driver that was called, if the caller belongs to this cluster. It is empty
+	// if a foreign caller has called this driver.
 	Driver  string
 	Cluster ident.ClusterID // the ID of the foreign cluster that made or received the call
 }
@@ -23,8 +23,8 @@ func (v *View) NoteForeignMember(member string, cluster ident.ClusterID, now tim
 	return v.noteContact(Contact{Member: member, Cluster: cluster}, now)
 }
 
-// NoteForeignDrivers records that some --pd addresses of a store or router lead to drivers of other clusters.
-// "member" names that store or router. The list replaces the one that it reported before.
+// NoteForeignDrivers records which --pd addresses of a store or router lead to drivers of other clusters. "member" is
+// the name of that store or router. Each call replaces the addresses recorded for this member.
 func (v *View) NoteForeignDrivers(member string, drivers []*pdpb.ForeignDriver, now time.Time) {
 	maps.DeleteFunc(v.contacts, func(c Contact, _ time.Time) bool { return c.Member == member && c.Driver != "" })
 	for _, d := range drivers {
@@ -45,11 +45,10 @@ func (v *View) noteContact(c Contact, now time.Time) (added bool) {
 	return !known
 }
 
-// contactExpired reports whether a call to or from another cluster is too old to show in cluster health.
+// contactExpired reports whether a contact (a call to or from another cluster) is too old to show in cluster health.
 //
-// Calls never expire while this cluster has no shards. A driver that has lost its data starts as such an empty
-// cluster, and gets calls from its former stores. Cluster health must keep warning of that, even after the calls have
-// stopped.
+// Contacts never expire while this cluster has no shards. The driver may then have lost its data, and the callers may
+// be its former stores. The warning about the lost data must stay visible even after the calls stop.
 func (v *View) contactExpired(at, now time.Time) bool {
 	return v.bootstrapped && now.Sub(at) > contactShown
 }

@@ -52,9 +52,9 @@ func (v *View) NeedsCoordinator(from Session, now time.Time) bool {
 	return len(v.SplitSteps(now)) > 0
 }
 
-// shardsOf returns the shards that concern a store, ordered by ID: those that etcd assigns to it, and those of which
-// it has a replica. Only these shards can have instructions for the store, so the cost of answering its report does
-// not grow with the cluster.
+// shardsOf returns the shards that etcd assigns to the store, or of which the store has a replica. They are ordered
+// by ID. The driver checks only these shards when it answers the store's report, so the cost does not grow with the
+// cluster.
 func (v *View) shardsOf(s *store) []*shard {
 	all := make([]*shard, 0, len(s.replicas)+len(s.hosts))
 	for _, sh := range s.hosts {
@@ -162,9 +162,8 @@ func (v *View) gone(s *store, now time.Time) bool {
 	return state == metapb.StoreState_STORE_STATE_DOWN || state == metapb.StoreState_STORE_STATE_REMOVED
 }
 
-// Before a new shard starts, each of its stores reserves an ID for its replica. reservedID returns the ID that store
-// s has reported, or zero if there is none. An ID that names another store or a future boot is invalid, and also
-// gives zero.
+// reservedID returns the replica ID that the given store has reserved for this shard, which has not started yet. It
+// returns zero if the store has reported no valid ID. An ID is invalid if it names another store or a future boot.
 func (sh *shard) reservedID(s *store) ident.PeerID {
 	r := s.replicas[sh.id()]
 	if !s.hasFullReport || r == nil || r.State != pdpb.ReplicaState_REPLICA_STATE_RESERVED {
@@ -207,8 +206,8 @@ func (sh *shard) begins(id ident.StoreID) bool {
 	return sh.isMember(id) || sh.record.Generation > 1 && ident.StoreID(sh.record.GetFormation().GetSource()) == id
 }
 
-// ahead reports whether stores have begun a generation, or split the shard, although etcd has no record of that. This
-// means that etcd was restored from an old copy. Nothing may be planned for such a shard.
+// ahead reports whether the stores know of a generation or split of this shard that is missing from etcd. In that
+// case etcd was restored from an old copy, and the driver must plan nothing for the shard.
 func (sh *shard) ahead() bool {
 	return sh.leaderView.leaderTerm.generation > sh.record.Generation || sh.endedUnrecorded()
 }

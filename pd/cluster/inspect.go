@@ -52,8 +52,8 @@ type BootstrapFacts struct {
 	// replicas that the initial shards would put on one store.
 	OverLimit        []ident.StoreID
 	ReplicasPerStore int
-	// MayHaveLostData is set if stores or routers with another cluster ID have called this driver. That suggests that
-	// it was their driver, and has lost its data.
+	// MayHaveLostData is set if this driver seems to have lost its data and created a new cluster. The sign is that
+	// stores or routers call it with another cluster ID.
 	MayHaveLostData bool
 }
 
@@ -83,8 +83,9 @@ type DurabilityFacts struct {
 	// Unconfirmed lists the stores that have not confirmed the current revision of Plan. Unmoved lists the stores
 	// that must restart to move their Raft logs between memory and disk.
 	Unconfirmed, Unmoved []ident.StoreID
-	// Unrecorded lists the stores whose durability settings come from a change that etcd has lost, as after a restore
-	// of etcd. UnrecordedLeases is the same list for the setting reads.lease.
+	// Unrecorded lists the stores whose durability settings are newer than those in etcd, for example because etcd
+	// was restored from a backup. UnrecordedLeases lists the stores whose value of reads.lease is newer than that in
+	// etcd.
 	Unrecorded, UnrecordedLeases []ident.StoreID
 	// LeasesChanging is set while a change of the setting reads.lease is under way. LeasesTarget is the requested
 	// value.
@@ -111,8 +112,8 @@ type NamespaceFacts struct {
 	Records []*pdpb.Namespace
 	// Usage holds the size and traffic of each namespace, by namespace ID.
 	Usage map[uint64]*pdpb.NamespaceUsage
-	// Blocked is true if existing keys keep databases and namespaces from being enabled. Both features need certain
-	// key prefixes, such as "__db:", to be unused.
+	// Blocked is true if databases and namespaces cannot be enabled, because an existing key uses a prefix that they
+	// need, such as "__db:".
 	Blocked bool
 }
 

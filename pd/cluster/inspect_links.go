@@ -44,8 +44,7 @@ type RouterFacts struct {
 	// Awaited is true if this driver has only just become leader, and the router has not reported yet. The router may
 	// still be trying to reach the previous leader.
 	Awaited bool
-	// Replaced is set if a new router has taken this router's address. That includes a new router whose release is
-	// too old to send state reports.
+	// Replaced is set if a new router, of any release, has taken this router's address.
 	Replaced bool
 	// Refusal says why the router rejects this driver's access policy as outdated. BrokenLinks lists the stores that
 	// the router cannot reach. Both fields come from the router's reports, and are empty while it sends none.

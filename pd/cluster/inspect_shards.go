@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Any shard ID passed to a method in this file must name a shard that serves requests. Do not pass a shard that has
-// split, or a split's new shard before it has started.
+// The methods in this file accept only the IDs of shards that serve requests. That excludes a parent shard after its
+// split, and a child shard that has not started yet.
 
 // ShardFacts describes one shard that serves.
 type ShardFacts struct {
@@ -23,11 +23,11 @@ type ShardFacts struct {
 	// Leader is the store that leads the shard. It is zero unless that store is connected, and has reported its
 	// leadership itself.
 	Leader ident.StoreID
-	// SinceLed is the time since a leader of the shard last reported. If none has, it is the time since this driver
-	// learned of the shard's current generation.
+	// SinceLed is the time since the last report from a leader of the shard. Before the first such report, the time
+	// counts from when this driver learned of the shard's current generation.
 	SinceLed time.Duration
-	// Orphaned is set while the driver waits to hear from a leader of the shard. The wait begins when this driver
-	// takes over, when the shard is recovered, or when the store that led the shard disconnects.
+	// Orphaned is true while the driver waits for a report from a leader of the shard. It is set when the store of
+	// the shard's leader disconnects, and after a recovery. A new leading driver starts with it set for all shards.
 	Orphaned bool
 	// AwaitsReports is set while a new leading driver still waits for the first report from one of the shard's
 	// stores.
@@ -40,7 +40,7 @@ type ShardFacts struct {
 	SplitUnrecorded    bool
 
 	// TxnHome and TxnAge describe the oldest open transaction on this shard's leader. TxnHome is the shard that
-	// decides whether it commits, or zero if no transaction is open.
+	// decides the transaction's outcome. It is zero if no transaction is open.
 	TxnHome ident.ShardID
 	TxnAge  time.Duration
 	// CatchUps are the members that need log entries which the leader no longer has in memory.
@@ -193,8 +193,8 @@ type Shortage struct {
 	Shard       ident.ShardID
 	Store       ident.StoreID
 	NeededBytes uint64
-	// Obstacle says why the replica may not delete its old data to free disk space, or is nil. The normal wait for a
-	// check of the other replicas' data does not count as an obstacle.
+	// Obstacle says why the replica may not delete its old data to make room for a snapshot. It is nil if there is no
+	// obstacle, or if the driver is merely still verifying the other replicas' data.
 	Obstacle error
 }
 
@@ -224,8 +224,8 @@ type LossFacts struct {
 	Losses []*metapb.Loss
 }
 
-// Losses lists the shards whose recent recoveries may have lost writes, ordered by ID. It includes shards that have
-// split since, because such a recovery is noted only in the parent's record, and not in the children's.
+// Losses lists the shards whose recent recoveries may have lost writes, ordered by ID. A shard stays in the list
+// after it has split, because its children's records do not mention the loss.
 func (in Inspector) Losses() (all []LossFacts) {
 	shards := maps.Clone(in.view.shards)
 	maps.Copy(shards, in.view.dormant)

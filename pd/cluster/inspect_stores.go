@@ -174,8 +174,8 @@ func (in Inspector) StopGrant() (holder ident.StoreID, description string) {
 	return in.view.StopHolder(in.now), in.view.describeGrant(in.now)
 }
 
-// Conflicts lists the processes that were recently refused because they may run on a copy of another store's data.
-// Those that have been admitted since are left out. The list is ordered by address.
+// Conflicts lists the processes that were recently refused as suspected clones of a store, ordered by address. A
+// process is left out if the driver has accepted it in the meantime.
 func (in Inspector) Conflicts() (all []Conflict) {
 	v := in.view
 	for _, addr := range slices.Sorted(maps.Keys(v.conflicts)) {

@@ -31,9 +31,9 @@ func (v *View) CheckReachable(id ident.StoreID, now time.Time) error {
 	return nil
 }
 
-// heldByChildren says how much of a split shard's data lives on in its two children. It returns the last index of the
-// parent's log that both children include. Normally that is the parent's final entry. It is lower if a forced
-// recovery has restarted a child from older data (S17).
+// heldByChildren takes a shard that has split, and returns an index in that shard's log. Both children have the
+// parent's writes up to this index. Normally it is the parent's last index. It is lower if a forced recovery has
+// restarted a child from older data (S17).
 func (v *View) heldByChildren(parent *shard) uint64 {
 	held := parent.record.Split.GetEndIndex()
 	for _, id := range parent.record.Split.ChildIDs() {

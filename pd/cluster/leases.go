@@ -9,15 +9,15 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Leases leads the stores through a change of the setting reads.lease (R80).
+// Leases coordinates a change of the setting reads.lease across the stores (R80).
 //
-// A leader "uses" a lease when it serves reads without asking its followers. A voter "honours" the lease by not
-// voting while the lease may last. Invariant: while any store uses leases, all stores honour them, including stores
+// A leader "uses" a lease when it serves reads without asking its followers. A voter "honours" a lease by refusing to
+// vote until the lease has expired. Invariant: while any store uses leases, all stores must honour them, even stores
 // that are down.
 //
-// So every change, even one that reverses another, begins with a stage in which leases are honoured but not used.
-// Durability.Advance ends that stage once all stores have confirmed it. The stage is a field of
-// metapb.DurabilityPlan, so stores receive, sync and confirm it together with the durability settings.
+// So every change begins with a stage in which leases are honoured but not used. That holds even if the change
+// cancels an unfinished one. Durability.Advance ends the stage once all stores have confirmed it. The current stage
+// is part of metapb.DurabilityPlan, so it reaches the stores together with the durability settings.
 type Leases struct{ durability Durability }
 
 // Leases returns the helper that manages changes of the setting reads.lease.

@@ -18,9 +18,9 @@ type levels struct {
 	reported   level.Level // the highest level that any replica has reported
 	raiseAfter time.Duration
 	drivers    []Process
-	// seen lists the processes that ran at the last check, and lastStart is when a new one last appeared. The feature
-	// level is not raised until raiseAfter has passed since lastStart. To a new leading driver all processes are new,
-	// so it waits the full time again.
+	// seen lists the known stores, routers and drivers, so that a newly started process can be detected. lastStart is
+	// the time of the latest such start. The feature level is not raised before lastStart + raiseAfter. A new leading
+	// driver knows no processes yet, so it restarts this wait.
 	seen      []Process
 	lastStart time.Time
 }
@@ -50,15 +50,15 @@ func (v *View) SetRaiseAfter(d time.Duration) { v.levels.raiseAfter = d }
 // SetDrivers records which placement drivers are running.
 func (v *View) SetDrivers(drivers []Process) { v.levels.drivers = drivers }
 
-// DueLevel returns the feature level that the cluster should have now. The level rises only some time after the last
-// start of any store, router or driver. DueLevel detects those starts itself, so it must be called regularly.
+// DueLevel returns the feature level that the cluster should have now. Each start of a store, router or driver
+// postpones a raise of the level. Call DueLevel regularly, so that it notices those starts.
 func (v *View) DueLevel(now time.Time) level.Level {
 	if !v.bootstrapped || v.Level() == level.Newest {
 		return v.Level()
 	}
 	if v.levels.reported > v.Level() {
-		// A replica is at a higher feature level than etcd records. So etcd was restored from a backup taken before
-		// the level was raised. Adopt the replica's level.
+		// A replica has reported a higher feature level than the one stored in etcd. This means that etcd was
+		// restored from an old backup. Use the replica's level.
 		return min(v.levels.reported, level.Newest)
 	}
 	if v.raiseIn(now) > 0 {

@@ -4,12 +4,12 @@ import "time"
 
 // These limits apply to calls between different clusters (foreign.go).
 const (
-	// contactShown is how long cluster health reports a call to or from another cluster. Stores and routers repeat
-	// such calls about every 10 s.
+	// contactShown is how long a call to or from another cluster stays visible in cluster health. The warning has no
+	// gaps, because stores and routers repeat such calls about every 10 s.
 	contactShown = 30 * time.Second
-	// The driver remembers contacts (calls between different clusters), to show them in cluster health. maxContacts
-	// limits their number, and maxContactText limits the length of each name or address. Otherwise callers could fill
-	// the driver's memory.
+	// A contact is a call from a store or router to a driver of a different cluster. The driver remembers up to
+	// maxContacts of them for cluster health. maxContactText limits the length of the name and address in each
+	// contact. Without these limits, callers could fill the driver's memory.
 	maxContacts    = 256
 	maxContactText = 300
 )
@@ -25,8 +25,8 @@ const (
 	// LossShown is how long the driver warns that a recovery may have lost writes. The shard's record in etcd keeps a
 	// note of the loss for this time.
 	LossShown = 24 * time.Hour
-	// A shard's record lists the earlier recoveries that may have lost writes. maxEarlierLosses limits the length of
-	// that list. The record must stay small, because every instruction carries it.
+	// maxEarlierLosses limits how many past recoveries with possible data loss are listed in a shard's etcd record.
+	// The record must stay small, because it is sent with every instruction.
 	maxEarlierLosses = 8
 )
 
@@ -79,10 +79,13 @@ const (
 // These limits decide whether a split may begin (split_begin.go, split_range.go).
 const (
 	// MinShardHashes is the minimum width of a shard's hash range. Hashes have 32 bits, so a cluster can have at most
-	// 4,096 shards. Page tokens rely on this minimum.
+	// 4,096 shards.
+	//
+	// Page tokens need this width. A token identifies its cluster by picking one hash from the range, and two
+	// clusters should rarely pick the same hash.
 	MinShardHashes = 1 << 20
-	// SplitReplicas is how much room a split needs within a store's limit on replicas. The two new shards count as
-	// one replica each. The writes that arrive during the copying are stored separately, and count as a third.
+	// SplitReplicas is how much of a store's limit on replicas a split uses. The two new shards count as one replica
+	// each. So does the buffer for the writes that arrive while the old shard is being copied.
 	SplitReplicas = 3
 )
 
@@ -127,8 +130,8 @@ const (
 	// A voter is lagging if it is more than maxMissedEntries behind the commit index in the leader's previous report.
 	// The margin is needed because that report may be very recent, so even a healthy voter can be slightly behind.
 	maxMissedEntries = 64
-	// catchUpSettles is how long a store still counts as lagging after a report last showed it behind. Without this
-	// delay, the store would look caught up between two reports.
+	// catchUpSettles is how long a store counts as lagging after each report that says so. Without this delay, the
+	// store would seem to have caught up between two reports.
 	catchUpSettles = 3 * time.Second
 )
 
@@ -139,15 +142,18 @@ const (
 	// verifyRetryAfter is the time until a shard is verified again, if its last verification did not find all
 	// replicas good.
 	verifyRetryAfter = time.Hour
-	// A verification compares a shard's replicas 32 MiB at a time. It divides that data into verifyParts parts of
-	// verifyPartBytes, and compares their hashes. If a part differs, four finer comparisons narrow the difference
-	// down to single records.
+	// A verification compares a shard's replicas 32 MiB at a time, by hashing 64 parts of 512 KiB. If the hashes of a
+	// part differ, that part is subdivided and compared again. Four such subdivisions are enough to find the
+	// differing records.
 	verifyParts     = 64
 	verifyPartBytes = 512 << 10
-	// These constants limit verification to 2 % of one core. After each round (the comparison of one key range), a
-	// store pauses verifyRestFactor times as long as the round took. verifyRoundCost is added to the measured time,
-	// to account for the round's log entry and reports. maxVerifyRest caps the pause, in case a hung disk made a
-	// round very long.
+	// These constants limit verification to 2 % of one core. A store rests after each key range that it has verified,
+	// for
+	//
+	//	verifyRestFactor * (time spent on the range + verifyRoundCost)
+	//
+	// verifyRoundCost stands for the overhead of the log entry and the reports. maxVerifyRest caps the result, in
+	// case a hung disk has inflated the time spent.
 	verifyRestFactor = 50
 	verifyRoundCost  = 2 * time.Millisecond
 	maxVerifyRest    = 10 * time.Minute

@@ -57,9 +57,9 @@ func (b BrokenLinks) Reached(from ident.StoreID, group []ident.StoreID) (n int) 
 // String describes a link that is broken.
 func (l Link) String() string { return fmt.Sprintf("store %v cannot reach store %v", l.From, l.To) }
 
-// brokenLinks collects the broken links between stores from the reports of both ends. The sending store's report is
-// preferred, because it has the cause. The receiving store's report covers two more cases: a stream that is open but
-// delivers nothing, and a sender whose release is too old to report links.
+// brokenLinks collects the broken links between stores. Both the sender and the receiver can report a link as broken.
+// The sender's report is preferred, because it says what went wrong. The receiver's report is needed if an open
+// stream delivers nothing, or if the sender's release is too old to report links.
 func (v *View) brokenLinks(now time.Time) BrokenLinks {
 	all := BrokenLinks{}
 	for id, s := range v.stores {
@@ -87,8 +87,8 @@ func (v *View) present(s *store, now time.Time) bool {
 	return v.connected(s, now) && s.hasFullReport && !s.absent
 }
 
-// sendsHeartbeats reports whether the store "to" can expect heartbeats from store s. That is the case if they share a
-// Raft group, and s is connected and healthy enough to send them.
+// sendsHeartbeats reports whether the store "to" can expect heartbeats from store s. The two stores must share a Raft
+// group. In addition, s must be connected to the driver, and healthy enough to send heartbeats.
 func (s *store) sendsHeartbeats(to ident.StoreID) bool {
 	for _, r := range s.replicas {
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_RUNNING && peerOn(r.Peers, to) != nil {

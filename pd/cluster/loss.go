@@ -22,9 +22,9 @@ func ageOf(l *metapb.Loss, now time.Time) time.Duration {
 	return now.Sub(time.UnixMilli(int64(l.AtMs)))
 }
 
-// carriedLosses lists the earlier recoveries that may have lost writes, to be copied into the record of the shard's
-// next generation. If the list must be shortened, the oldest entry stays, because it tells an administrator how far
-// back to check the data.
+// carriedLosses lists the shard's recent recoveries that may have lost writes. The caller copies this list into the
+// record of the next generation. A list that is too long is shortened, but keeps its oldest entry. That entry tells
+// an administrator how far back to check the data.
 func carriedLosses(record *metapb.Shard, at level.Level, now time.Time) []*metapb.Loss {
 	if at < level.Repair {
 		return nil // a driver of an older release would reject a record that has EarlierLosses (L12)

@@ -52,8 +52,8 @@ func (sh *shard) moveInstruction(s *store, r *pdpb.ReplicaReport) *pdpb.Order {
 	case sh.mayHost(s.id()) && (r == nil || !sh.entered(r)):
 		return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}}
 	case !sh.mayHost(s.id()) && r != nil:
-		// Discarding loses nothing. The other replicas have every log entry up to the latest membership change, and
-		// this replica applied nothing after the change that removed it.
+		// The store has a leftover replica, so tell it to discard that replica. No write is lost: the replica applied
+		// nothing after its removal from the group, and the remaining members have the log up to that point.
 		return discardInstruction(sh, r.Peer, sh.leaderView.conf.index)
 	}
 	return nil
@@ -67,10 +67,10 @@ func Waits(r *pdpb.ReplicaReport, record *metapb.Shard) bool {
 }
 
 // admission returns an instruction that tells the shard's leader to let a replica rejoin the group. It returns nil if
-// no replica is waiting for that.
+// no replica is waiting to rejoin.
 //
-// Usually a replica asks the other members itself (R7). But they may all have been replaced while its store was down,
-// so that it knows no current member.
+// Usually a replica sends its join request straight to the members that it knows (R7). It needs the driver's help if
+// all those members were replaced while its store was down.
 func (v *View) admission(sh *shard, s *store) *pdpb.Order {
 	if sh.sealing() || sh.leaderView.leader.Store() != s.id() {
 		return nil
@@ -109,10 +109,10 @@ func joint(peers []*metapb.Peer) bool {
 // such replica.
 type Reports func(ident.StoreID) *pdpb.ReplicaReport
 
-// MayLeave returns nil if a store may be removed from the shard's record, and otherwise the reason why not.
+// MayLeave returns nil if a store may be removed from the shard's record. Otherwise it returns the reason.
 //
-// A delayed instruction must not add the store back afterwards. So the caller must pass a fence that is newer than
-// every instruction to add the store. The fence must come from this driver's current term.
+// The fence keeps a delayed instruction from adding the store back. So it must be higher than the fence of every
+// instruction that has added the store. It must also come from this driver's current term as leader.
 func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.Fence) error {
 	sh := v.shards[id]
 	if sh == nil {

@@ -40,9 +40,9 @@ func (v *View) DueKeyspaceState() pdpb.KeyspaceState {
 	return pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING
 }
 
-// Databases and namespaces can be enabled only if no existing key has one of their prefixes. The routers search for
-// such keys, and checkedKeyspaces returns the result. If a connected router has found a key, blockedBy is that key.
-// Otherwise "free" is true once any router has finished its search.
+// checkedKeyspaces reports whether the key prefixes for databases and namespaces, such as "__db:", are unused. The
+// routers search for keys with these prefixes. If a connected router has found one, blockedBy is that key. Otherwise
+// "free" is true once any router has finished its search.
 func (v *View) checkedKeyspaces() (free bool, blockedBy []byte) {
 	for _, id := range v.Roster() {
 		r := v.roster[id]

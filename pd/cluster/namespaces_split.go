@@ -34,8 +34,8 @@ func (v *View) namespacesByHash(now time.Time) (all []NamespaceInfo) {
 	return all
 }
 
-// namespacesIn returns the namespaces that lie in the hash range r. Each namespace in byHash has a single hash for
-// all its keys, and the list must be sorted by that hash.
+// namespacesIn returns the namespaces whose keys lie in the hash range r. The list byHash must be sorted by hash. It
+// may contain only namespaces whose keys all share one hash.
 func namespacesIn(byHash []NamespaceInfo, r partition.Range) (found []NamespaceInfo) {
 	at, _ := slices.BinarySearchFunc(byHash, r.First, func(n NamespaceInfo, hash partition.Hash) int { return cmp.Compare(n.Hash, hash) })
 	for ; at < len(byHash) && byHash[at].Hash <= r.Last; at++ {

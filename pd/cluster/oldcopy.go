@@ -12,8 +12,8 @@ import (
 // CheckLineage returns an error if a store registers from an old copy of its data directory (R1). Cluster health then
 // shows the error.
 //
-// The other checks of a registration run later, against the store's record in etcd. This check runs here because that
-// record does not say how far the store had synced its data.
+// Unlike the other checks of a registration, this one needs the View. The View knows how far the store had synced its
+// data, and the store's etcd record does not.
 func (v *View) CheckLineage(req *pdpb.RegisterRequest) error {
 	s := v.stores[ident.StoreID(req.Store)]
 	if s == nil || s.record.DirectoryId != req.DirectoryId {

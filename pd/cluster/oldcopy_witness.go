@@ -23,9 +23,9 @@ type Synced struct {
 	Sequence uint64
 }
 
-// Synced returns how far each store has synced its data to disk. A store that later starts with less data runs on an
-// old copy of its data directory. The caller saves the result, so that the next leading driver can detect such a
-// store too.
+// Synced returns how far each store has synced its data to disk. The caller saves the result for the next leading
+// driver. If a store later starts with less data, that driver can tell that the store uses an old copy of its
+// directory.
 func (v *View) Synced() (all []Synced) {
 	for _, s := range v.sortedStores() {
 		if s.synced != 0 {
@@ -52,17 +52,17 @@ func (v *View) RecordOf(caller *pdpb.RegisterRequest) *metapb.Store {
 	return nil
 }
 
-// Vouched reports whether enough stores have confirmed that the records in etcd are up to date (R51). Each store
-// keeps a copy of these records, and confirms if its copy is not newer than etcd. The map "reported" has true for a
-// store that confirms, and false for a store without a copy.
+// Vouched reports whether enough stores vouch that the records in etcd are up to date (R51). Each store keeps a copy
+// of these records. A store vouches when its copy is not newer than etcd. The map "reported" has true for a store
+// that vouches, and false for a store without a copy.
 //
 // At least one shard must meet one of these conditions:
-//   - A majority of its stores confirms.
-//   - One of its stores confirms, and needsMajority is false.
+//   - A majority of its stores vouches.
+//   - One of its stores vouches, and needsMajority is false.
 //   - All its stores are in the map, so none is left to ask.
 //
-// Stores without replicas do not count, because their copies may come from this very driver. A cluster that is still
-// being created needs no confirmation.
+// Stores without replicas do not count, because they may have got their copies from the etcd that is being checked.
+// The result is always true while the cluster is being created.
 func (v *View) Vouched(reported map[uint64]bool, needsMajority bool) bool {
 	for _, sh := range v.shards {
 		var stores, heard, vouching int

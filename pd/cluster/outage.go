@@ -162,9 +162,12 @@ func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 	return known
 }
 
-// mayCampaign reports whether some voter could start an election using the Raft configuration in report r. The sender
-// of r could, if it is a voter. So could a live voter that has not reported, because it may have the same
-// configuration. All other voters have sent their own reports, which the caller checks separately.
+// mayCampaign reports whether some voter could start an election with the Raft configuration in report r. Two kinds
+// of voter qualify:
+//   - The sender of r.
+//   - A live voter that has sent no report, because it may have the same configuration.
+//
+// The caller checks the other voters' reports separately.
 func (v *View) mayCampaign(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return slices.ContainsFunc(r.Peers, func(p *metapb.Peer) bool {
 		votes := p.Role != metapb.PeerRole_PEER_ROLE_LEARNER
@@ -181,10 +184,11 @@ func acts(r *pdpb.ReplicaReport) bool {
 	}
 }
 
-// mayElect reports whether a majority of the Raft configuration in report r may still vote.
+// mayElect reports whether a majority of the Raft configuration in report r can still vote.
 //
-// A joint configuration needs a majority in both its old and its new set of voters. A report does not list the old
-// set, so mayElect estimates it. It takes the OUTGOING replicas, plus each voter whose store has no OUTGOING replica.
+// A joint configuration needs a majority of both the old and the new voters. The report marks only the voters that
+// are leaving (OUTGOING), so the old set must be estimated. mayElect assumes that it consists of the leaving voters,
+// plus the voters on all other stores.
 func (v *View) mayElect(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	leaving := map[uint64]bool{}
 	for _, p := range r.Peers {

@@ -176,10 +176,11 @@ func (v *View) absence(s *store, dead []ident.StoreID, now time.Time) string {
 	return "does not answer"
 }
 
-// Accepted reports whether etcd has already recorded this request to force a recovery. If so, the request is a retry.
+// Accepted reports whether this request to force a recovery is already stored in etcd, which means that the client is
+// retrying.
 //
-// The driver numbers its attempts to recover a shard, and "attempt" is the number given in the request. etcd's number
-// may be one higher, because recording the request can itself start a new attempt.
+// The request names the shard's recovery attempt by its number, "attempt". Storing the request can start the next
+// attempt, so attempt+1 matches too.
 func (v *View) Accepted(id ident.ShardID, dead []ident.StoreID, generation uint32, attempt uint64) bool {
 	sh := v.shards[id]
 	if sh == nil || !sh.sealing() || sh.record.Seal.Recovery == nil || sh.record.Generation != generation {

@@ -39,9 +39,9 @@ func (v *View) neededStores(sh *shard) []ident.StoreID {
 	return slices.DeleteFunc(storeIDs(sh.record.Stores), func(id ident.StoreID) bool { return v.stores[id].wasReplaced() })
 }
 
-// collect returns the reports of the stores that have sealed the shard in the current recovery attempt, and the IDs
-// of the stores that are still missing. A store that has gone silent since its report still counts as sealed, because
-// its seal holds until the attempt ends.
+// collect returns the reports of the stores that have sealed the shard in the current recovery attempt. It also lists
+// the stores that have not. A seal holds until the attempt ends, so a store counts as sealed even if it later goes
+// silent.
 func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID) {
 	for _, id := range v.neededStores(sh) {
 		s := v.stores[id]
@@ -54,10 +54,10 @@ func (v *View) collect(sh *shard) (sealed []sealReport, missing []ident.StoreID)
 	return sealed, missing
 }
 
-// choose plans the generation that a recovery starts, from the data of the most advanced sealed replica. The recovery
-// must not lose any write that a client has seen. So one of these must hold:
+// choose plans the new generation for a recovery. That generation starts from the data of the most advanced sealed
+// replica. No write that a client has seen may be lost, so one of these must hold:
 //   - All stores that may have answered a client have reported (R20).
-//   - The sealed replicas provably have every write that a client may have seen through the missing stores (R22).
+//   - Some stores are missing, but the sealed replicas provably have every write that a client has seen (R22).
 func (v *View) choose(sh *shard, now time.Time) choice {
 	sealed, missing := v.collect(sh)
 	if sh.record.Seal.Recovery != nil {
@@ -70,12 +70,11 @@ func (v *View) choose(sh *shard, now time.Time) choice {
 	if why := findInconsistency(sh, base, sealed); why != "" {
 		return choice{why: why}
 	}
-	// Hold back the recovery if the shard's last leader was on a store that has been replaced. The driver replaces a
-	// store only while other stores lead. So this store was elected later, by peers that had not heard of the
-	// replacement. It may have writes that the others lack.
+	// Hold back the recovery if the shard's last leader was on a replaced store. The driver never replaces a store
+	// while it leads. So the store was elected after its replacement, by peers that had not heard the news. It may
+	// have writes that the others lack.
 	//
-	// Skip this check after a power failure. The stores may then have forgotten their latest terms, and wrongly name
-	// an earlier leader as the last one.
+	// Skip this check after a power failure, because the stores may have forgotten who led last.
 	if last := ident.PeerID(base.Sealed.EpochLeader).Store(); v.stores[last].wasReplaced() && sh.mayHost(last) && powerLoss(sealed) == "" {
 		return choice{why: fmt.Sprintf("store %v has led after its replacement, and may have acknowledged writes that no other store has applied", last)}
 	}
@@ -157,11 +156,11 @@ func (v *View) uncovered(sh *shard, base sealReport, sealed []sealReport, now ti
 	return ""
 }
 
-// moving checks whether the shard's members may have been changing when it was sealed. It returns a reason if so, and
-// otherwise "". During such a change, even a minority of unsealed stores might elect a leader.
+// moving returns a reason to wait if the shard may have been sealed during a membership change, and otherwise "".
+// During such a change, the unsealed stores might elect a leader even though they are a minority.
 //
-// It compares each sealed replica's Raft configuration with the shard's record in etcd. They match if every store in
-// the record has a voter that is staying, and no other store has a member.
+// To rule out a change, each sealed replica's Raft configuration must name exactly the stores in the shard's etcd
+// record. Each of these stores must have a voter that is not being removed.
 func (sh *shard) moving(sealed []sealReport) string {
 	same := func(peers []*metapb.Peer) bool {
 		var stores []uint64

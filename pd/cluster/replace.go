@@ -40,9 +40,9 @@ type replaceRequest struct {
 	// approved says that an administrator has approved the replacement. The approval stays valid if the store
 	// restarts and asks again. It ends if the store resumes normal operation.
 	approved bool
-	// logEnds holds a target log index for each shard. The other stores must sync up to it before this store may be
-	// replaced. The target is the leader's last index at the first check, and changes only with a new leader or term.
-	// It must stay fixed, because the stores of a busy shard would never reach a moving target.
+	// logEnds holds, for each shard, the log index that the other stores must sync before this store may be replaced.
+	// It is the leader's last index, sampled shortly after the request. Only a new leader or term causes a new
+	// sample, because on a busy shard the stores would never reach a moving target.
 	logEnds map[ident.ShardID]logEnd
 }
 
@@ -131,9 +131,10 @@ func MarkReplaced(record *metapb.Store, at level.Level, now time.Time) {
 	record.Replaced = true
 }
 
-// checkShards returns an error if a shard still needs the store that is to be replaced. It checks all shards even
-// after an error, because the check has a side effect. It records the log index that the shard's other stores must
-// sync (replaceRequest.logEnds).
+// checkShards returns an error if a shard still needs the store that is to be replaced.
+//
+// Checking a shard also sets the log index that its other stores must sync (replaceRequest.logEnds). The loop
+// continues after an error, so that all shards get this index early.
 func (r Replacements) checkShards(s *store, now time.Time) (first error) {
 	if why := r.view.unsettled(now); why != "" {
 		return errors.New(why)
@@ -164,9 +165,9 @@ func (r Replacements) checkShard(sh *shard, s *store, now time.Time) error {
 		return errors.New("has a leader of an earlier release")
 	}
 	voters := votersOf(leader.Peers)
-	// Do not replace store s while the shard is still rebuilding a voter that it lost in an earlier replacement. Make
-	// an exception if s has only a learner. That learner may be the replica being rebuilt. Since s is unusable, the
-	// rebuild could never finish.
+	// Do not replace store s while the shard is still rebuilding the voter of another replaced store. Make an
+	// exception if s has only a learner, which may be the replica being rebuilt. Otherwise the driver would wait
+	// forever for a rebuild on the unusable store s.
 	learns := peerOn(leader.Peers, s.id()).GetRole() == metapb.PeerRole_PEER_ROLE_LEARNER
 	for _, p := range voters {
 		if other := r.view.stores[ident.StoreID(p.Store)]; !learns && other != nil && other.record.Replaced {
@@ -209,11 +210,12 @@ func (r Replacements) goodVoters(leader *pdpb.ReplicaReport, now time.Time) (goo
 	return good
 }
 
-// Before a store is replaced, other stores must hold all its writes. countComplete counts how many of the given
-// stores do so for this shard. They need every entry that the leader had when the replacement was requested.
+// countComplete counts how many of the given stores have a complete copy of the shard. A complete copy includes every
+// write of the store that is to be replaced. It must reach the leader's last log index, as sampled shortly after the
+// request for replacement.
 func (r Replacements) countComplete(sh *shard, req *replaceRequest, leader *pdpb.ReplicaReport, stores []*store) (complete int) {
-	// Use only reports that arrived well after the store asked to be replaced. An earlier report may have been built
-	// while that store still ran, and so miss its last writes.
+	// Use only reports that arrived well after the request for replacement. An older report may date from when the
+	// failed store was still serving, and may lack that store's last writes.
 	fresh := func(s *store) bool { return s.lastReport.Sub(req.since) >= unresponsiveAfter }
 	if !fresh(r.view.stores[sh.leaderView.leader.Store()]) {
 		return 0

@@ -14,14 +14,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// This file decides when the old files of a replaced store may be deleted.
+// This file decides when the old files of a replaced store may be deleted (R66).
 //
-// Before a replacement, the driver checks that other stores hold all writes of the running cluster. But the files may
-// contain writes that the running cluster does not know. For example, all stores but one are restored from volume
-// snapshots. The remaining store looks outdated, although only it has the writes made after the snapshots.
+// The files may contain writes that the running cluster has never seen. Suppose that all stores but one are restored
+// from volume snapshots. The remaining store looks outdated and is replaced, although only it has the newest writes.
 //
-// So the store asks before it deletes the files, and sends a summary of them. The driver checks the summary again
-// each time the store asks. A recovery may meanwhile have lost writes that the files still have (R66).
+// So the store sends the driver a summary of the files, and asks for permission to delete them. The driver repeats
+// its checks at every request, because a recovery between two requests can lose writes that the files still have.
 
 // JudgeFiles decides what to do with the data files that a replaced store has left behind. It returns either a reason
 // to delete them, or a reason to keep them for an administrator. If both are empty, it is too early to decide.
@@ -48,11 +47,11 @@ func (r Replacements) JudgeFiles(req *pdpb.CheckRebuiltRequest, diskStop float64
 	return "", ""
 }
 
-// whyOtherHistory checks that a replaced store's files are just an earlier state of the running cluster. It returns
-// "" if they are, and otherwise the reason for doubt.
+// whyOtherHistory says why a replaced store's files may have diverged from the running cluster. It returns "" if the
+// files are just an earlier state of this cluster.
 //
-// For example, the files include the last known state of every other store. If one of those stores has since been
-// restored to an older state, the files may have writes that the cluster lacks.
+// One check uses the files' notes on how far each other store had got. If a store has gone back to an older state,
+// the files may have writes that the cluster lacks.
 func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 	s, summary := r.view.stores[ident.StoreID(req.Store)], req.Summary
 	switch {
@@ -72,9 +71,8 @@ func (r Replacements) whyOtherHistory(req *pdpb.CheckRebuiltRequest) string {
 	for _, id := range slices.Sorted(maps.Keys(summary.Witnessed)) {
 		other, seen := r.view.stores[ident.StoreID(id)], summary.Witnessed[id]
 		if other.wasRemoved() && seen.GetBoot() > other.record.Boot {
-			// The summary shows a higher boot number for this removed store than etcd does. That is harmless, so skip
-			// the store. It has merely restarted after its removal: its peers saw the new boot, but the driver
-			// refused to record it.
+			// Skip this removed store, although its peers have seen a higher boot number than etcd has. The store has
+			// merely restarted after its removal, and the driver refused to record that boot.
 			continue
 		}
 		if other == nil || !lineage.Holds(other.record, seen) {
@@ -97,9 +95,9 @@ func (r Replacements) whyUncovered(summary *metapb.DirectorySummary) string {
 		if generation == 0 {
 			continue
 		}
-		// The old directory has a replica of this shard. Check that no recovery has lost writes since that replica's
-		// generation. The summary lacks the replica's applied index, so set Unreadable to make Judge decide by the
-		// generation alone.
+		// The replaced store's directory has a replica of this shard. Check that no recovery has lost writes since
+		// that replica's generation. The replica's applied index is unknown here. Setting Unreadable makes Judge
+		// decide by the generation alone.
 		state := &metapb.CopyState{Shard: sh.record.Id, Generation: generation, Unreadable: true}
 		if !coverage.Judge(state, coverage.Others{Shard: sh.record, Continuous: true}).Covered {
 			return fmt.Sprintf("it has writes of generation %d that shard %v may have lost on its way to generation %d", generation, sh.id(), sh.record.Generation)
@@ -108,8 +106,9 @@ func (r Replacements) whyUncovered(summary *metapb.DirectorySummary) string {
 	return ""
 }
 
-// generationIn returns the generation of a data directory's replica of the shard. If the directory predates a split,
-// it uses the replica of the shard's nearest ancestor. The result is zero if the directory has neither.
+// generationIn returns which generation of the shard a data directory holds, according to the directory's summary. If
+// the directory predates a split, the result is the generation of the shard's nearest ancestor there. Zero means that
+// the directory has neither the shard nor an ancestor.
 func (r Replacements) generationIn(summary *metapb.DirectorySummary, sh *shard) uint32 {
 	for ; sh != nil; sh = r.view.anyShard(ident.ShardID(sh.record.Parent)) {
 		if generation := summary.Generations[sh.record.Id]; generation != 0 {
@@ -119,8 +118,8 @@ func (r Replacements) generationIn(summary *metapb.DirectorySummary, sh *shard) 
 	return 0
 }
 
-// rebuildWork is what remains to be done after a store's replacement: the number of shards that lack a voter, and the
-// bytes that the replacing store may yet receive for them.
+// rebuildWork is what remains to be rebuilt after a store's replacement. "shards" counts the shards that still lack a
+// voter. "bytes" is how much of their data may still be sent to the new store.
 type rebuildWork struct {
 	shards int
 	bytes  uint64
@@ -129,8 +128,8 @@ type rebuildWork struct {
 // rebuildLeft returns what remains to be rebuilt after a store's replacement. "safe" is false if some shard lacks a
 // leader or a healthy majority, and so may need a forced recovery.
 //
-// It checks every shard of the cluster. The replaced store's list of its replicas is not enough, because the newest
-// replica may be missing from it.
+// All shards of the cluster are checked. The request lists the replaced store's shards, but that list may be out of
+// date.
 func (r Replacements) rebuildLeft(req *pdpb.CheckRebuiltRequest, now time.Time) (left rebuildWork, safe bool) {
 	wanted := min(r.view.targetVoters(), len(r.view.StoreIDs()))
 	for _, sh := range r.view.sortedShards() {

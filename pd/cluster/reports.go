@@ -128,9 +128,8 @@ func (v *View) observeReplica(s *store, was, r *pdpb.ReplicaReport, now time.Tim
 	v.refreshRoute(sh)
 }
 
-// noteLeaders updates what the driver knows about each shard that the store leads, such as its traffic and when it
-// last had a leader. It covers shards that the last report did not list, because reports leave out unchanged
-// replicas.
+// noteLeaders updates the driver's data, such as the traffic rates, for every shard that the store leads. It goes
+// through all of the store's known replicas, because the latest report lists only those that have changed.
 func (v *View) noteLeaders(s *store, now time.Time) {
 	for id, r := range s.replicas {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {
@@ -157,8 +156,8 @@ func (v *View) led(sh *shard, now time.Time) bool {
 	return v.connected(leader, now) && leader.replicas[sh.id()] != nil && sh.ledBy(leader.replicas[sh.id()])
 }
 
-// noteRebuild records when the store last made progress in rebuilding a replica with corrupt data (R46). Progress
-// means that a rebuild has begun or ended, or that its snapshot is arriving.
+// noteRebuild updates the time of the store's last progress in rebuilding a corrupt replica (R46). The start and the
+// end of a rebuild count as progress, and so does receiving a snapshot for the rebuild.
 func (s *store) noteRebuild(was, r *pdpb.ReplicaReport, now time.Time) {
 	if was.GetRebuilding() != r.Rebuilding || r.Rebuilding && r.Receiving != nil {
 		s.rebuildAdvancedAt = now

@@ -52,8 +52,8 @@ func (m roomMaker) instruction(s *store) (instr *pdpb.Order, decided bool) {
 		seal := &pdpb.Seal{Generation: record.Generation, Attempt: record.GetSeal().GetAttempt()}
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_Seal{Seal: seal}}, true
 	case r.GetEpoch().GetGeneration() == record.Generation && r.Applied > held:
-		// This replica has applied entries that the other voters have not synced yet. Wait for them before telling
-		// the store to free the replica's disk space. The store would refuse to do so now.
+		// Do not tell the store to delete the replica's data yet, because it would refuse. The other voters must
+		// first sync all entries that this replica has applied.
 		return nil, true
 	default:
 		return &pdpb.Order{Shard: record, Step: &pdpb.Order_MakeRoom{MakeRoom: &pdpb.MakeRoom{Peer: r.Peer, HeldIndex: held}}}, true
@@ -76,8 +76,8 @@ func (m roomMaker) leader() *pdpb.ReplicaReport {
 func (m roomMaker) majority() int { return len(votersOf(m.shard.leaderView.peers))/2 + 1 }
 
 // heldWithout returns the highest log index that stays safe if store s deletes its replica. An index is safe once a
-// majority of the voters has synced it, not counting s. Only voters whose data has passed a verification count. If
-// wal.sync is "never", the applied index is used instead of the synced one.
+// majority of the voters has synced it. That majority must exclude s, and its data must have passed a verification.
+// If wal.sync is "never", applying an entry counts as syncing it.
 func (m roomMaker) heldWithout(s *store) (uint64, error) {
 	others, err := m.readyWithout(s)
 	if err != nil {
@@ -103,9 +103,9 @@ func (m roomMaker) heldWithout(s *store) (uint64, error) {
 	return held[len(held)-m.majority()], nil
 }
 
-// readyWithout checks that the shard can do without store s while that store deletes its replica and rejoins. The
-// other voters must be able to serve requests and to commit the membership change. It returns the stores of those
-// voters that are ready for this, or an error.
+// readyWithout checks that the shard stays available while store s deletes its replica and rejoins. It returns the
+// other stores whose voters are ready to acknowledge writes. It fails if they are not a majority, or if the shard
+// cannot change its members now.
 func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
 	v, sh := m.view, m.shard
 	switch {
@@ -130,9 +130,9 @@ func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
 	return others, nil
 }
 
-// A replica that lacks disk space for a snapshot may delete its old data only if the other replicas are intact. If
-// the shard has such a replica, verify starts a check of the replicas' data at full speed. It saves the result once
-// the check has ended.
+// verify requests a full-speed verification of the shard's data if a replica lacks the disk space for a snapshot.
+// That replica may delete its old data only if the other replicas prove intact. When the verification has ended, a
+// later call saves the result in room.pass.
 func (m roomMaker) verify(state *verification) {
 	room, short := &m.shard.room, m.firstShort()
 	if short == nil {
@@ -140,8 +140,9 @@ func (m roomMaker) verify(state *verification) {
 		return
 	}
 	if _, err := m.readyWithout(short); err != nil {
-		// The shard cannot yet do without the replica that lacks disk space. Discard the result of any finished
-		// verification, so that the data is checked again when the time comes.
+		// The shard still needs the replica that lacks disk space, so that replica's data cannot be deleted yet.
+		// Discard the result of any finished verification. A fresh verification will run once the deletion is
+		// possible.
 		if state.record.Running == nil {
 			*room = roomVerification{}
 		}

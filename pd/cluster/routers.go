@@ -11,15 +11,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// The roster is the list of routers that may be serving. A router can serve without the placement driver, with the
-// routes and users that it had last, so losing its stream does not take it off the list. It is listed from its first
-// state report until it announces that it is stopping. Routers of releases too old to announce that are never listed.
-// The roster is stored in etcd for the next leading driver.
+// The roster is the list of routers that may be serving. It is stored in etcd for the next leading driver.
 //
-// A router whose container is recreated looks like a new router: it has the same address, but another host name. So
-// when a new router has the address of exactly one listed router, the listed one counts as replaced, unless it
-// reports again. If several listed routers share the address, as behind a load balancer, none counts as replaced,
-// because any of them may still be serving.
+// A router joins the roster with its first state report, and leaves when it announces its shutdown. A broken stream
+// does not remove a router, because the router can keep serving with its last routes and users. Routers of old
+// releases cannot announce a shutdown, so they are never listed.
+//
+// A router in a recreated container looks like a new router: it has the same address, but another host name. The old
+// entry for that address then counts as replaced, unless its router reports again. If several entries share the
+// address, for example behind a load balancer, none counts as replaced. Any of those routers may still be serving.
 
 // RouterID identifies a router across its restarts.
 type RouterID struct{ Addr, Instance string }
@@ -62,9 +62,9 @@ func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now ti
 	return !known
 }
 
-// succeedRouter is called when a new router appears at an address. If exactly one older router has that address, the
-// older router is marked as replaced. It stays listed for now, because its stream may stay open for some seconds
-// after its container has ended.
+// succeedRouter is called when a new router appears at an address. If exactly one older router has that address, it
+// is marked as "succeeded", meaning that it has probably been replaced. It is not removed yet: its stream may still
+// be open, so the driver cannot be sure that it has stopped.
 func (v *View) succeedRouter(addr string) {
 	holders := slices.DeleteFunc(v.Roster(), func(id RouterID) bool { return id.Addr != addr || v.roster[id].succeeded })
 	if len(holders) == 1 {

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Routes returns the latest state of each route that has changed since the given version, or nil if nothing has
-// changed. It returns the whole table if that version belongs to another term or precedes a split.
+// Routes returns the routes that have changed since the given version, or nil if nothing has changed. It returns the
+// whole table if that version predates a split, or the election of the current leading driver.
 func (v *View) Routes(from *pdpb.RouteVersion, now time.Time) *pdpb.RouteUpdate {
 	full := from.GetRevision() != v.revision || from.GetCounter() > v.changes || from.GetCounter() < v.rangesChanged
 	seen := from.GetCounter()

@@ -51,8 +51,9 @@ type StoreInfo struct {
 	Weight float64
 
 	CapacityBytes, AvailableBytes uint64
-	// Replicas counts all replicas that the store reports, even those that are no member of a group, because each
-	// takes a column family. MaxReplicas is the store's own limit, or zero if the store reports no limit.
+	// Replicas counts all replicas that the store reports. Even a replica outside any Raft group counts, because it
+	// still uses a RocksDB column family. MaxReplicas is the store's limit on this number, or zero if it reports no
+	// limit.
 	Replicas, MaxReplicas int
 
 	// Conditions are the store's current problems, such as slowness. They decide whether it may lead shards and host
@@ -67,9 +68,9 @@ type StoreInfo struct {
 
 	// SteadyFor is how long the store has reported without a break.
 	SteadyFor time.Duration
-	// FirstPages measures how often clients start a scan of the whole cluster. It counts the first result pages that
-	// this store has served for such scans. Overloads counts the requests refused due to overload. Both counters
-	// restart at zero when the store restarts.
+	// FirstPages and Overloads measure the store's load since it started. FirstPages counts scans of the whole
+	// cluster, once for each shard whose first page this store has served. Overloads counts the requests refused due
+	// to overload.
 	FirstPages, Overloads uint64
 }
 

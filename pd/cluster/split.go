@@ -229,8 +229,9 @@ func (v *View) stalled(sh *shard, now time.Time) bool {
 	return now.Sub(p.progressed) > splitStallTime
 }
 
-// noteEnd saves a store's report that a shard has ended in a split, so that the new shards take over (S16). The end
-// is durable, so this proof never expires. Only a proof from the same or a later generation replaces it.
+// noteEnd saves a store's proof that a splitting shard has ended, that is, has handed its range to the new shards
+// (S16). The handover is durable, so the proof never expires. A proof is ignored if one from a later generation is
+// already saved.
 func (v *View) noteEnd(proof *pdpb.EndProof) {
 	if proof == nil {
 		return
@@ -306,9 +307,11 @@ func voided(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
 	return next
 }
 
-// cancelled returns a copy of the shard's record in which the pending split is cancelled. A split that is still
-// copying (BUILDING) is abandoned at once. A split that has finished copying (READY) may already have taken effect.
-// So only the reason is recorded, and afterReady abandons the split once that is safe.
+// cancelled returns a copy of the shard's record in which the pending split is cancelled.
+//
+// A split that is still copying (BUILDING) is abandoned at once. A split that has finished copying (READY) may
+// already have taken effect, so it only gets a CancelReason. View.afterReady abandons that split later, when it is
+// safe to do so.
 func cancelled(record *metapb.Shard, why string, now time.Time) *metapb.Shard {
 	if record.Split.State == metapb.SplitState_SPLIT_STATE_BUILDING {
 		return voided(record, why, now)
@@ -341,8 +344,8 @@ func (v *View) anyShard(id ident.ShardID) *shard {
 	return v.dormant[id]
 }
 
-// file puts a shard into the right maps after its record has changed. It goes into v.shards if it serves requests,
-// and otherwise into v.dormant. During a split it is also in v.splits.
+// file moves a shard into the right maps after the shard's record has changed. A shard that serves requests belongs
+// in v.shards, and any other shard in v.dormant. A shard that is splitting is also in v.splits.
 func (v *View) file(sh *shard, was *metapb.Shard, now time.Time) {
 	id, split := sh.id(), sh.record.Split
 	if split.GetAttempt() != was.GetSplit().GetAttempt() {
@@ -368,9 +371,8 @@ func (v *View) file(sh *shard, was *metapb.Shard, now time.Time) {
 	}
 }
 
-// observeEarlierReports is called when a new shard begins to serve after a split. Stores may have reported on the
-// shard before that, and this method now processes those reports. Stores report only changes, so they would not send
-// them again.
+// observeEarlierReports processes the reports that arrived for a split's new shard before the shard began to serve.
+// The driver cannot wait for new reports instead, because stores report a replica only when it changes.
 func (v *View) observeEarlierReports(sh *shard, now time.Time) {
 	if sh.record.Parent == 0 {
 		return

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// SplitInfo is what the split scheduler needs to know of a shard. All of it follows from records
-// and current reports, so a new leading driver decides as the previous one did.
+// SplitInfo is what the split scheduler needs to know about a shard. It is derived only from etcd and the stores'
+// current reports, so a new leading driver reaches the same decisions.
 type SplitInfo struct {
 	// Range is the range of key hashes that the shard serves.
 	Range partition.Range
@@ -26,9 +26,9 @@ type SplitInfo struct {
 	FailedAt time.Time
 	Failure  string
 	Diverged bool
-	// ParentBytes is the size, at the time of the split, of the shard that this shard was split from. The sibling is
-	// the other shard from that split, together with its descendants. SiblingBytes is the sibling's current size, and
-	// SiblingHashes is the width of its hash range. All three fields are zero for an initial shard.
+	// ParentBytes is the size that this shard's parent had when it split. SiblingBytes is the current size of the
+	// parent's other half, even if that half has split further. SiblingHashes is the width of that half's hash range.
+	// All three are zero if the shard has no parent.
 	ParentBytes, SiblingBytes, SiblingHashes uint64
 	// Namespaces lists the namespaces that lie wholly in this shard, by ascending hash.
 	Namespaces []NamespaceInfo

@@ -86,8 +86,9 @@ func (v *View) storeStep(sh *shard, id ident.StoreID, now time.Time) (step int, 
 	return stepSwitch, ""
 }
 
-// copyProgress returns how many bytes of a splitting shard the slowest store has copied. It also returns the largest
-// backlog of writes that any store has yet to replay into the new shards.
+// copyProgress reports the progress of a split. "copied" is the number of bytes that the slowest store has copied
+// into the new shards. Writes that arrive during the copying must be replayed afterwards, and "backlog" is their
+// largest size on any store.
 func (v *View) copyProgress(sh *shard) (copied, backlog uint64) {
 	part := 1.0
 	for _, id := range storeIDs(sh.record.Stores) {

@@ -10,13 +10,15 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// This file handles a recovery that coincides with a split. Both update the record of the splitting shard by
-// compare-and-swap, so if they race, only one update succeeds (S18). The child of a split is recovered like any
-// shard, except that it never starts empty: it must have the data that it inherits from its parent.
+// This file handles two cases in which recoveries and splits interact:
+//   - A shard needs a recovery while it is splitting. The recovery and the split each update the shard's record by
+//     compare-and-swap, so only one of them wins a race (S18).
+//   - A child of a split needs a recovery. Unlike other shards, a child never starts empty, because it must have its
+//     parent's data.
 
-// nextGeneration returns the generation that a recovery of the shard would begin, usually the current one plus one.
-// If a split has finished copying (READY), its children may already use that number on a minority of stores. The
-// result is then one higher, so that routers see the recovered shard as newer than the children.
+// nextGeneration returns the generation that a recovery of the shard would begin. It skips one number if a split has
+// finished copying (READY). The split's children may already use that number on a minority of stores, and routers
+// must see the recovered shard as newer.
 func (sh *shard) nextGeneration() uint32 {
 	if sh.splitState() == metapb.SplitState_SPLIT_STATE_READY {
 		return sh.record.Generation + 2
@@ -26,8 +28,8 @@ func (sh *shard) nextGeneration() uint32 {
 
 const recoveryComesFirst = "the shard lost its majority and had to be recovered"
 
-// voidBuilding abandons a split that is still copying data (BUILDING) when a recovery begins. It takes the shard
-// record that is about to be written, and returns it with that change.
+// voidBuilding is called when a recovery begins, with the shard record that is about to be written. If a split is
+// still copying data (BUILDING), the returned record marks that split as abandoned.
 func voidBuilding(next *metapb.Shard, now time.Time) *metapb.Shard {
 	if next.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_BUILDING {
 		return next
@@ -60,8 +62,8 @@ func (v *View) stateless(sh *shard, now time.Time) bool {
 	})
 }
 
-// newestParent finds the most advanced replica of the parent from which sh was split. It searches only the connected
-// stores of sh. It returns that replica's store and report, or zero and nil.
+// newestParent takes a shard that was created by a split, and finds its parent's most advanced replica. It returns
+// that replica's store and report, or zero and nil. Only the connected stores of sh are searched.
 func (v *View) newestParent(sh *shard, now time.Time) (newest ident.StoreID, report *pdpb.ReplicaReport) {
 	parent := v.splits[ident.ShardID(sh.record.Parent)]
 	if parent == nil {
@@ -76,10 +78,9 @@ func (v *View) newestParent(sh *shard, now time.Time) (newest ident.StoreID, rep
 	return newest, report
 }
 
-// rescue handles a shard that was created by a split, if no connected store has its data (S17). It returns an
-// instruction for store s to copy the data from the parent shard again. The store's replica of the parent must be
-// complete up to the split, unless an administrator has forced the recovery. The result is nil if s has nothing to
-// do.
+// rescue restores a child of a split when no connected store has the child's data (S17). It returns an instruction
+// for store s to copy the data from the parent shard again, or nil if s has nothing to do. Store s must have applied
+// the parent's whole log, unless an administrator has forced the recovery.
 func (v *View) rescue(sh *shard, s *store) *pdpb.Order {
 	r, now := s.replicas[sh.id()], s.lastReport
 	if r.GetState() != pdpb.ReplicaState_REPLICA_STATE_SEALED || sh.ahead() || !v.stateless(sh, now) {
@@ -98,9 +99,9 @@ func (v *View) rescue(sh *shard, s *store) *pdpb.Order {
 	return &pdpb.Order{Shard: sh.record, Step: &pdpb.Order_CopyParent{CopyParent: &pdpb.CopyParent{}}}
 }
 
-// A forced recovery can restore a shard from its parent, the shard that it was split from. rescuedVoters returns the
-// voters for such a recovery, and nil for any other. All sealed stores become voters, because the parent's data does
-// not show membership changes after the split.
+// rescuedVoters returns the voters for a forced recovery that rebuilds a split's child from its parent's data. For
+// other recoveries it returns nil. The child's members may have changed since the split, so the parent's member list
+// cannot be used. Instead, every sealed store gets a voter.
 func (v *View) rescuedVoters(sh *shard, base sealReport, sealed []sealReport) (voters []*metapb.Peer) {
 	parent := v.splits[ident.ShardID(sh.record.Parent)]
 	if parent == nil || sh.record.Seal.Recovery == nil || base.generation() != parent.record.Generation+1 || base.Applied > parent.record.Split.EndIndex {
@@ -112,9 +113,9 @@ func (v *View) rescuedVoters(sh *shard, base sealReport, sealed []sealReport) (v
 	return voters
 }
 
-// describeRescue is part of the dry run of a forced recovery, for a shard whose data no connected store has. It
-// reports whether the data can be copied from the shard that this one was split from. If so, it adds this plan and
-// the writes that would be lost to the response r.
+// describeRescue helps with the dry run of a forced recovery, when no connected store has the shard's data. It
+// reports whether the data can be copied from the shard's parent, which was left over from a split. If so, it
+// describes this plan in r, including which writes would be lost.
 func (v *View) describeRescue(sh *shard, r *pdpb.RecoverShardResponse, now time.Time) bool {
 	store, parent := v.newestParent(sh, now)
 	if parent == nil {

@@ -149,9 +149,9 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 	return all
 }
 
-// replicaCount returns the number of replicas that a store has reported. Without a report, as after a failover of the
-// placement driver, it counts the shards whose records list the store. Otherwise a store that is down would look
-// empty.
+// replicaCount returns the number of replicas that a store has reported. If the store has not reported to this
+// driver, the result is the number of shards that etcd assigns to it. This keeps a store that is down from looking
+// empty after a driver failover.
 func (s *store) replicaCount() uint32 {
 	if s.hasFullReport {
 		return uint32(len(s.replicas))

@@ -59,9 +59,9 @@ func (c readiness) checkStop(sh *shard, stops *store, reports map[ident.StoreID]
 	return nil
 }
 
-// checkMajority checks that a majority of the given voters would still be ready after a store has stopped. At least
-// one ready voter must also have working network links to a majority, so that it can lead. Voters are matched by
-// replica ID, so a replica that has rejoined with a new ID does not count as its former self.
+// checkMajority checks that a majority of the given voters would still be ready after a store has stopped. One of the
+// ready voters must also be able to reach a majority, so that it can lead. A voter does not count if its store now
+// runs the replica under a different ID.
 func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer) error {
 	var sound []ident.StoreID
 	var causes strings.Builder
@@ -69,8 +69,8 @@ func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer)
 		id := ident.StoreID(p.Store)
 		switch why := c.obstacleOf(sh, p, stops.id()); {
 		case id == stops.id():
-		// Count this voter if it is ready. Low disk space normally makes a voter unready. Ignore that if the stopping
-		// store is low on space too. Otherwise, once all disks were full, no store could stop to get a larger disk.
+		// Count the voters that are ready. If the stopping store is low on disk space, also count voters that have
+		// the same problem. Without this exception, no store of a full cluster could stop to get a larger disk.
 		case why == noObstacle, why == fitness.DiskLow && stops.stats.GetDiskLow():
 			sound = append(sound, id)
 		case why == fitness.CutOff:

@@ -11,12 +11,12 @@ import (
 // StoreReadiness tells a store whether the placement driver considers it ready. The store uses the answer for its
 // /readyz (R76).
 //
-// In a rolling update, an orchestrator such as Kubernetes stops the next store as soon as all stores are ready, and
-// may destroy that store's disk. A pre-stop hook can delay the stop, but cannot prevent it. So a store is ready only
-// if its shards can rely on its replicas for their majority.
+// In a rolling update, an orchestrator such as Kubernetes stops the next store as soon as all stores are ready. It
+// may even destroy that store's disk, and a pre-stop hook can only delay this. So a store is ready only if each of
+// its replicas can help to form a majority.
 //
-// A problem of another store does not make this store unready. The broken store fails its own /readyz, and a rolling
-// update must be able to get past the healthy stores to update the broken one.
+// A store does not become unready because another store is broken. If it did, a rolling update could stall before it
+// reached the broken store. That store fails its own /readyz anyway.
 func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 	s := v.stores[of.store]
 	if s.session != of.number || !s.hasFullReport || v.silence(s, now) > unresponsiveAfter {
@@ -43,10 +43,12 @@ type storeProbe struct {
 	store *store
 }
 
-// whyFilling checks the readiness of a store that has taken over an earlier store's address. Kubernetes knows stores
-// only by address, so it cannot see that the earlier store's replicas are missing. The new store must therefore stay
-// unready until those replicas are rebuilt, even if the earlier store was removed. The result is the reason for being
-// unready, or "".
+// whyFilling keeps a replacement store unready until the old store's replicas have been rebuilt. It returns the
+// reason to wait, or "".
+//
+// Both stores have the same address, so Kubernetes takes them for one. If the new store were ready at once,
+// Kubernetes would stop the next store while replicas are still missing. The wait applies even if the old store was
+// removed from the cluster.
 func (p storeProbe) whyFilling() string {
 	for _, former := range p.view.sortedStores() {
 		if former == p.store || former.record.Addr != p.store.record.Addr || former.lastReport.After(p.store.fullReportAt) {
@@ -82,9 +84,8 @@ func (p storeProbe) checkShard(sh *shard) (why string, sure bool) {
 
 // checkLeaderless decides whether a shard without a leader makes this store unready. It returns the reason, or "".
 //
-// The shard may need all its stores to elect a leader. So this store normally counts as unready, which pauses a
-// rolling update. That is unnecessary if another store of the shard is missing, because the missing store already
-// pauses the update.
+// The shard may need all its stores to elect a leader, so a rolling update must pause. One unready store is enough
+// for that. If another store of the shard is missing, and thus unready, this store can stay ready.
 func (p storeProbe) checkLeaderless(sh *shard) (why string, sure bool) {
 	if p.view.awaitsReports(sh, p.now) {
 		return "", false

@@ -8,14 +8,14 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// This file decides what becomes of a store when a store with a different data directory starts at its address (R75).
+// This file handles a store that starts with a different data directory at another store's address (R75).
 //
-// A store that starts empty at another store's address becomes that store's successor. Only one of them can run at
-// the address, so the old store counts as down at once, and the repair of its shards begins. The old store can also
-// come back and displace its successor, because its disk may only have been unmounted.
+// The new store is called the successor. Two stores cannot run at one address, so the old store counts as down at
+// once, and the repair of its shards begins.
 //
-// A store that has stopped reporting may still have its data. So the displaced store stays a member of the cluster,
-// and recoveries wait for it. It is removed only after it has left every shard in the usual way (R23).
+// The old store's data may still exist, for example on a disk that failed to mount. If the old store comes back, it
+// displaces the successor in turn. A displaced store therefore stays a member of the cluster, and recoveries wait for
+// it. It is removed only after it has left every shard in the usual way (R23).
 
 // CompletedSuccessions lists the stores that can be removed after a succession. In a succession, a new store takes
 // over an old store's address. The succession is complete once no shard needs the old store.
@@ -29,11 +29,10 @@ func (v *View) CompletedSuccessions(now time.Time) []ident.StoreID {
 	return ids
 }
 
-// successorOf returns the store that has taken over the address of the silent store s, or nil. If there are several,
-// it returns the latest.
+// successorOf returns the latest store that has taken over the address of the disconnected store s, or nil.
 //
-// A successor must have connected after s was last heard from. Two stores cannot run at one address at once. If their
-// reports overlap in time, one of them merely advertises a wrong address.
+// Only a store that connected after the last report from s qualifies. A store that ran at the same time as s cannot
+// really have had the same address. One of the two was misconfigured.
 func (v *View) successorOf(s *store, now time.Time) (successor *store) {
 	if isRemoved(s.record) || v.connected(s, now) {
 		return nil
@@ -53,10 +52,10 @@ func isSameLine(a, b *metapb.Store) bool {
 	return a.Addr == b.Addr && cmp.Or(a.Line, a.Id) == cmp.Or(b.Line, b.Id)
 }
 
-// leftToRebuild counts the shards that have yet to replace their replica on the given store.
+// leftToRebuild counts the shards that still need a replacement for their replica on the store s.
 //
-// A repair sometimes removes a lost voter before it adds the replacement, and nothing records which store had that
-// voter. So the count also includes every shard that has two voters and needs a third.
+// A repair sometimes removes a lost voter before it adds the replacement. The driver then cannot tell whether the
+// lost voter was on s. To be safe, it counts every shard that has two voters and needs a third.
 func (v *View) leftToRebuild(s *store) (n int) {
 	if isRemoved(s.record) {
 		return len(s.hosts)

@@ -15,8 +15,8 @@ import (
 // router dies, other routers end its transactions after a few seconds, which requires the home shard to be available.
 // The placement driver takes no part in this. It only explains why a transaction stays open.
 
-// halfTransactions is part of the message that tells an administrator what a shard's recovery may have lost. It is
-// added if a transaction may have lost only some of its writes.
+// halfTransactions warns an administrator that a recovery may have left transactions half applied. It is appended to
+// the description of the possible data loss.
 const halfTransactions = "; transactions over several shards may be applied only in part"
 
 // SetTxnSync records the setting txn.sync: whether stores must sync each step of a transaction to disk before they
@@ -29,12 +29,11 @@ func (v *View) TxnSyncOff() bool { return v.txnSyncOff }
 
 func (v *View) hasTransactions() bool { return v.Level() >= level.Transactions }
 
-// unsyncedSteps returns a warning for the message about what a shard's recovery may have lost. The warning says that
-// a power failure may have left transactions half applied. The result is "" unless one of these holds:
-//
-//   - The setting txn.sync is off, so stores do not sync the steps of a transaction to disk.
-//   - The Raft log is on disk, so stores rely on the log to preserve these steps (X22). That protection has failed
-//     here, because a shard is recovered only after most replicas have lost their logs.
+// unsyncedSteps returns a warning if a shard's recovery may have left transactions half applied, and otherwise "".
+// Stores normally prevent that by syncing each step of a transaction to disk. There are two exceptions:
+//   - The setting txn.sync is off.
+//   - The Raft log is on disk, and stores rely on it instead (X22). But a recovery means that most replicas have lost
+//     that log.
 func (v *View) unsyncedSteps() string {
 	switch {
 	case !v.hasTransactions():

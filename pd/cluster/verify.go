@@ -51,8 +51,9 @@ type Verifier struct {
 type verification struct {
 	record *pdpb.VerifyRecord
 	round  *verifyRound // the comparison of one key range that is in progress, or nil
-	// lastID is the ID of the latest comparison of a key range in this shard. IDs grow, and the shard with the lowest
-	// lastID goes next. Shards thus take turns, and a large shard does not delay the others.
+	// lastID makes shards take turns, so that verifying a large shard does not delay the others. Verification
+	// proceeds in small steps, each with a higher ID than the one before. This is the ID of the shard's latest step,
+	// and the shard with the lowest ID goes next.
 	lastID uint64
 	// narrowedBytes is zero unless the replicas were found to differ. To locate the differing key, the driver then
 	// has them hash ever smaller pieces of their data. This field is the size of the next pieces.
@@ -150,9 +151,11 @@ func (s *verification) isDue(interval time.Duration, now time.Time) bool {
 	return since(s.record.GoodMs) >= interval && since(s.record.Last.GetBeganMs()) >= min(interval, verifyRetryAfter)
 }
 
-// mayBeginRound reports whether the shard's stores are free for the next round of verification. In a round, the
-// replicas hash one range of keys for comparison. An election or a store's restart delays the round, but only for a
-// limited time. After that, the verification goes on without the missing replicas.
+// mayBeginRound reports whether the shard's replicas may now compare their next range of keys. One such comparison is
+// called a round.
+//
+// The shard waits while one of its stores is in another round, or is pausing after one. It also waits for an election
+// or a restarting store, but only for a limited time.
 func (x *Verifier) mayBeginRound(sh *shard, s *verification, now time.Time) bool {
 	v := x.view
 	if !v.led(sh, now) && now.Sub(sh.lastLed) < v.timing.Disconnected {
@@ -216,9 +219,8 @@ func (x *Verifier) ApplyReport(from Session, report *pdpb.VerifyReport, now time
 	switch store := uint64(from.store); {
 	case report.Id == round.request.Id:
 		round.reports[store] = report
-	// If the ID differs, an older verification request has reached the store late. The store has dropped the current
-	// request to work on the older one. So forget its earlier report, unless that report already had the final
-	// result.
+	// If the store reports on another request ID, a delayed older request has made it drop the current one. Forget
+	// that the store had accepted the current request. A finished result is still valid, so keep it.
 	case !round.reports[store].GetDone():
 		delete(round.reports, store)
 	}

@@ -48,9 +48,8 @@ func (x *Verifier) Request(req *pdpb.VerifyShardsRequest, now time.Time) (*pdpb.
 	return resp, nil
 }
 
-// request records that the shard must be verified. Only a verification started at sinceMs or later fulfils the
-// request. If a request is already pending, only its expiry time changes, so the running verification need not start
-// over.
+// request asks for a verification of the shard that starts at sinceMs or later. If an earlier request is still
+// pending, the call only extends that request's lifetime. A running verification thus need not start over.
 func (s *verification) request(sinceMs int64, now time.Time) {
 	for _, pass := range []*pdpb.VerifyPass{s.record.Last, s.record.Running} {
 		// A start time in the future comes from a clock that was ahead. Clear it, so that the old verification does

@@ -59,9 +59,9 @@ func (s *verification) evaluateRound() (complete bool) {
 
 	agreeing := largestGroup(digests, agree)
 	if request := s.round.request; len(agreeing) < len(digests) && request.PartBytes > 1 {
-		// The replicas disagree on the hash of one part of the key range. To find the differing key, divide that part
-		// into smaller parts, and compare again. Together the smaller parts cover twice as many bytes, in case
-		// clients insert keys before the differing one.
+		// The replicas' hashes differ for one part of the key range. To find the differing key, compare again from
+		// the start of that part, in smaller pieces. Read twice the part's size, because newly inserted keys may have
+		// pushed the differing key further back.
 		pass.Next = firstDifference(digests)
 		s.narrowedBytes = max(1, 2*request.PartBytes/request.Parts)
 		return false
@@ -183,8 +183,8 @@ func differingKeys(a, b digest) (described []string) {
 			described = append(described, keys.Describe([]byte(key)))
 		}
 	}
-	// If the loop found nothing, the replicas agree on all keys that both have hashed. They can then differ only in
-	// which key comes next. The lower of the two next keys is missing from the other replica, so return that key.
+	// If all hashed keys match, the digests differ only in Next, the first key after the hashed range. Return the
+	// lower of the two Next keys, which exists in only one replica.
 	if len(described) == 0 {
 		return []string{keys.Describe(end)}
 	}

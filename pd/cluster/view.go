@@ -14,23 +14,22 @@ import (
 
 // View is what the leading placement driver knows about the cluster.
 //
-// The view combines two sources, because neither describes a shard fully. The shard's record in etcd is durable, but
-// has only the generation and the stores that may host a voter. Raft decides the actual leader and members, and the
-// driver learns them from the stores' reports. These reports arrive late, and those of different stores arrive in any
-// order.
+// The view combines two sources. A shard's record in etcd is durable, but has only the generation and the stores that
+// may host a voter. The shard's actual leader and members are known only from the stores' reports. Reports arrive
+// late, and those of different stores arrive in any order.
 //
 // The view keeps no queue of work. It computes routes, instructions and recovery steps from the current state
 // whenever it is asked. A lost instruction is therefore sent again, and a new leader needs no handover.
 //
 // The caller uses a view in these steps:
 //
-//  1. New creates the view when the driver begins to lead. ApplyStore and ApplyShard load the records.
-//  2. Connect opens a session for a store's heartbeat stream, and ApplyReport takes the store's reports. The first
+//  1. Call New when the driver begins to lead. Load the records with ApplyStore and ApplyShard.
+//  2. Call Connect to open a session for a store's heartbeat stream, and pass each report to ApplyReport. The first
 //     report is full, and later ones list only what has changed.
-//  3. Instructions and Routes say what to send. Due, Resolutions, SplitSteps and DueLevel propose changes of the
-//     records. Snapshot gives the schedulers their input, and Inspect gives pd/health its facts.
-//  4. The caller writes a proposed record to etcd, and only then applies it as in step 1. Store records must be
-//     applied in the order of their etcd revisions (see ApplyStore).
+//  3. Ask the view what to send (Instructions, Routes) and which records to change (Due, Resolutions, SplitSteps,
+//     DueLevel). Call Snapshot for the schedulers' input, and Inspect for that of pd/health.
+//  4. Write each changed record to etcd, and only then apply it as in step 1. Apply store records in the order of
+//     their etcd revisions.
 //
 // Invariants:
 //
@@ -105,13 +104,14 @@ type View struct {
 	// a store's data directory.
 	conflicts map[string]Conflict
 
-	// changes is a counter that lets the driver send routers only what is new. It grows with every change of the
-	// routing information. directoryChanged is the counter's value at the last change of the lists of stores, drivers
-	// and routers. Each shard keeps such a value for its own route.
+	// These fields let the driver send a router only what is new to it. The counter "changes" grows with every change
+	// of routing information. Whenever the list of stores, drivers or routers changes, the counter's value is saved
+	// in directoryChanged. The field shard.changed does the same for a shard's route.
 	changes          uint64
 	directoryChanged uint64
-	// rangesChanged is the value that the counter View.changes had when the shards' hash ranges last changed, as in a
-	// split. A router with older routes gets the whole route table instead of an update.
+	// rangesChanged says when the shards' hash ranges last changed, as in a split. It is a value of View.changes, the
+	// counter that numbers all routing changes. A router whose routes are older needs the whole route table instead
+	// of an update.
 	rangesChanged uint64
 }
 
@@ -182,8 +182,8 @@ type shard struct {
 	// away tracks the shard's missing replicas, and when each went missing. A replica is missing if it belongs to the
 	// Raft group, but its store does not run it. Only connected stores are considered.
 	away map[ident.PeerID]time.Time
-	// end proves that a split has replaced this shard with its children. It names the log entry that ended the shard.
-	// Stores report such proofs, and this is the newest one.
+	// The field "end" is set once a store reports that a split has replaced this shard with its children. It
+	// identifies the log entry that completed the split. Only the newest report is kept.
 	end  *pdpb.EndProof
 	pace splitPace
 
@@ -216,11 +216,11 @@ func (v *View) SetDownAfter(d time.Duration) { v.downAfter = d }
 func (v *View) SetReplicas(n int) { v.replicas = n }
 
 // ApplyStore puts a store's record into the view, unless the view already has this version or a later one. The
-// version is the record's etcd revision. If the store has restarted, reports on its previous heartbeat stream no
-// longer count.
+// version is the record's etcd revision. If the record shows a restart, the view stops accepting reports from the
+// store's old heartbeat stream.
 //
-// Call it in version order, even across different stores. The driver sends out the list of stores only when the
-// highest version grows, so a record that is applied out of order might never be sent.
+// Apply the records of all stores in ascending order of version. The driver sends out the list of stores only when
+// the highest version grows. A record that is applied late might never be sent.
 func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	id := ident.StoreID(record.Id)
 	s := v.stores[id]
@@ -253,8 +253,8 @@ func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 
 // Register applies the record of a store that has just registered.
 //
-// A store counts as down after a long time without heartbeats. For a new store, that time starts now. Registering
-// again does not reset it. Otherwise a store that keeps crashing right after it registers would never count as down.
+// For a new store, it also starts the timeout after which a silent store counts as down. Later registrations do not
+// restart the timeout. If they did, a store in a crash loop would never count as down.
 func (v *View) Register(record *metapb.Store, version uint64, now time.Time) {
 	id := ident.StoreID(record.Id)
 	_, known := v.stores[id]
@@ -389,9 +389,9 @@ func sortShards(shards map[ident.ShardID]*shard) []*shard {
 func (s *store) id() ident.StoreID  { return ident.StoreID(s.record.Id) }
 func (sh *shard) id() ident.ShardID { return ident.ShardID(sh.record.Id) }
 
-// state returns the store's state. A silent store is disconnected or down, and any other store has the state that
-// etcd records. If the store has not reported to this driver yet, its silence counts from when the driver became the
-// leader, or from when the store first registered.
+// state returns the store's current state. That is the state recorded in etcd, unless the store has been silent long
+// enough to count as disconnected or down. Silence is measured from the latest of three events: the store's last
+// report, its first registration, and this driver's election.
 func (v *View) state(s *store, now time.Time) metapb.StoreState {
 	if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return s.record.State

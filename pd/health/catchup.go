@@ -44,8 +44,8 @@ func catchUpIssues(store ident.StoreID, replicas []cluster.CatchUpFacts) []Issue
 			slowed = append(slowed, r.Shard)
 		}
 	}
-	// Show the progress only as a notice, because catching up is a normal part of every replica move. A lagging voter
-	// is a real problem, but is reported separately: its shard counts as not fully replicated.
+	// Show the progress only as a notice, because catching up is a normal part of every replica move. If the lagging
+	// replica is a voter, another issue reports its shard as not fully replicated.
 	progress := issuef("store %v is catching up on %s: its replica of shard %v %s",
 		store, plural.Of(len(replicas), "shard"), slowest.Shard, describeProgress(slowest))
 	progress.Notice = true

@@ -31,8 +31,8 @@ func (c *check) findBootstrap() []Issue {
 		issue = issuef("waiting for stores: %d of %d run, and %d have registered", running, wanted, registered)
 	}
 	if b.MayHaveLostData {
-		// If the driver may have lost its data, the cluster only looks new, so do not advise starting more stores.
-		// findForeign reports the right remedy.
+		// This may be an existing cluster whose driver has lost its data. Starting more stores would not help then,
+		// so give no advice here. Another health check, findForeign, gives the remedy.
 		return []Issue{issue}
 	}
 	return []Issue{issue.do("start %d more (miruvor-kvnode)", max(0, wanted-running))}

@@ -11,9 +11,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findDurability reports an unfinished change of wal.sync, raft.log or reads.lease, and says what the change is
-// waiting for. It also reports stores that ignore --raft-log-dir because that directory is in memory and the log must
-// be on disk.
+// findDurability reports problems with the settings wal.sync, raft.log and reads.lease:
+//   - A change is unfinished. The issue says what it is waiting for.
+//   - Stores use a value that etcd has no record of.
+//   - A store ignores --raft-log-dir, because the log must be on disk and that directory is in memory.
 func (c *check) findDurability() []Issue {
 	d := c.in.Durability()
 	all := c.findLeases(d)

@@ -8,9 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findKeptCopies reports kept copies: data that a store no longer serves, but that may hold writes which the cluster
-// lacks (R65). It returns only one issue per store, because one incident can leave a copy of each of the store's
-// shards.
+// findKeptCopies reports the stores that have kept copies (R65). A kept copy is old shard data that may hold writes
+// missing from the cluster. One incident can affect all shards of a store, so each store gets only one issue.
 func (c *check) findKeptCopies() (all []Issue) {
 	for _, s := range c.stores {
 		copies := s.Stats.GetKept()

@@ -141,8 +141,8 @@ func whyNoElection(in cluster.Inspector, shard ident.ShardID, outage cluster.Out
 		todo = startOrForce(phrase.Stores(start), shard)
 	case len(start) > 0:
 		todo = "start " + phrase.Stores(start) + " again"
-	// The next case is reached only if all missing stores have been removed from the cluster, so none can be
-	// restarted. A forced recovery of another shard can cause this.
+	// If all missing stores have been removed from the cluster, none can be restarted, so suggest a forced recovery.
+	// They may have been removed by the forced recovery of another shard.
 	case len(away) > 0:
 		todo = fmt.Sprintf("miructl shard recover %v shows the options", shard)
 	}
@@ -154,10 +154,10 @@ func startOrForce(stores string, shard ident.ShardID) string {
 	return fmt.Sprintf("start %s again; if that is impossible, miructl shard recover %v shows what a forced recovery would lose", stores, shard)
 }
 
-// findOrphans reports orphaned shards, which are shards without a known leader (R77). Either the leader has just
-// disconnected, or it has not reported to this driver yet. A planned leader transfer does not count.
+// findOrphans reports shards whose leader has only recently become unknown (R77). That happens when the leader's
+// store disconnects, or has not yet reported to a newly elected driver. Planned leader transfers are not reported.
 //
-// This check covers only the first seconds of an outage. findLeaderless reports the outages that last longer.
+// After a few seconds without a leader, a shard is reported by findLeaderless instead.
 func (c *check) findOrphans() []Issue {
 	n := 0
 	for _, sh := range c.shards {

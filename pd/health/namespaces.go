@@ -42,8 +42,8 @@ func (c *check) noticeNamespaces() []Issue {
 	return all
 }
 
-// reachedLimit describes the limit of keys or storage that is used up, or returns "". A namespace that evicts keys is
-// meant to be full, so it is reported only while it cannot evict.
+// reachedLimit returns the quota that a namespace has reached, such as "1000 keys", or "" if there is none. Being
+// full is normal for a namespace that evicts keys. Its quota is returned only if eviction cannot make room.
 func reachedLimit(q *pdpb.Quota, u *pdpb.NamespaceUsage) string {
 	switch {
 	case access.Evicts(q) && !u.EvictionExhausted:

@@ -38,8 +38,8 @@ func (c *check) findStores() (all []Issue) {
 	return all
 }
 
-// A store with an unusable data directory is replaced by a new, empty store at the same address. findReplaced returns
-// an issue about the old store s, until no shard lists s any more.
+// findReplaced reports that a new, empty store has replaced the store s, whose data directory was unusable. The issue
+// disappears once s has been removed from all its shards.
 func findReplaced(s cluster.StoreFacts) []Issue {
 	if s.Shards == 0 {
 		return nil

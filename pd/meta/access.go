@@ -56,8 +56,8 @@ type FirstAccess func() (*pdpb.AccessPolicy, error)
 // them in the transaction that creates the cluster, so that the cluster never exists without its policy.
 func (first FirstAccess) writes() ([]clientv3.Op, error) {
 	if first == nil {
-		// Without an access policy, the cluster starts at the first feature level. It stays there until the driver
-		// knows which releases the initial stores run (L14).
+		// Start the cluster at the lowest feature level, since it has no access policy that would need a higher one.
+		// The level rises once the driver knows which releases the initial stores run (L14).
 		return []clientv3.Op{clientv3.OpPut(formatKey, encodeNumber(uint64(level.First)))}, nil
 	}
 	policy, err := first()

@@ -13,9 +13,9 @@ type callTarget struct {
 	Target uint64 `json:"target,omitempty"`
 }
 
-// ReadCallTarget checks whether an admin call is a retry. If so, it returns the target that the first attempt chose,
-// such as the destination store of a move. The retry must reuse that target, so that it does not make a second
-// change. The argument is the call's ID. Zero means that the call has no ID, and is never found.
+// ReadCallTarget looks up an admin call by its ID, to recognise a retry. It returns the target that the first attempt
+// chose, such as the destination store of a move. A retry must reuse that target, or it would make a second change.
+// For the ID zero, "found" is always false.
 func (t *Term) ReadCallTarget(ctx context.Context, call uint64) (target uint64, found bool, err error) {
 	if call == 0 {
 		return 0, false, nil

@@ -57,9 +57,11 @@ func (t *Term) WriteSchedulerConfig(ctx context.Context, read SchedulerConfig, n
 	return SchedulerConfig{next, revision}, nil
 }
 
-// configWrites returns the etcd operations that store the scheduler config. Settings that feature level 1 does not
-// know go under a separate key, to keep a downgrade safe (L13). Otherwise an old driver would meet an unknown
-// setting, and reset all settings to their defaults. That could lower the number of replicas.
+// configWrites returns the etcd operations that store the scheduler config.
+//
+// Settings newer than feature level 1 are stored under a separate key, where old drivers do not see them (L13). After
+// a downgrade, one unknown setting would make an old driver reset all settings to their defaults. That could lower
+// the number of replicas.
 func configWrites(s *pdpb.SchedulerRecord) ([]clientv3.Op, error) {
 	first, later := proto.CloneOf(s), map[string]string{}
 	for name, value := range s.GetSettings() {

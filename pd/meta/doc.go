@@ -1,10 +1,11 @@
 // Package meta stores the placement driver's records in etcd: the cluster's identity and settings, stores and their
 // boots, shards and their generations. keys.go lists the keys.
 //
-// One driver leads at a time, for a Term. Every write of a term goes through Term.commit, and succeeds only while the
-// term's election key exists. So a leader that was deposed without noticing changes nothing. In addition, the records
-// of stores and shards change by compare-and-swap. The package caches only the Snapshot, the copy of the records that
-// is sent to stores. When a term ends, callers must discard what they have read during it.
+// One driver leads at a time, and its period as leader is called a Term. All writes go through Term.commit, and
+// succeed only while the driver's election key exists. So a leader that was deposed without noticing changes nothing.
+// In addition, store and shard records change by compare-and-swap. When a Term ends, callers must discard all that
+// they have read. The only cache in this package is the Snapshot, from which stores get their backup copies of the
+// records.
 //
 // A write whose response was lost may have taken effect. Every method is therefore made safe to retry: it reads the
 // current record and continues from there.

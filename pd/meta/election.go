@@ -106,11 +106,11 @@ func campaign(ctx context.Context, session *concurrency.Session, self Candidate)
 	return &Term{etcd: session.Client(), session: session, key: election.Key(), revision: election.Rev()}, nil
 }
 
-// removePredecessors revokes any etcd lease that this driver held before it restarted, so that the election need not
-// wait for the lease to expire. If the earlier process still runs, its writes fail from then on.
+// removePredecessors revokes any etcd lease that this driver held before it restarted. The election then need not
+// wait for that lease to expire. If the earlier process is still running, its writes fail from then on.
 //
-// Both the name and the address must match. Otherwise two drivers that were given the same name would keep revoking
-// each other's leases.
+// The driver recognises its own leases by name and address. If it used the name alone, two drivers with the same name
+// would keep revoking each other's leases.
 func removePredecessors(ctx context.Context, etcd *clientv3.Client, self Candidate) error {
 	resp, err := etcd.Get(ctx, electionPrefix+"/", clientv3.WithPrefix())
 	if err != nil {

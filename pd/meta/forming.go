@@ -52,8 +52,8 @@ func (f Formed) apply() *metapb.Shard {
 	checkMembers(f.Formation)
 	s := proto.CloneOf(f.Shard.Shard)
 	s.Generation, s.Formation = f.Formation.Generation, f.Formation
-	// Reset the shard's list of stores to those of its first Raft members. Any other store can safely be dropped: the
-	// shard has never run, so no store has data of it.
+	// List only the stores of the shard's first Raft members in the record. Dropping any other store is safe, because
+	// the shard has never run and has no data anywhere.
 	s.Stores = nil
 	for _, m := range f.Formation.Members {
 		s.Stores = append(s.Stores, m.Store)

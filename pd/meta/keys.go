@@ -42,8 +42,9 @@ const (
 	driversKey = root + "drivers"
 	// The keys under directoryPrefix map the ID of a data directory to the ID of the store that owns it.
 	directoryPrefix = root + "directories/"
-	// termBaseKey holds an offset that is added to the drivers' term numbers. It keeps these numbers growing when a
-	// lost etcd is rebuilt from the stores' copies of its records.
+	// termBaseKey holds an offset for the drivers' term numbers, which order their periods as leader. These numbers
+	// come from etcd revisions, which start over when a lost etcd is rebuilt. The offset keeps new numbers above the
+	// old ones.
 	termBaseKey = root + "ids/term"
 	// These keys track the rebuilding of etcd's records from the copies that stores keep (rebuild.go). They are not
 	// part of those copies.
@@ -54,17 +55,17 @@ const (
 	// electionPrefix begins the keys of the leader election. Each candidate has one key, which is attached to its
 	// lease.
 	electionPrefix = root + "election"
-	// historyKey lists the drivers' recent terms (rebuild_history.go). syncedKey holds how far each store has synced
-	// its data to disk (witness.go).
+	// historyKey lists the drivers' recent periods as leader (rebuild_history.go). syncedKey holds how far each store
+	// has synced its data to disk (witness.go).
 	//
-	// These keys have nothing to do with the election. They use its prefix because they must not be copied to the
-	// stores, and even older releases copy no key with that prefix. The election itself reads only the keys under
+	// Stores keep a backup copy of most etcd keys, but must not get these two. The keys borrow electionPrefix because
+	// no release copies keys with that prefix. They do not disturb the election, which reads only under
 	// electionPrefix + "/".
 	historyKey = electionPrefix + "-history"
 	syncedKey  = electionPrefix + "-witness"
-	// callsKey holds the targets that the driver chose for recent admin calls, such as the destination store of a
-	// move. A retry reuses the target instead of choosing a second one. Unlike most keys, this key is not copied to
-	// the stores.
+	// callsKey makes retries of admin calls safe. It holds the target that the driver chose for each recent call,
+	// such as the destination store of a move. A retry reuses that target. The prefix keeps this key out of the
+	// stores' backup copies of etcd.
 	callsKey = electionPrefix + "-calls"
 	// relocationKey records the last change of the drivers' addresses.
 	relocationKey = root + "relocation"

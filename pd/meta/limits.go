@@ -17,9 +17,9 @@ const (
 
 // Limits on the list of the drivers' past terms as leader (rebuild_history.go).
 const (
-	// maxHistory is how many past leadership terms a History keeps. Each store has a copy of etcd's records, labelled
-	// with the term that wrote it. An unknown term reveals that the copy came from a different etcd. Copies older
-	// than the whole History can be checked only by their version numbers.
+	// maxHistory is how many of the drivers' terms (periods as leader) a History keeps. The driver uses them to check
+	// that a store's backup copy of the records came from this etcd. A copy from an even older term is checked only
+	// by its version number.
 	maxHistory = 256
 )
 

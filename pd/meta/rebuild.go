@@ -11,9 +11,10 @@ import (
 // A rebuild replaces all of etcd's records with those recovered from the stores. The records are too many for one
 // transaction, so a rebuild takes three steps (R51):
 //
-//  1. Stage writes the new records under stagedPrefix, and then writes stagedKey, which is the commit point.
-//  2. The leading driver steps down.
-//  3. The next leader finds stagedKey, installs the new records before it reads any, and deletes the staged keys.
+//   1. Stage writes the new records under stagedPrefix. It then writes stagedKey, which commits the rebuild.
+//   2. The leading driver steps down.
+//   3. The next leader finds stagedKey. Before doing anything else, it installs the new records and deletes the
+//     staged keys.
 //
 // After a crash the drivers therefore have either all the old records or all the new ones. They never serve an
 // incomplete set, such as one that has the shards but lacks the user accounts.
@@ -31,9 +32,9 @@ func (t *Term) Stage(ctx context.Context, image Image) error {
 	return t.commitInChunks(ctx, append(writes, clientv3.OpPut(stagedKey, "1")))
 }
 
-// Prepare must be called before any other use of the Term. It completes a pending restore of etcd's records: if Stage
-// has saved restored records, they now replace the current ones. It then loads Term.base, the offset that keeps term
-// numbers growing across a restore.
+// Prepare must be called once a driver has become the leader, before any other method of Term. If the previous leader
+// has staged a rebuild of etcd's records, Prepare installs the new records. It then loads the offset that Term.Number
+// needs.
 func (t *Term) Prepare(ctx context.Context) error {
 	staged, err := t.readNumber(ctx, stagedKey)
 	if err != nil {
@@ -76,9 +77,9 @@ func (t *Term) deletePrefix(ctx context.Context, prefix string) error {
 	return err
 }
 
-// commitInChunks commits the writes in order, in as many etcd transactions as needed. It limits the number of writes
-// per transaction, but not their size. Only the access policy is large, and it leaves enough room for the other
-// writes of its chunk.
+// commitInChunks commits the writes in order, in as many etcd transactions as needed. It divides them by count, and
+// need not check their size. The only large record is the access policy, which stays well below etcd's size limit for
+// a transaction.
 func (t *Term) commitInChunks(ctx context.Context, writes []clientv3.Op) error {
 	for part := range slices.Chunk(writes, chunk) {
 		if _, err := t.commit(ctx, nil, part); err != nil {

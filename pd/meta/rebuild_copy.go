@@ -14,8 +14,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Snapshot holds all of etcd's records at one moment, and is the source of the copies that stores keep (R51). It is
-// immutable. Records are never deleted, so an update of a copy only needs to list the changed records.
+// Snapshot is an immutable view of all the driver's records in etcd at one moment. The driver uses it to update each
+// store's backup copy of these records (R51). An update needs no list of deletions, because records are never
+// deleted.
 type Snapshot struct {
 	term, nonce, base uint64
 	// revision is the etcd revision of the most recently changed record.
@@ -43,9 +44,9 @@ func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
 // The driver sends copies of etcd's records to the stores in heartbeat responses. snapshotCache keeps the latest
 // Snapshot of these records, so that a heartbeat need not read etcd.
 type snapshotCache struct {
-	// changes is a counter. Incrementing it invalidates the cached snapshot, and every write to etcd does so.
-	// Term.Read increments it too. A write that timed out can still take effect later, and Read may be the first to
-	// see it.
+	// The counter "changes" is incremented to invalidate the cached snapshot. That happens after each write of a
+	// record in the snapshot. It also happens after Term.Read, which may have seen a timed-out write that took effect
+	// late.
 	changes atomic.Uint64
 
 	// mu guards the fields below. It stays locked while a new snapshot is read from etcd, because other callers must
@@ -57,8 +58,8 @@ type snapshotCache struct {
 	covers uint64
 }
 
-// Snapshot returns the etcd records that the driver copies to the stores as a backup. The result may come from a
-// cache. It always includes this Term's earlier writes, and is at least as new as any earlier result of Term.Read.
+// Snapshot returns the current etcd records, for the stores to keep as a backup. The result may come from a cache.
+// Even so, it includes everything that t has written, and everything that t.Read has returned.
 func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
@@ -78,12 +79,12 @@ func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 	return next, nil
 }
 
-// readChanges returns an up-to-date snapshot of etcd's records. It reads only the records that have changed since the
-// previous snapshot, which may be nil.
+// readChanges returns an up-to-date snapshot of etcd's records. It reads only what has changed since the previous
+// snapshot, which may be nil.
 //
-// After the read, it confirms that this driver still leads. Otherwise the snapshot could label the next leader's
-// writes with this driver's term number. A store that saved the snapshot would seem to have more writes of this term
-// than etcd has. The next leader would wrongly conclude that etcd has lost data.
+// After the read, it confirms that this driver still leads. Without that check, stores could receive the next
+// leader's writes labelled as this driver's. The next leader would know of no such writes by this driver, and
+// conclude that etcd has lost data.
 func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error) {
 	next := &Snapshot{term: t.Number(), nonce: t.nonce, base: t.base, records: map[string]*mvccpb.KeyValue{}}
 	if was != nil {
@@ -106,12 +107,11 @@ func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error
 	return next, nil
 }
 
-// Stores keep copies of most etcd keys, so that a lost etcd can be rebuilt. isRecord reports whether the given key is
-// copied. The progress of replica verification is left out, because it changes often and contains users' keys.
+// isRecord reports whether an etcd key is copied to the stores, from which a lost etcd can be rebuilt. Most keys are.
+// One exception is the progress of replica verification, which changes often and contains users' keys.
 //
-// A copied key must never be deleted. The driver compares etcd with a copy by the highest revision among these keys.
-// Deleting the newest key would make etcd look older than the copies, and the next leader would consider etcd
-// outdated.
+// Never delete a copied key. The version of the records is the highest revision of any such key, so a deletion could
+// lower it. The next leader would then find etcd older than the stores' copies, and consider it outdated.
 func isRecord(key string) bool {
 	under := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
 	return under(root) && !under(electionPrefix) && !under(rebuildPrefix) && !under(verifyPrefix)

@@ -8,12 +8,12 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// History lists the recent leadership terms of the drivers, ending with the present one. It is used to detect that
-// etcd was restored from old data (R51). Each store keeps a copy of etcd's records, labelled with the term that wrote
-// it, and the driver looks that term up in the History.
+// History lists the drivers' recent terms (periods as leader), ending with the present one. It serves to detect that
+// etcd was restored from old data (R51). Each store has a backup copy of etcd's records, labelled with a term. If
+// etcd does not know that term, or knows fewer changes from it, etcd lacks data.
 //
-// Comparing version numbers would not be enough. A restored etcd reuses the numbers for new changes, and would
-// eventually look newer than the stores' copies.
+// Comparing version numbers alone would not be enough. A restored etcd reuses the numbers, and would eventually look
+// newer than the stores' copies.
 type History []PastTerm
 
 // PastTerm describes one period in which a placement driver led.
@@ -24,8 +24,8 @@ type PastTerm struct {
 	First uint64 `json:"first"`
 }
 
-// ExtendHistory adds this term to the list of recent terms in etcd, and returns that list. It also chooses the random
-// nonce that identifies the term. Call it before Term.Snapshot, because every snapshot carries that nonce.
+// ExtendHistory adds this driver's term as leader to the list of recent terms in etcd, and returns the list. It also
+// gives the term a random ID, the nonce. Call it before Term.Snapshot, which labels its result with the nonce.
 func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
 	t.nonce = rand.Uint64() | 1
 	snapshot, err := t.Snapshot(ctx)
@@ -41,12 +41,14 @@ func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
 	return h, t.writeJSON(ctx, historyKey, h)
 }
 
-// Covers reports whether etcd has every change that is in c, a store's copy of etcd's records.
+// Covers reports whether etcd has every change in c, which is a store's backup copy of etcd's records.
 //
-// A copy names the leadership term that wrote it, by number and random nonce. A copy from a past term must be no
-// newer than etcd was at the end of that term. The present term has no such bound yet, so only the nonce proves that
-// its changes came from this etcd. Releases up to 0.5 omit the nonce. Covers returns false if such a copy has changes
-// from the present term.
+// The copy is labelled with the term (period as leader) of the driver that sent it. The label has a number and a
+// random nonce, and must match the History. For a past term, the copy must also be no newer than etcd was when that
+// term ended.
+//
+// Releases up to 0.5 omit the nonce, so the label proves nothing. Their copies must be no newer than etcd was when
+// the present term began.
 func (h History) Covers(c *pdpb.RecordsCopy) bool {
 	if c.GetVersion() == 0 {
 		return true

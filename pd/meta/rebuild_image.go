@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Image is a copy of etcd's records, as raw values by key. Each store keeps such a copy, so that a lost etcd can be
-// rebuilt. A rebuild writes unfamiliar records back unchanged, so a new kind of record needs no code here.
+// Image is a copy of etcd's records, as raw values by key. Each store keeps one, so that a lost etcd can be rebuilt.
+// A new kind of record needs no code here, because by default a rebuild writes records back unchanged.
 type Image map[string][]byte
 
 // Contents is the parsed form of an Image, which is a copy of the driver's records in etcd.

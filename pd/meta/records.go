@@ -65,8 +65,8 @@ func (t *Term) Read(ctx context.Context) (Records, error) {
 	if err != nil {
 		return Records{}, err
 	}
-	// Read the shards and the plan at the same etcd revision as the stores, to get a consistent result. If an
-	// external etcd has compacted that revision meanwhile, Read fails, and the driver tries again later.
+	// Read the shard records and the bootstrap plan at the same etcd revision as the store records, so that all are
+	// consistent. This fails if an external etcd has just compacted that revision. The driver then tries again later.
 	revision := stores.Header.Revision
 	shards, err := t.readPrefix(ctx, shardPrefix, revision)
 	if err != nil {

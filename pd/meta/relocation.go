@@ -14,21 +14,24 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Relocation records that the drivers have started with their old data at new addresses (R69). They may be running on
-// copied disks while the original cluster still exists, so the recorded store addresses may lead to the original's
-// stores. The record may be written at any feature level, because older drivers never read its key.
+// Relocation is the etcd record that says that the drivers have started with existing data at new addresses (R69).
+// This cluster may then be a clone, running on copies of another cluster's disks. The store addresses in etcd could
+// lead to that other cluster, and must not be trusted.
+//
+// The record needs no feature level, because older drivers never read it.
 type Relocation struct {
 	// Boots has, by store ID, each store's boot number at the time when the drivers' addresses changed.
 	Boots map[uint64]uint64 `json:"boots,omitempty"`
-	// BackupID, if not zero, identifies the cluster in backups. Drivers that start at new addresses may belong to a
-	// copy of another cluster. They choose a new BackupID, so that their backups are not confused with the
-	// original's. FormerBackupID is the previous value.
+	// BackupID, if not zero, replaces the cluster ID in backups. A new one is chosen when the drivers' addresses
+	// change, because this cluster may then be a clone. Its backups must not be confused with those of the original
+	// cluster. FormerBackupID is the previous value.
 	BackupID       ident.ClusterID `json:"backup_id,omitempty"`
 	FormerBackupID ident.ClusterID `json:"former_backup_id,omitempty"`
 }
 
-// Doubts reports whether a store's recorded address cannot be trusted, because the store has not registered since the
-// drivers' addresses changed. If this cluster is a copy of another, the address may lead to the original's store.
+// Doubts reports whether a store's address in etcd may be wrong. After the drivers' addresses have changed, this
+// cluster may be a clone, and the address may belong to the original cluster. The doubt ends when the store registers
+// again.
 func (r Relocation) Doubts(s *metapb.Store) bool {
 	boot, listed := r.Boots[s.GetId()]
 	return listed && boot == s.GetBoot()
@@ -50,9 +53,9 @@ func (t *Term) ReadRelocation(ctx context.Context) (r Relocation, err error) {
 	return r, err
 }
 
-// CancelRelocation undoes Relocate. Relocate assumes that drivers at new addresses may belong to a copy of the
-// cluster. Call CancelRelocation once it is clear that the drivers have merely moved. The stores' recorded addresses
-// are then trusted again, and backups use the cluster's previous ID.
+// CancelRelocation ends the precautions that Relocate took in case this cluster is a clone of another. Call it once
+// it is clear that the drivers have only changed their addresses. The store addresses in etcd are then trusted again,
+// and backups use the cluster's previous ID.
 func (t *Term) CancelRelocation(ctx context.Context, r Relocation) error {
 	return t.writeJSON(ctx, relocationKey, Relocation{BackupID: r.FormerBackupID})
 }
@@ -81,14 +84,14 @@ func (t *Term) Relocate(ctx context.Context) error {
 
 // keysOfProcesses lists the etcd keys that describe running processes, such as routers.
 //
-// The drivers clear these keys when they start at new addresses. Their data may have been copied from another
-// cluster, and the keys would then describe that cluster's processes. Clearing is harmless if the drivers have merely
-// moved, because the processes report again.
+// These keys are cleared when the drivers start at new addresses. This cluster may then be a clone, and the keys
+// would describe the original cluster's processes. If it is not a clone, no harm is done, because the processes
+// report again.
 func keysOfProcesses() []string { return []string{routersKey, backupsKey, driversKey, stopGrantKey} }
 
-// Import fills a new etcd with the records of the old one. That is needed when all drivers have moved to new
-// addresses. Like Relocate, it also records the move. It must be called after Prepare, and does nothing if the new
-// etcd already has a cluster.
+// Import copies the records of an old etcd into a new one, after all drivers have moved to new addresses. It also
+// notes the move in a Relocation record. It does nothing if the new etcd already holds a cluster. Call Term.Prepare
+// first.
 func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
 	if _, exists, err := ReadCluster(ctx, t.etcd); exists || err != nil {
 		return err
@@ -109,9 +112,8 @@ func (t *Term) Import(ctx context.Context, former []*mvccpb.KeyValue) error {
 	version := base + uint64(revision)
 	base = version + ident.DriverTermJump
 	image[termBaseKey] = []byte(encodeNumber(base))
-	// Record the last version of the old etcd's records, as a dummy entry in the history of leadership terms. Each
-	// store keeps a copy of these records. If a store later shows a higher version, the driver knows that some
-	// changes were not imported.
+	// Add an entry to the history that marks the version at which the imported records end. Each store has a backup
+	// copy of the old etcd's records. A copy with a higher version then reveals that the import has missed changes.
 	history = append(history, PastTerm{Term: base, First: version})
 	if err := errors.Join(err, image.putJSON(historyKey, history), image.Relocate()); err != nil {
 		return err
@@ -140,8 +142,9 @@ func (m Image) Relocate() error {
 		}
 		next.Boots[s.Id] = s.Boot
 	}
-	// If the drivers change addresses twice, and no store registers in between, treat the two changes as one. Keep
-	// the ID that backups used before the first change, so that CancelRelocation can restore it.
+	// Each change of the drivers' addresses gives the cluster a new ID for backups. If no store has registered since
+	// the previous change, treat both changes as one. CancelRelocation must then restore the ID from before the first
+	// change.
 	if maps.Equal(next.Boots, last.Boots) {
 		next.FormerBackupID = last.FormerBackupID
 	}

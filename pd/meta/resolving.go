@@ -95,8 +95,8 @@ func (t *Term) resolve(ctx context.Context, resolved []Resolved, conditions []cl
 	return next, nil
 }
 
-// check asserts that r.Next may replace the shard's current record. It must describe the same shard, and must not go
-// back to an earlier generation, recovery attempt or stage of a split.
+// check asserts that r.Next is a valid replacement for the shard's current record. Both records must describe the
+// same shard. The generation, the recovery attempt and the state of a split must not go backwards.
 func (r *Resolved) check() {
 	was, next := r.Shard, r.Next
 	r.checkSplit()

@@ -22,9 +22,9 @@ func (t *Term) ReserveShards(ctx context.Context, n int, floor ident.ShardID) (i
 	return ident.ShardID(highest + 1), err
 }
 
-// Split writes one step of a split: it updates the records of the parent shard and its children in one etcd
-// transaction (S4). A child whose Shard field is empty is created, and must not exist yet. Split returns the new
-// records, starting with the parent.
+// Split writes one step of a split. It updates the records of the parent shard and its children in one etcd
+// transaction (S4). To create a child's record, leave its Resolved.Shard empty; the write then fails if the record
+// exists. Split returns the new records, starting with the parent's.
 func (t *Term) Split(ctx context.Context, parent Resolved, children []Resolved) ([]Shard, error) {
 	conditions, writes, err := replace([]Resolved{parent})
 	if err != nil {
@@ -51,9 +51,9 @@ func checkChild(parent, child *metapb.Shard) {
 	}
 }
 
-// overrulesSplit reports whether r.Next recovers a shard whose split was almost complete (state READY). The recovery
-// cancels the split, but routers may already have routes to the split's children. To replace those routes, the
-// recovered shard needs a higher generation and range version than the children (S18).
+// overrulesSplit reports whether this update is a recovery that cancels an almost complete split (state READY).
+// Routers may already know the split's children. The recovered shard must then get a higher epoch than the children,
+// so that its route replaces theirs (S18).
 func (r *Resolved) overrulesSplit() bool {
 	return r.Shard.GetSplit().GetState() == metapb.SplitState_SPLIT_STATE_READY && r.Next.Generation != r.Shard.Generation
 }

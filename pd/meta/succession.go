@@ -20,18 +20,18 @@ func (t *Term) inherit(ctx context.Context, s *metapb.Store, replaced ident.Stor
 	s.Weight = former.Weight
 	s.GivenLabels = former.GivenLabels
 	current, err := t.Level(ctx)
-	// Line links the stores that have replaced one another. If store 7 replaces 4, and then 9 replaces 7, both get
-	// Line 4. Set the field only if the feature level allows it, because a driver of an older release would refuse
-	// the record (L12).
+	// Set s.Line to the first store in the series of replacements. For example, if store 7 replaces 4, and 9 replaces
+	// 7, then 7 and 9 have Line 4. At lower feature levels, leave the field unset, because an older driver would
+	// refuse the record (L12).
 	if current >= level.Repair {
 		s.Line = cmp.Or(former.Line, former.Id)
 	}
 	return err
 }
 
-// predecessor returns the store that a new store replaces, or nil. It first looks for the latest store at the same
-// address, ignoring removed stores. If there is none, it uses the store ID in the last argument. That is the
-// process's former ID, if the process has started over because its data was unusable.
+// predecessor returns the store that a new store replaces, or nil. It prefers the latest store at the same address,
+// ignoring removed stores. Failing that, it returns the store with the ID "replaced". A process passes its old ID
+// there if it has started over because its data was unusable.
 func (t *Term) predecessor(ctx context.Context, addr string, replaced ident.StoreID) (former *metapb.Store, err error) {
 	resp, err := t.readPrefix(ctx, storePrefix, 0)
 	if err != nil {

@@ -25,15 +25,15 @@ type Term struct {
 	etcd    *clientv3.Client
 	session *concurrency.Session
 
-	// key is the etcd key with which this driver won the leader election. The term lasts exactly as long as the key
-	// exists. The next field is the etcd revision that created the key.
+	// key is the etcd key with which this driver won the leader election. The driver leads exactly as long as the key
+	// exists. The field "revision" is the etcd revision that created the key.
 	key      string
 	revision int64
-	// base is an offset: the term's number is base + revision. When a lost etcd is rebuilt from the stores, its
-	// revisions start over, and this offset keeps new term numbers above the old ones. Prepare reads it from etcd.
+	// base is added to the field "revision" to give Term.Number, which must grow from one leading driver to the next.
+	// The offset is needed because revisions start over when a lost etcd is rebuilt. It is loaded by Term.Prepare.
 	base uint64
-	// nonce is a random value that tells this term apart from others with the same number. Term numbers can repeat if
-	// etcd's data directory was cloned or restored. ExtendHistory chooses the nonce.
+	// nonce is a random ID for this period of leadership, set by ExtendHistory. Term.Number alone is not unique,
+	// because it can repeat after etcd's data directory was cloned or restored.
 	nonce     uint64
 	snapshots snapshotCache
 }
@@ -69,8 +69,9 @@ func (t *Term) Confirm(ctx context.Context) error {
 	return nil
 }
 
-// commit applies the writes if the term still lasts and all conditions hold, and returns their revision. After an
-// error other than ErrDeposed or ErrConflict, it is unknown whether the writes took effect.
+// commit applies the writes in one etcd transaction, and returns its revision. It returns ErrDeposed if this driver
+// no longer leads, and ErrConflict if a condition fails. After any other error, the writes may or may not have taken
+// effect.
 func (t *Term) commit(ctx context.Context, conditions []clientv3.Cmp, writes []clientv3.Op) (int64, error) {
 	invariant.True(len(conditions) < maxOps && len(writes) <= maxOps,
 		"a transaction of %d conditions and %d writes exceeds etcd's %d", len(conditions), len(writes), maxOps)

@@ -6,9 +6,11 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Synced records the RocksDB sequence number up to which a store has synced its data to disk. If the store restarts
-// with a lower number, its data directory is an old copy (R1). The number is not part of metapb.Store, because every
-// update would then be sent to all stores and routers.
+// Synced holds the RocksDB sequence number up to which a store has synced its data to disk. If the store restarts
+// with a lower number, its data directory is an old copy (R1).
+//
+// The number changes often. It is therefore kept apart from metapb.Store, whose changes are sent to all stores and
+// routers.
 type Synced struct {
 	Store    ident.StoreID `json:"store"`
 	Boot     uint64        `json:"boot"`

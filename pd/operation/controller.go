@@ -248,8 +248,9 @@ func (op *Operation) act(snap *cluster.Snapshot, sh *cluster.ShardInfo) *Act {
 	return step.Act(sh)
 }
 
-// unplannedTransfer returns an extra leader transfer, away from a store that is to leave the shard. It is needed if
-// that store has won an election since the plan was made, or if the planned transfer target is down.
+// unplannedTransfer returns a leader transfer if the operation is about to remove the leader's replica, and its own
+// steps cannot avoid that. Either the replica has won an election since the steps were planned, or the planned new
+// leader is down.
 func unplannedTransfer(step Step, snap *cluster.Snapshot, sh *cluster.ShardInfo) (transfer TransferLeader, ok bool) {
 	switch s := step.(type) {
 	case Change:

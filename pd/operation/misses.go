@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// misses counts how many attempts in a row to move a replica or a leader to one store have timed out. A store may
-// send heartbeats and yet be unreachable for other stores. Such a store stays empty, so without this count it would
-// always look like the best target.
+// misses counts the consecutive timeouts of replica moves and leader transfers to one store. The schedulers use the
+// count to avoid a store that sends heartbeats, but that other stores cannot reach. Such a store stays empty, and
+// would always look like the best target.
 type misses struct {
 	row  int
 	last time.Time

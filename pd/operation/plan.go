@@ -7,12 +7,12 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Plan returns the steps that lead from one layout to another. New members join as learners first. One joint change
-// then promotes them and removes the old members, so a shard never has fewer voters than the smaller of the two
-// layouts.
+// Plan returns the steps that move a shard's replicas from one set of stores (a Layout) to another. New members join
+// as learners first. One joint change then promotes them and removes the old members. The number of voters thus never
+// falls below that of the smaller Layout.
 //
-// After every step the configuration has a majority of live voters, and a joint configuration has one in each half.
-// If that is impossible, Plan fails and says why.
+// A majority of the voters must be live after every step. In a joint configuration, this applies to both the old and
+// the new voters. If that is impossible, Plan fails and says why.
 func Plan(from, to Layout, live func(ident.StoreID) bool) ([]Step, error) {
 	if err := check(from, to, live); err != nil {
 		return nil, err

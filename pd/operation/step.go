@@ -31,8 +31,8 @@ type Act struct {
 	// Host, if not zero, is a store to add to the shard's record in etcd. The record must list a store before the
 	// store is given a replica (R23). Either Host or Instruction is set, never both.
 	Host ident.StoreID
-	// To is the store that receives the instruction. The caller must add the shard's record to the instruction, and a
-	// fence if the instruction changes the membership.
+	// To is the store that receives the instruction. Before sending it, the caller must fill in the shard's record.
+	// For a membership change, the caller must also fill in a fence.
 	To          ident.StoreID
 	Instruction *pdpb.Order
 }

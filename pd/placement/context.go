@@ -177,8 +177,8 @@ func (q *Question) limit(n int) int {
 	return max(1, n/2)
 }
 
-// Clashes reports whether the store at the given index is in the same location, such as a zone, as any of the other
-// given stores. Rules.Isolation names the label that is compared.
+// Clashes reports whether a replica on the store with the given index would violate Rules.Isolation. For example, if
+// that rule is "zone", the result is true if one of the other stores is in the same zone.
 func (pc *PlanContext) Clashes(at int, others []ident.StoreID) bool {
 	return pc.topology.clash(at, others, pc.Snapshot) != 0
 }

@@ -77,8 +77,9 @@ var holdsFilter = filter{
 	},
 }
 
-// fitFilter refuses a store whose condition makes it unfit for a task, such as hosting a replica or leading a shard
-// (R72). The requirements are given by "urgent" if Question.Urgent is set, and by "usual" otherwise.
+// fitFilter refuses a store that is unfit for a task, such as hosting a replica or leading a shard (R72). Its two
+// fields name the task to check. The field "urgent" applies if Question.Urgent is set, and the field "usual" applies
+// otherwise.
 type fitFilter struct{ usual, urgent fitness.Purpose }
 
 var (
@@ -148,11 +149,10 @@ var lowDiskFilter = filter{
 	},
 }
 
-// OutOfSpace reports whether a shard would have no majority without the voters that are low on disk space.
+// OutOfSpace reports whether a shard's majority depends on voters that are low on disk space.
 //
-// One of these voters should then lead, because a leader that is low on space refuses new data. A leader with free
-// space would accept writes until the other stores were full and stopped. The shard would then lose its majority, and
-// reads would fail too.
+// One of those voters should then lead, because it will refuse new data. A leader with free space would accept writes
+// until the full disks stopped its followers. The shard would then lose its majority, and reads would fail too.
 func (pc *PlanContext) OutOfSpace(sh *cluster.ShardInfo) bool {
 	if !pc.AnyDiskLow {
 		return false

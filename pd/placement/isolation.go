@@ -59,9 +59,9 @@ func (t *topology) apart(a, b int) int {
 	return t.depth
 }
 
-// nearness returns a score for how close two stores are. It is zero if they share no failure domain, and grows a
-// hundredfold with each further domain that they share. In a sum over a shard's replicas, one shared rack thus
-// outweighs all shared zones.
+// nearness returns the penalty for placing two replicas of a shard on these two stores. It is zero if the stores
+// share no failure domain. Each further shared level multiplies it by 100. Two replicas in one rack are thus worse
+// than many replicas in one zone.
 func (t *topology) nearness(a, b int) float64 {
 	return t.steps[t.apart(a, b)]
 }

@@ -23,9 +23,10 @@ func (r Rules) Unread(label string) string {
 	return fmt.Sprintf("no rule reads the label %s; placement.labels are %s", label, cmp.Or(strings.Join(r.Labels, ", "), "empty"))
 }
 
-// LabelIssues reports problems with the store labels that name failure domains, such as zone and rack:
-//   - A store has a label that looks like a misspelling of one of them.
-//   - A store lacks one that other stores have, or that placement.isolation requires.
+// LabelIssues checks the stores' location labels, such as zone and rack. It reports three problems:
+//   - A label looks like a misspelt location label.
+//   - A store lacks a location label that other stores have.
+//   - A store lacks the label that placement.isolation requires.
 //
 // Unrelated labels, such as owner=team-a, are not reported.
 func LabelIssues(snap *cluster.Snapshot, r Rules) []health.Issue {

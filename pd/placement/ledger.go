@@ -33,9 +33,11 @@ type Ledger struct {
 	Accounts []Account
 	// Operations counts the operations that are running or planned.
 	Operations int
-	// unit is the fixed cost of a replica, in bytes: a store's load is its data size plus one unit per replica. The
-	// unit is the mean size of a replica, but at least emptyBytes. One figure thus covers both replica count and data
-	// size. Balancing the two separately could move replicas back and forth for ever.
+	// unit is the fixed cost of a replica, in bytes. It equals the mean size of a replica, but is at least
+	// emptyBytes.
+	//
+	// A store's load is its data size plus one unit per replica. If size and replica count were balanced separately,
+	// replicas could move back and forth for ever.
 	unit float64
 }
 

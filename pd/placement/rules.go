@@ -26,11 +26,12 @@ type Rules struct {
 	// lacking a replica.
 	Isolation string
 
-	// DiskStop is the used fraction of its disk above which a store takes no new replica. The default of 0.85 leaves
-	// RocksDB room to compact.
+	// DiskStop says how full a store's disk may be, as a fraction, before the store gets no more replicas. The
+	// default of 0.85 leaves RocksDB room to compact.
 	DiskStop float64
-	// StoreReplicas is how many replicas a store takes at most. Default 256. Each replica is a column family.
-	// Creating a column family blocks all writes, and takes longer the more of them exist.
+	// StoreReplicas is the maximum number of replicas per store. Default 256. The limit exists because each replica
+	// is a RocksDB column family. All writes pause while a column family is created, and the pause grows with their
+	// number.
 	StoreReplicas int
 
 	// StoreIncoming and StoreOutgoing limit how many snapshots a store receives and sends at once. Default 4. With
@@ -41,10 +42,10 @@ type Rules struct {
 	// Operations bounds the cluster's concurrent operations. Default 256.
 	Operations int
 
-	// DisconnectedAfter is how long a store may be silent before it counts as disconnected, and gets no more replicas
-	// or leaders. Default 5 s. The field DownAfter is the silence after which the store counts as down, and its
-	// replicas are rebuilt elsewhere. Its default of 5 min outlasts the restart of a machine, because rebuilding is
-	// expensive.
+	// DisconnectedAfter and DownAfter say how long a store may be silent:
+	//   - After DisconnectedAfter, it gets no more replicas or leaders. Default 5 s.
+	//   - After DownAfter, its replicas are rebuilt elsewhere. That is expensive, so the default of 5 min leaves time
+	//     for a reboot.
 	DisconnectedAfter, DownAfter time.Duration
 	// DeadAfter applies if a store is connected, but one of its replicas is not running. After this time, the replica
 	// counts as dead and is replaced. The default of 30 s leaves ample time for a replica to rejoin after losing its
@@ -113,11 +114,11 @@ func (r Rules) WithDefaults() Rules {
 	return r
 }
 
-// For adapts the rules to the given cluster, and returns the result. It chooses SplitAuto, unless an administrator
-// has set that explicitly.
+// For returns the rules with the default of SplitAuto filled in to suit the given cluster. An administrator's
+// explicit choice is kept.
 //
-// Automatic splits are on if the stores and routers support transactions over several shards. Without that support,
-// an atomic write of several keys would fail once a split had separated the keys (S28).
+// By default, automatic splits are on only if all stores and routers support multi-shard transactions. Without these,
+// an atomic write would fail once a split had separated its keys (S28).
 func (r Rules) For(snap *cluster.Snapshot) Rules {
 	if !r.SplitAutoSet {
 		r.SplitAuto = snap.SplitHazard == ""
@@ -158,9 +159,9 @@ func (r Rules) Validate() error {
 	return errors.Join(errs...)
 }
 
-// Wanted returns how many voters each shard should have. The argument is how many replicas of one shard the available
-// stores can hold. If that is enough, the result is r.Replicas. Otherwise it is the largest odd number that fits, and
-// at least 1.
+// Wanted returns how many voters each shard should have. That is normally r.Replicas. But the cluster has room for
+// only "places" replicas per shard, for example because it has few stores. If that is too few, Wanted rounds "places"
+// down to an odd number, but returns at least 1.
 func (r Rules) Wanted(places int) int {
 	n := min(r.Replicas, places)
 	if n < r.Replicas && n%2 == 0 {

@@ -121,16 +121,16 @@ func exactSize(bytes uint64) string {
 
 // RulesOf builds Rules from the stored settings, and uses defaults for the missing ones.
 //
-// It skips each setting that is unknown, malformed or in conflict with others, and returns the reason in "ignored". A
-// newer release may have written such a setting. All valid settings still apply, because falling back to the defaults
-// could lower the replica count and so delete replicas.
+// It skips any setting that is unknown, malformed or in conflict with others, and returns the reason in "ignored". A
+// newer release may have written such a setting. The other settings still apply. Discarding them too could lower the
+// replica count, and so delete replicas.
 func RulesOf(values map[string]string) (r Rules, ignored map[string]error) {
 	r, ignored = Rules{}.WithDefaults(), map[string]error{}
 	for name := range values {
 		ignored[name] = errUnknown
 	}
-	// Apply the settings repeatedly, until no further one is accepted. A valid value can fail at first, if it
-	// contradicts the default of another setting whose stored value has not been applied yet.
+	// Repeat until no more settings are accepted, because settings depend on each other. For example, a long
+	// store.disconnected-after is invalid until a longer store.down-after has been applied.
 	for accepted := true; accepted; {
 		accepted = false
 		for _, s := range Settings() {

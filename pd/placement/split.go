@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// A store has room for an automatic split if it has enough disk space, and not too many replicas. splitRoom lists
-// these two checks. They have their own list because a lack of room lasts, whereas other obstacles to a split pass
-// with time (S26).
+// splitRoom lists the two checks that a store has room for an automatic split: enough disk space, and not too many
+// replicas. Unlike other obstacles, a lack of room does not pass with time (S26). The scheduler therefore tests it
+// separately, and reports it to the administrator.
 var splitRoom = []check{splitReplicasFilter, splitDiskFilter}
 
 // splitting lists all filters that each store of a shard must pass for an automatic split.
@@ -73,9 +73,9 @@ var splitReplicasFilter = filter{
 	},
 }
 
-// separationFilter limits the splits whose only purpose is to put namespaces into different shards. It refuses a
-// store that has reached three quarters of split.max-replicas. The last quarter is kept for splitting shards that
-// grow too large.
+// separationFilter applies to splits whose only purpose is to put namespaces into different shards. It refuses such a
+// split once a store's replica count reaches 75% of split.max-replicas. The rest is reserved for splitting shards
+// that grow too large.
 var separationFilter = filter{
 	"replicas",
 	func(pc *PlanContext, _ *Question, at int) bool {
@@ -91,9 +91,9 @@ func (pc *PlanContext) separationLimit() int {
 	return pc.Rules.SplitMaxReplicas - pc.Rules.SplitMaxReplicas/4
 }
 
-// splittable returns how many of the store's replicas count towards the limit split.max-replicas. A shard does not
-// count if its hash range is too narrow to split, because hardly any keys hash into it by chance. An example is a
-// shard dedicated to one namespace.
+// splittable returns how many of the store's replicas count towards the limit split.max-replicas. It leaves out
+// shards whose hash range is too narrow to split. Such a shard is typically dedicated to one namespace, and gets
+// hardly any other keys.
 func (a *Account) splittable() int { return a.Replicas - a.Narrow }
 
 // DescribeSplittable returns a phrase such as "12 replicas". It says how many of the store's replicas count towards

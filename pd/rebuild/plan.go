@@ -1,14 +1,14 @@
-// Package rebuild plans how to restore the placement driver's etcd records from the copies that the stores keep
-// (R51). It is pure: it has no clock, I/O or state.
+// Package rebuild plans how to restore the placement driver's etcd records. Each store has a backup copy of them
+// (R51). The package is pure: it has no clock, I/O or state.
 //
-// Before a store follows an instruction, it syncs to disk a copy of all records on which the instruction is based. So
-// the newest copy among all stores includes everything that any store has acted on. A driver can resume from that
-// copy like a newly elected leader, and complete splits, moves and recoveries by the usual rules. The plan adds only
-// what can change without an instruction: the stores' boot numbers and the drivers' term numbers.
+// A store updates and syncs its copy before it follows an instruction. So the newest copy includes every decision
+// that any store has acted on. A driver can resume from that copy like a newly elected leader, and complete splits,
+// moves and recoveries as usual. The plan adds only what can change without an instruction: the stores' boot numbers
+// and the drivers' term numbers.
 //
-// A missing store may have had a newer copy, so it must be removed from the cluster for good. Changes that this store
-// made as a shard's leader may still have reached other stores through Raft. shards.go finds such changes in the
-// other stores' reports.
+// A missing store may have acted on decisions that no available copy has. It must therefore be removed from the
+// cluster for good. If it led a shard, its changes may have reached other replicas through Raft. shards.go finds such
+// changes in those replicas' reports.
 package rebuild
 
 import (
@@ -38,8 +38,9 @@ func Newest(offers []*Offer) (newest *Offer) {
 	return newest
 }
 
-// Input is what Make needs to plan the restoration of etcd's records. The field Offers holds what each store of the
-// cluster has sent. The fields Stores and Shards hold the records from the newest copy that any store has.
+// Input is what Make needs to plan the rebuild of a lost etcd. Each store has a backup copy of etcd's records. Offers
+// has one item per store, which describes its copy and its replicas. Stores and Shards are the records in the newest
+// copy.
 type Input struct {
 	Offers []*Offer
 	Stores []*metapb.Store
@@ -53,16 +54,17 @@ type Input struct {
 type Plan struct {
 	Stores []*metapb.Store
 	Shards []*metapb.Shard
-	// TermBase is an offset for the drivers' future term numbers. It keeps them above the terms from before etcd was
-	// lost. Fences and record versions depend on it in the same way, so they keep growing too.
+	// TermBase is the offset to add to the rebuilt etcd's revisions. The drivers derive their term numbers, fences
+	// and record versions from those revisions. The offset keeps all three above their values from before etcd was
+	// lost.
 	TermBase uint64
 	// Notes tells the administrator about the plan's effects. Obstacles lists the reasons why the plan cannot be
 	// carried out.
 	Notes, Obstacles []string
 }
 
-// Make returns a plan for restoring the driver's lost etcd records. The plan is based on the copies and reports that
-// the stores have sent. Make does not modify its input.
+// Make plans the rebuild of a lost etcd. It starts from the newest backup copy of the records, and corrects them to
+// match the current state of the stores. It does not modify its input.
 func Make(in Input) *Plan {
 	p := &Plan{Stores: cloneAll(in.Stores), Shards: cloneAll(in.Shards), TermBase: termBase(in.Offers)}
 	offers := slices.DeleteFunc(slices.Clone(in.Offers), func(o *Offer) bool { return removed(p.store(o.Identity.Store)) })
@@ -84,8 +86,8 @@ func termBase(offers []*Offer) uint64 {
 	return highest + ident.DriverTermJump
 }
 
-// register adds a running store's current boot number and address to the plan for restoring etcd. A store registers
-// these only when it starts, so it will not register them again after the restore.
+// register puts a running store's current boot number and address into the rebuilt etcd records. The plan must do
+// this on the store's behalf, because a store registers only when it starts.
 func (p *Plan) register(id *pdpb.RegisterRequest) {
 	s := p.store(id.Store)
 	if s == nil {
@@ -128,9 +130,9 @@ func (p *Plan) requireAll(offers []*Offer) {
 	}
 }
 
-// checkAbandoned refuses to restore etcd if the stores' copies of its records may lack changes. Drivers of release
-// 0.4 or older do not update these copies. A store marks its copy as abandoned when such a driver leads. The check
-// fails if a copy from the latest term has that mark.
+// checkAbandoned refuses to rebuild etcd from backup copies that have missed updates. Drivers of release 0.4 or older
+// do not update the stores' copies. A store marks its copy as abandoned when such a driver leads. The mark is ignored
+// if another store has a copy from a later leader.
 func (p *Plan) checkAbandoned(offers []*Offer) {
 	var last uint64
 	for _, o := range offers {

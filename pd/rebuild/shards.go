@@ -11,11 +11,11 @@ import (
 // reports holds the replica reports of all stores, by shard ID.
 type reports map[uint64][]*pdpb.ReplicaReport
 
-// reconcileShards checks the restored shard records against the replicas that the stores report.
+// reconcileShards checks the rebuilt shard records against the actual state of the replicas.
 //
-// The records come from the newest copy on any reachable store. A missing store may have had a newer copy, and
-// changed a shard accordingly. The shard's other replicas then show a change that the record lacks. reconcileShards
-// adds the change to the record if it can, and otherwise refuses the restore.
+// The records come from a store's backup copy of etcd. They can be out of date if the newest copy was on a store that
+// is now missing. Replicas may then show a change, such as a new member, that the record lacks. reconcileShards adds
+// the change to the record if it can, and otherwise refuses the rebuild.
 func (p *Plan) reconcileShards(offers []*Offer) {
 	records, all := map[uint64]*metapb.Shard{}, reports{}
 	for _, s := range p.Shards {
@@ -65,10 +65,9 @@ func admitMembers(s *metapb.Shard, all []*pdpb.ReplicaReport) {
 	}
 }
 
-// admitEnd corrects a shard's record while a lost etcd is being restored from the stores' copies. If the newest copy
-// was on a dead store, the record can be out of date. It may show a split as BUILDING, although the children have
-// already replaced the parent. admitEnd then sets the state to READY, so that the driver completes the split in the
-// usual way (S16).
+// admitEnd corrects an outdated shard record during the rebuild of a lost etcd. The record may say that a split is
+// still copying data (BUILDING), while replicas report that the children have taken over. admitEnd then advances the
+// split to the state READY, from which the driver completes it as usual (S16).
 func (p *Plan) admitEnd(s *metapb.Shard, all reports) {
 	proves := func(r *pdpb.ReplicaReport) bool { return s.Split.HasChild(r.GetEnd().GetChild()) }
 	if s.GetSplit().GetState() != metapb.SplitState_SPLIT_STATE_BUILDING || !slices.ContainsFunc(all[s.Id], proves) {

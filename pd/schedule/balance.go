@@ -15,10 +15,10 @@ import (
 
 // planBalance moves replicas from the most loaded stores to the least loaded stores.
 //
-// Replicas do not move back and forth. Take two stores of equal weight, and a replica with load L. The replica moves
-// only if the stores' loads differ by at least 1.5 L. Afterwards the target is at most 0.5 L above the source, a
-// third of what a move back would need. Every move also lowers the sum of the stores' squared loads, so balancing
-// converges.
+// Replicas do not move back and forth. Take two stores of equal weight, and a replica with load L. It moves only if
+// the source has at least 1.5 L more than the target. Afterwards the target has at most 0.5 L more than the source,
+// which is too little for a move back. Balancing converges, because every move lowers the sum of the stores' squared
+// loads.
 func planBalance(ps *pass) {
 	targets := ps.byLoad()
 	if len(targets) == 0 {
@@ -111,10 +111,9 @@ func (ps *pass) mostToMove(from, to int) float64 {
 	return ps.gap(from, to) / (gapShare * (1/ps.Stores[from].Weight + 1/ps.Stores[to].Weight))
 }
 
-// mostOver lets the search for a replica move stop early. It returns a generous limit on the load that is worth
-// moving between two stores. Unlike mostToMove, it assumes that both stores have the cluster's highest weight, given
-// as "heaviest". If no replica fits under this limit, none fits for any pair of stores with a smaller difference in
-// load.
+// mostOver returns an upper bound on the load of a replica that is worth moving between two stores. It uses the
+// cluster's highest store weight, "heaviest", instead of their real weights. So the bound also holds for all pairs of
+// stores whose loads are closer. If even an empty replica exceeds it, the search can skip all those pairs.
 func (ps *pass) mostOver(from, to int, heaviest float64) float64 {
 	return ps.gap(from, to) * heaviest / (2 * gapShare)
 }
@@ -123,9 +122,9 @@ func (ps *pass) gap(from, to int) float64 {
 	return ps.Load(ps.Snapshot, from) - ps.Load(ps.Snapshot, to)
 }
 
-// pick chooses a replica to move between two stores, and returns the index of its shard, or -1. It prefers a size
-// close to targetBytes, which evens out both replica counts and bytes. In a tie, it prefers a follower to a leader.
-// Some leaders are placed near the routers that use them, and these move only as a last resort.
+// pick chooses a replica to move between two stores, and returns the index of its shard, or -1. It prefers the
+// replica whose size best evens out the stores, as computed by targetBytes. In a tie, it prefers a follower to a
+// leader. A leader that was placed near its routers is the last choice.
 func (ps *pass) pick(from, to int, limit float64) int {
 	held, _ := ps.shardsOf()
 	leaver, want := ps.Stores[from].ID, ps.targetBytes(from, to)

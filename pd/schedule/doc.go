@@ -1,13 +1,13 @@
-// Package schedule plans repairs, drains, splits, and the balancing of leaders, replicas and traffic.
-// A Pass visits all shards once and returns operations without running them. It adds each to
-// the ledger, so later decisions account for it.
+// Package schedule plans repairs, drains, splits, and the balancing of leaders, replicas and traffic. The function
+// Pass visits all shards once, and returns operations without running them. Each decision takes the effects of the
+// earlier ones into account.
 //
-// This package decides what should change, including the hash at which a shard splits. pd/placement chooses
-// the stores, pd/operation carries out a move, and pd/cluster carries out a split.
+// This package decides what should change, including the hash at which a shard splits. pd/placement chooses the
+// stores, pd/operation carries out a move, and pd/cluster carries out a split.
 //
 // The same code answers `miructl scheduler why`, recording each decision (note.go).
 //
-// It is pure: no goroutine, clock, lock or I/O. It must not import pd/meta.
+// The package is pure: no goroutine, clock, lock or I/O. It must not import pd/meta.
 //
 //	to change                                      edit
 //	a fixed limit, timeout or interval             limits.go

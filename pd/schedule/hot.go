@@ -70,9 +70,11 @@ func (ps *pass) wouldBeHot(at int, sh *cluster.ShardInfo, limit float64) bool {
 // reaches zero.
 func (ps *pass) cold(sh *cluster.ShardInfo) bool { return sh.Heat() <= ps.coldRate }
 
-// cools reports whether moving a shard's leader between two stores would spread the traffic ("heat") better. The
-// target must end up with less than 90% of the source's current traffic. An almost idle shard never qualifies: moving
-// it would not help, and planLeaders could move it back.
+// The method "cools" reports whether a leader transfer would spread the traffic (heat) better. The target store must
+// end up with less than 90% of the source store's current traffic.
+//
+// An almost idle shard never qualifies. Moving it would not help, and the scheduler that balances leader counts could
+// move it back.
 func (ps *pass) cools(sh *cluster.ShardInfo, from, to int) bool {
 	return sh.Heat() > 2*ps.coldRate && ps.Accounts[to].Heat+sh.Heat() < 0.9*ps.Accounts[from].Heat
 }

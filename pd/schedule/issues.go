@@ -26,8 +26,8 @@ func (ps *pass) findUnplaceable() []health.Issue {
 	var first ident.ShardID
 	least := ""
 	for i := range ps.Shards {
-		// Searching for a store for every shard could block the coordinator for too long. So stop when the budget of
-		// search steps, ps.probes, is used up. The count of shards is then only a lower bound.
+		// Stop when the allowed search steps (ps.probes) are used up, so that this check cannot block the driver for
+		// long. Some shards then remain unchecked, so the message must say "at least".
 		if ps.probes < 0 {
 			least = "at least "
 			break

@@ -31,9 +31,9 @@ func planLeaders(ps *pass) {
 	}
 }
 
-// leadsMost returns the index of the store that has the most leaders, relative to its configured weight. It returns
-// -1 if moving a leader off that store would not improve the balance. "spent" marks the stores to skip, because none
-// of their leaders can move.
+// leadsMost returns the index of the store with the most leaders, relative to its configured weight. It returns -1 if
+// moving a leader off that store would not improve the balance. It skips store i if spent[i] is set, which means that
+// none of its leaders can move.
 func (ps *pass) leadsMost(spent []bool) int {
 	most, least := -1, -1.0
 	for at := range ps.Stores {
@@ -109,8 +109,9 @@ type handover struct {
 	from, to int
 }
 
-// evenOut lowers a store's number of leaders by one, with a single transfer or a chain of transfers through other
-// stores. A chain can reach a target store that shares no shard with the source.
+// evenOut plans leader transfers that leave the source store with one leader fewer, and reports whether it succeeded.
+// Leadership can move only between stores that have replicas of the same shard. Reaching a suitable target may
+// therefore take a chain of transfers, such as A to B and B to C.
 func (ps *pass) evenOut(source int) bool {
 	chain := ps.chain(source)
 	for _, h := range chain {
@@ -123,9 +124,10 @@ func (ps *pass) evenOut(source int) bool {
 	return len(chain) > 0
 }
 
-// chain returns the shortest series of leader transfers that takes one leader off the source store. For example, the
-// source hands one shard to store B, and B hands another shard to store C. The last store must not end up with more
-// leaders than the source, relative to their weights. The result is empty if there is no such series.
+// chain returns the shortest series of leader transfers that leaves the source store with one leader fewer. For
+// example, the source passes shard 1 to store B, and B passes shard 2 to store C. Only C gains a leader. It must not
+// end up with more leaders than the source, relative to their weights. The result is empty if there is no such
+// series.
 func (ps *pass) chain(source int) []handover {
 	_, led := ps.shardsOf()
 	ceiling, fillLimit := ps.LeaderShare(source, -1), ps.fillLimit()

@@ -7,8 +7,8 @@ const (
 	// gapShare sets how uneven two stores must be before a replica moves. With equal weights, their loads must differ
 	// by at least 2*gapShare times the replica's load.
 	//
-	// The value lies between two bad extremes. At 0.5, a replica could move back and forth. At 1, stores with 25 and
-	// 23 similar replicas could just miss the threshold, and stay uneven.
+	// With 0.5, a difference of one replica would suffice, and that replica could move back and forth. With 1, even a
+	// difference of two similar replicas, such as 25 against 23, could go uncorrected.
 	gapShare = 0.75
 )
 
@@ -20,9 +20,9 @@ const (
 
 // Limits for moving leaders off stores with too much traffic (hot.go).
 const (
-	// Leaders are moved off a store if its request rate exceeds pass.heatLimit. To leave a margin, a store gets more
-	// leaders only up to the fraction fillShare of that limit. The margin is smaller if the average store is already
-	// close to the limit.
+	// fillShare leaves a margin below the request rate at which leaders are moved off a store (pass.heatLimit). A
+	// store normally gets more leaders only up to this fraction of that rate. If the average store is almost as busy
+	// as that, pass.fillLimit allows more.
 	fillShare = 0.85
 	// coldShare defines when a shard is cold, which means that the schedulers may ignore its traffic. A cold shard
 	// gets at most this fraction of the average shard's requests.
@@ -31,14 +31,13 @@ const (
 
 // Limits on the traffic that a store may gain when leaders move nearer to routers (locality_headroom.go).
 const (
-	// A single shard can have more traffic than the limit for a whole store. A store may still become its leader if
-	// the store's other traffic is negligible: at most this fraction of the shard's traffic. planHot will not move
-	// the leader away again, because that would lower the peak traffic by less than the required 10%.
+	// negligibleShare applies to a shard that alone exceeds a store's traffic limit. A store may still take its
+	// leader if the store's other traffic is at most this fraction of the shard's. The value is below 10%, the
+	// smallest gain for which the "hot" scheduler would move the leader away again.
 	negligibleShare = 0.05
-	// To bring a leader nearer to its routers, the scheduler may move other leaders off the target store. Normally
-	// those leaders must not end up farther from their own routers. Otherwise shards with similar traffic would keep
-	// displacing each other. The rule is waived if the arriving shard's traffic exceeds outweighFactor times the
-	// store's current traffic.
+	// outweighFactor lets a very busy shard push other leaders away from their routers, to get near its own. The
+	// shard needs more than this many times the current traffic of the target store. Without such a margin, shards
+	// with similar traffic would keep displacing each other.
 	outweighFactor = 2
 )
 
@@ -48,16 +47,16 @@ const (
 	// moves there. A location is a process, a machine or a failure domain. The value is chosen so that two of three
 	// equally busy routers attract the leader, but one of two does not.
 	localityShare = 0.6
-	// localityDeviations keeps sampling noise from moving leaders. Before a leader moves to a location, such as a
-	// zone, more of the shard's requests must come from inside that location than from outside. The difference must
-	// be at least this many standard deviations of the sampling error.
+	// localityDeviations prevents leader moves that are caused by sampling noise. A leader moves to a location, such
+	// as a zone, only if more requests come from there than from elsewhere. The difference must be at least this many
+	// standard deviations of the sampling error.
 	localityDeviations = 4
 	// localityFloor is the number of requests per second that a shard needs before its leader is moved nearer to its
 	// routers.
 	localityFloor = 5
-	// A shard's leadership moves to a voter that is nearer to the routers sending the shard's requests. localityWait
-	// is how long the voter must stay nearer first. The wait filters out short bursts of requests, which stay in a
-	// router's reports for 20 s. After a lasting shift of traffic, the leader moves within 20 s + 25 s.
+	// localityWait is how long a voter must be nearer than the leader to the shard's routers before it takes over. A
+	// burst of requests stays in a router's reports for 20 s, so the wait is longer, to ignore bursts. Together, the
+	// two delays let a leader follow a lasting shift within 45 s.
 	localityWait = 25 * time.Second
 	// localityHold is how long a leader stays in place after the routers near it have stopped sending requests to its
 	// shard. The leader thus does not move when an application pauses or restarts.
@@ -71,16 +70,15 @@ const (
 // Limits on the search steps that a scheduler may take in one run (pass.go).
 const (
 	maxProbes = 100_000
-	// A scheduler may spend maxProbes probes (units of search work) in one run. Choosing a store for a new replica
-	// examines all stores, and costs one probe per hostProbes stores.
+	// hostProbes sets the cost of choosing a store for a new replica. The cost is the number of stores divided by
+	// hostProbes. It counts towards maxProbes, the limit on a scheduler's search steps in one run.
 	hostProbes = 3
 )
 
 // Limits for repairing shards (repair.go).
 const (
-	// A shard's spare voters are those that it could lose and still have a majority. planRepair repairs the shards
-	// with the fewest spare voters first. It distinguishes the counts from 0 to maxSpare-1, and treats higher counts
-	// like the last.
+	// maxSpare is the number of priority classes for repairs. A shard's class is how many more voters it could lose
+	// and still have a majority, capped at maxSpare-1. Class 0 is repaired first.
 	maxSpare = 8
 )
 
@@ -89,8 +87,8 @@ const (
 	// shardsPerStore is the target number of shards per store. It is enough to balance the stores within a few
 	// percent, and more shards would only cost CPU.
 	shardsPerStore = 4
-	// lopsidedShare is the fraction of the data that one child must get for a split to count as very uneven. The
-	// scheduler then assumes that the child holds one large key or hash tag, which no split can divide.
+	// lopsidedShare defines a very uneven split: one child got more than this fraction of the data. The scheduler
+	// then assumes that the child holds one large key or hash tag, which no split can divide.
 	lopsidedShare = 0.9
 	// A scan over all shards starts with one request to every shard, so each split makes such scans slower. Automatic
 	// splits therefore stop if these initial requests exceed the fraction maxScanShare of all requests. The limit

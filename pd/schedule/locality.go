@@ -95,9 +95,9 @@ func (p localityPlanner) options(i int) (options []handover) {
 	return options
 }
 
-// try plans the transfer h, which brings a leader nearer to its routers. If the target store is too busy, other
-// leaders are moved off that store first. The result is false if the store would still be too busy. If the limit on
-// concurrent transfers is reached halfway, the scheduler's next run plans the rest.
+// The method "try" plans the transfer h, which brings a leader nearer to its routers. If the target store is too
+// busy, it first plans to move other leaders away. It returns false if that cannot make enough room. Transfers beyond
+// the limit on concurrency are left to the scheduler's next run.
 func (p localityPlanner) try(h handover) bool {
 	sh, to := &p.Shards[h.shard], p.Stores[h.to].ID
 	displaced, ok := p.displace(h)

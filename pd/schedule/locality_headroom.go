@@ -23,20 +23,21 @@ func (p projection) book(h handover, sign float64) {
 	p.gain[h.to] += sign * p.Shards[h.shard].Heat()
 }
 
-// hasHeadroom reports whether the target store would stay within its traffic limit after the leader transfer h. Above
-// that limit, planHot might move the leader away again. The caller must first simulate the transfer with p.book.
+// hasHeadroom reports whether the target store of the leader transfer h can take the shard's traffic. If the store
+// got too busy, the "hot" scheduler might undo the transfer. The caller must first call p.book, to add the shard's
+// traffic to the store.
 func (p projection) hasHeadroom(h handover) bool {
 	shard, all := p.Shards[h.shard].Heat(), p.heat(h.to)
-	// The store may exceed its traffic limit if almost all of its traffic comes from this shard. Any other store that
-	// led the shard would be about as busy.
+	// Accept the store even above its traffic limit if almost all the traffic comes from this one shard. Any other
+	// store would be about as busy with that leader.
 	return all <= p.fillTo || all-shard <= negligibleShare*shard
 }
 
-// The leader transfer h may give its target store too much traffic. displace returns the transfers that make room, by
-// moving other leaders off that store, the busiest first. It returns false if it cannot make enough room.
+// displace makes room for the leader transfer h if its target store would get too much traffic. It returns transfers
+// that move other leaders off that store, the busiest first. It returns false if it cannot make enough room.
 //
-// Normally it moves no leader farther from the routers that use that leader's shard. It makes an exception if h.shard
-// has far more traffic than the whole target store has now.
+// The displaced leaders must stay at least as near to their routers. That rule is waived if h.shard has far more
+// traffic than the whole target store.
 func (p localityPlanner) displace(h handover) (displaced []handover, ok bool) {
 	after := projection{p, map[int]float64{}}
 	after.book(h, 1)
@@ -61,8 +62,8 @@ func (p localityPlanner) displace(h handover) (displaced []handover, ok bool) {
 	return nil, false
 }
 
-// coolestTarget finds another store for the leader of shard i, which must make room for an arriving leader. It
-// returns the index of the least busy store that can take the shard's traffic, or -1.
+// coolestTarget chooses where to move the leader of shard i, to make room on its store for an arriving leader. It
+// returns the index of the least busy store that can take the traffic of shard i, or -1.
 func (p projection) coolestTarget(i int, arriving handover) int {
 	sh, best := &p.Shards[i], -1
 	if !p.movable(i) || p.cold(sh) {

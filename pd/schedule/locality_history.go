@@ -11,23 +11,23 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// Locality records, for each shard, which stores are near the routers that send the shard's requests, and since when.
-// A newly elected driver starts with the zero value, which is empty. Each value is immutable, so Forecast can use it
-// on another goroutine.
+// Locality tracks which stores are near the routers that use each shard, and since when. A newly elected driver
+// starts with the zero value. A Locality is immutable, so other goroutines may read it.
 //
 // Three schedulers move leaders, and none may undo the work of another:
 //
-//   - "hot" moves leaders off stores that are too busy. It ignores the distance to routers. So do repairs, drains,
-//     administrators' requests and moves off stores that are unfit to lead.
+//   - "hot" moves leaders off stores that are too busy, and ignores the distance to routers.
 //   - "locality" moves a leader nearer to its routers, but only if "hot" would leave it there. It may move other
 //     leaders away to make room (locality_headroom.go).
 //   - "leaders" evens out the numbers of leaders, but never moves a leader farther from its routers (see Holds).
 //
-// Moving a leader takes lasting evidence: another store must stay nearer for the duration localityWait. If traffic
-// keeps shifting, the pause between moves grows.
+// Distance is also ignored in repairs, drains, administrators' requests and moves off stores that are unfit to lead.
 //
-// Keeping a leader in place takes only one report of requests from nearby routers, which counts for the duration
-// localityHold. Well-placed leaders thus stay where they are, even under a new driver that has no history.
+// A leader moves only after another store has been nearer for the duration localityWait. If traffic keeps shifting,
+// the pause between moves grows.
+//
+// In contrast, a single report from nearby routers keeps a leader in place for the duration localityHold. Well-placed
+// leaders thus stay where they are, even under a new driver that has no history.
 type Locality struct {
 	// labels lists the kinds of location, such as zone and rack, that were used to compare routers with stores.
 	labels  []string
@@ -57,9 +57,9 @@ type affinity struct {
 type voterAffinity struct {
 	store ident.StoreID
 	origin
-	// nearerSince and fartherAt compare how near this voter and the leader are to the routers that use the shard.
-	// nearerSince is when the voter became the nearer one, or zero if it is not nearer now. fartherAt is when the
-	// voter was last the farther one.
+	// nearerSince and fartherAt compare this voter with the leader, by distance to the routers that use the shard:
+	//   - nearerSince is the time since which the voter has been nearer. It is zero if the voter is not nearer now.
+	//   - fartherAt is the last time at which the voter was farther away.
 	nearerSince, fartherAt time.Time
 }
 
@@ -97,9 +97,9 @@ func (l Locality) Observe(snap *cluster.Snapshot, rules placement.Rules) Localit
 	return next
 }
 
-// ledBy records which store leads the shard, and returns the updated affinity. The field "voters" compares each voter
-// with the leader, by their distance to the routers. A change of leader makes these comparisons obsolete, so ledBy
-// then clears the field.
+// ledBy returns a copy of the receiver with the given store as the shard's leader. If the leader has changed, it
+// clears the field "voters". That field says which voters are nearer to the routers than the old leader, which no
+// longer matters.
 func (a affinity) ledBy(leader ident.StoreID, now time.Time) affinity {
 	if now.Sub(a.movedAt) > 2*longestLocalityPause {
 		a.moves = 0
@@ -137,8 +137,8 @@ func (a affinity) observe(snap *cluster.Snapshot, sh *cluster.ShardInfo, traffic
 	return a
 }
 
-// voter returns how near the voter on the given store is to the routers that use the shard. It returns the zero value
-// if nothing is known about that voter.
+// voter looks up the shard's voter on the given store. The result describes its distance from the routers that use
+// the shard. It is the zero value if the voter is unknown.
 func (a affinity) voter(store ident.StoreID) voterAffinity {
 	for _, v := range a.voters {
 		if v.store == store {
@@ -164,17 +164,17 @@ func (a affinity) dueAt(v voterAffinity) time.Time {
 	return due
 }
 
-// Holds reports whether a shard's leader should stay where it is, instead of moving to the given store. The leader
-// should stay if that store is farther from the routers that use the shard. The result remains true for the duration
-// localityHold after the store was last farther.
+// Holds reports whether a shard's leader should stay near its routers, instead of moving to the given store. The
+// result is true if that store is farther from the routers than the leader. It is also true if that was so within the
+// last localityHold.
 func (l Locality) Holds(sh *cluster.ShardInfo, to ident.StoreID, now time.Time) bool {
 	a, leader := l.shards[sh.ID], sh.Leader.Store()
 	v := a.voter(to)
 	return v.store != 0 && (v.nearness < a.voter(leader).nearness || a.leader == leader && now.Sub(v.fartherAt) < localityHold)
 }
 
-// holdsLeader reports whether moving the shard's leader could take it away from the routers that use the shard. The
-// result is true if any voter is farther from these routers than the leader is, or recently was.
+// holdsLeader reports whether moving the shard's leader could take it away from the routers that use the shard. That
+// is the case if the leader is, or recently was, nearer to them than some other voter.
 func (l Locality) holdsLeader(sh *cluster.ShardInfo, now time.Time) bool {
 	return slices.ContainsFunc(l.shards[sh.ID].voters, func(v voterAffinity) bool { return l.Holds(sh, v.store, now) })
 }

@@ -63,8 +63,8 @@ func why(in Input, explain func(*pass, *Scheduler)) Note {
 	return *ps.note
 }
 
-// say adds a line to the output of `miructl scheduler why`, and does nothing during normal scheduling. It always
-// returns false, so that a function can explain a refusal in its return statement.
+// The method "say" adds a line to the output of `miructl scheduler why`. During normal scheduling it has no effect.
+// It always returns false, so that a caller can refuse with "return ps.say(reason)".
 func (ps *pass) say(format string, args ...any) bool {
 	if ps.note != nil {
 		ps.note.Remarks = append(ps.note.Remarks, Remark{Scheduler: ps.by, Text: fmt.Sprintf(format, args...)})

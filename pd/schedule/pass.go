@@ -60,14 +60,14 @@ type Input struct {
 	// near these routers. It must be empty while the locality scheduler is paused, so that the pause turns this
 	// preference off everywhere.
 	Locality Locality
-	// MaySplit returns an error if a shard's current state rules out any split, automatic or manual. Without a
-	// History no split is planned, so MaySplit may then be nil.
+	// MaySplit returns an error if a shard's current state rules out any split, automatic or manual. It may be nil if
+	// the field History is nil, because no splits are planned then.
 	MaySplit func(ident.ShardID) error
 }
 
-// Pass runs the schedulers once over all shards, and returns the operations to start, the most important first. It
-// skips paused schedulers, and leaves splits to Splits. It plans nothing until the stores have reported their state
-// to this driver.
+// Pass runs all schedulers that are not paused, and returns the operations to start, the most important first. It
+// plans nothing until the stores have reported their state to this driver. Shard splits are planned separately, by
+// the function Splits.
 func Pass(in Input) []*operation.Operation {
 	if !in.Snapshot.Settled {
 		return nil
@@ -143,8 +143,8 @@ func (ps *pass) idle(i int) bool {
 	return true
 }
 
-// add plans an operation that takes shard i to the given layout, and reports whether it did. The change must be
-// possible, and must fit the limits on concurrent operations.
+// The method "add" plans an operation that moves the replicas and the leader of shard i to the given stores. It
+// returns false if the change is impossible or unnecessary, or would exceed the limits on concurrent operations.
 func (ps *pass) add(i int, to operation.Layout, urgent bool, why string, args ...any) bool {
 	sh := &ps.Shards[i]
 	op, err := operation.New(ps.Snapshot, sh, to, ps.by, "")
@@ -206,8 +206,9 @@ func (ps *pass) shardsOf() (held, led [][]int32) {
 	return ps.held, ps.led
 }
 
-// movable reports whether a shard may be moved merely for balance. It must have a leader and no operation, and all
-// its replicas must be live voters that have caught up.
+// movable reports whether a shard is healthy enough for an optional move, such as one for balance. The shard must
+// have a leader, and no operation may be running or planned on it. All its replicas must be live voters that have
+// caught up.
 func (ps *pass) movable(i int) bool {
 	sh := &ps.Shards[i]
 	if sh.Blocked != "" || sh.Leader == 0 || sh.Joint || ps.busy[i] {

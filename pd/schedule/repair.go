@@ -121,12 +121,12 @@ func (ps *pass) replaceLost(i int, layout operation.Layout, lost *cluster.PeerIn
 	ps.add(i, layout.Without(lost.Store()).With(on), true, "the replica on store %v is lost", lost.Store())
 }
 
-// A store that is still being removed from a shard cannot get a new replica of that shard. waitsFor returns a store
-// that is unsuitable only for this reason, or zero.
+// waitsFor detects a deadlock in replacing a dead voter. It returns a store that could take the replacement, but is
+// still being removed from the shard. It returns zero if there is none.
 //
-// The removal finishes only when every voter knows of it (R23), so a dead voter blocks it for ever. The caller
-// therefore removes the dead voter first, and adds the replacement later. That is safe, because a dead voter does not
-// help to form a majority.
+// That removal finishes only when every voter knows of it (R23), so the dead voter blocks it for ever. The caller
+// breaks the deadlock by removing the dead voter first. This is safe, because a dead voter does not help to form a
+// majority.
 func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.StoreID {
 	for _, host := range sh.Hosts {
 		at := ps.Place(host)
@@ -220,8 +220,11 @@ func (ps *pass) newcomerBeside(q *placement.Question) (ident.StoreID, bool) {
 	return ps.host(beside)
 }
 
-// extra picks the store whose voter to remove from a shard with too many voters. It prefers a dead voter, then the
-// voter that shares the most failure domains with the others, and then the voter on the most loaded store.
+// extra chooses which voter to remove from a shard that has too many, and returns its store. The order of preference
+// is:
+//   - a dead voter
+//   - the voter that shares the most failure domains with the others
+//   - the voter on the most loaded store
 func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 	var worst *cluster.PeerInfo
 	var worstProximity, worstLoad float64
@@ -242,9 +245,8 @@ func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 	return worst.Store()
 }
 
-// leaderAway chooses the leader for a shard that one store, "leaver", is about to leave. It returns the planned
-// layout with that choice. If the leaving store leads now, another suitable voter is chosen. Otherwise the layout
-// allows any leader.
+// leaderAway sets the leader in a planned layout that removes the replica on the store "leaver". If that replica
+// leads now, another suitable voter is chosen. If not, the returned layout allows any leader.
 func (ps *pass) leaderAway(sh *cluster.ShardInfo, to operation.Layout, leaver ident.StoreID) operation.Layout {
 	if sh.Leader.Store() != leaver {
 		return to.LedBy(0)

@@ -99,9 +99,9 @@ func DueSplits(in Input) []Split {
 // cannot undo the work of another scheduler, because the children stay on the stores of their parent.
 type splitter struct {
 	*pass
-	// shards is how many shards the cluster will have after the running splits. "target" is how many it needs to
-	// balance the stores. A shard does not count if its hash range is too narrow to split, because hardly any keys
-	// hash into it.
+	// The field "shards" is how many shards the cluster will have after the running splits. It leaves out shards with
+	// tiny hash ranges, which do not help to spread keys. The field "target" is how many shards are needed to balance
+	// the stores.
 	shards, target int
 	// widest is the size of the largest hash range that any shard has.
 	widest uint64
@@ -186,14 +186,15 @@ func (sp *splitter) counts() string {
 }
 
 // spreads reports whether a shard should split so that more stores can share its load. Only the shards with the
-// widest hash ranges qualify. Otherwise a shard with one hot or large key would be split again and again.
+// widest hash ranges qualify. This stops endless splitting around a single hot or large key, because each split
+// narrows the range with that key.
 func (sp *splitter) spreads(sh *cluster.ShardInfo) bool {
 	return sp.shards < sp.target && sp.amongWidest(sh) &&
 		(sh.Bytes >= sp.Rules.SplitSpreadBytes || sp.history.busyFor(sh.ID) >= sp.Rules.SplitWindow)
 }
 
-// amongWidest reports whether the shard can split, and has one of the largest hash ranges. Any range above three
-// quarters of the largest counts, because splits do not always divide a range in the middle.
+// amongWidest reports whether the shard can split, and has one of the widest hash ranges. Its range must be more than
+// 75% as wide as the widest. The tolerance is needed because splits do not always cut in the middle.
 func (sp *splitter) amongWidest(sh *cluster.ShardInfo) bool {
 	return !cluster.TooNarrow(sh.Split.Range) && 4*cluster.Width(sh.Split.Range) > 3*sp.widest
 }
@@ -203,9 +204,8 @@ func (sp *splitter) oversized(sh *cluster.ShardInfo) bool { return sh.Bytes > sp
 // lopsided reports whether this shard got almost all the data in the split that created it. Another split would be
 // just as uneven, and would not help.
 //
-// The test looks at the sibling, the other shard from that split. For example, the sibling may have half of the
-// hashes, but less than a tenth of the data. The result turns false once this shard has grown to twice the size of
-// its parent.
+// The result is true if the other child has less than a fifth of the data expected for its hash range. It turns false
+// once this shard has grown to twice the size of its parent.
 func lopsided(sh *cluster.ShardInfo) bool {
 	share := float64(sh.Split.SiblingHashes) / float64(sh.Split.SiblingHashes+cluster.Width(sh.Split.Range))
 	expected := share * float64(sh.Bytes+sh.Split.SiblingBytes)

@@ -27,11 +27,11 @@ type hashWeight struct {
 	Value float64
 }
 
-// balancedCut chooses where to split a shard that holds several namespaces. Each namespace lies at one hash, and
-// "weights" gives their sizes or loads, sorted by hash.
+// balancedCut chooses where to split a shard that holds several namespaces. All keys of a namespace have the same
+// hash. "weights" gives the size or load of each namespace, sorted by hash.
 //
-// It finds the gap between two neighbouring namespaces that divides the total weight most evenly. Within that gap, it
-// picks the point nearest to the middle of r, to divide the shard's other keys evenly too.
+// The cut divides the total weight as evenly as possible. That leaves a choice of points between two neighbouring
+// namespaces. The point nearest to the middle of r wins, to divide the shard's other keys evenly too.
 func balancedCut(r partition.Range, weights []hashWeight) (cut partition.Hash, found bool) {
 	var total, below float64
 	for _, w := range weights {
@@ -78,8 +78,8 @@ func planIsolation(r partition.Range, hash partition.Hash, others []partition.Ha
 			free.high = min(free.high, int64(other)-1)
 		}
 	}
-	// List where the namespace's dedicated shard may start and end within the old range r. Whatever remains of r on
-	// either side becomes a shard too. So each remainder must be either empty or at least minHashes wide.
+	// The namespace gets a new shard around its hash h. List where that shard may start and end. The leftovers of the
+	// range r become shards too, so each must be empty or at least minHashes wide.
 	starts := []interval{{free.low, first}, {max(free.low, first+minHashes), h}}
 	ends := []interval{{last, free.high}, {h, min(free.high, last-minHashes)}}
 	for _, start := range starts {

@@ -29,8 +29,8 @@ type History struct {
 	namespaceBusySince map[string]time.Time
 }
 
-// window counts the requests that stores served during one period. A scan over all shards starts by requesting a page
-// of keys from each shard, and firstPages counts only these initial requests.
+// window holds the cluster's request counts for one period. "requests" is the total. firstPages counts the requests
+// for the first page of a scan. A cluster-wide scan sends one of those to every shard.
 type window struct {
 	began                time.Time
 	requests, firstPages float64
@@ -65,9 +65,8 @@ func (h *History) currentWindow(now time.Time, length time.Duration) *window {
 	return &h.windows[len(h.windows)-1]
 }
 
-// observeStores records the stores' latest counters. It returns how many first pages of scans the stores have served
-// since the last call. A scan over the whole cluster requests a first page from every shard, so this load grows with
-// each split.
+// observeStores saves the latest counters of all stores. It returns the number of requests for a scan's first page
+// since the last call. A cluster-wide scan sends such a request to every shard, so each split adds to this load.
 func (h *History) observeStores(snap *cluster.Snapshot) (firstPages uint64) {
 	for i := range snap.Stores {
 		s := &snap.Stores[i]
@@ -167,7 +166,7 @@ func (h *History) scans() (share, rate float64, over time.Duration) {
 		return 0, 0, 0
 	}
 	over = max(time.Second, h.last.Sub(h.windows[0].began))
-	// The first result is the fraction of all requests that ask for the first page of a scan. Use max to cap it at 1.
-	// firstPages can exceed "requests", because only firstPages includes the scans that followers serve.
+	// Divide by the larger count, so that the share cannot exceed 1. firstPages can be the larger one, because it
+	// includes scans served by followers, and "requests" does not.
 	return firstPages / max(requests, firstPages), firstPages / over.Seconds(), over
 }

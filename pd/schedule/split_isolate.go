@@ -27,9 +27,9 @@ type Isolation struct {
 	Warning string
 }
 
-// Isolate plans the splits that give a namespace its own shard. The namespace need not exist yet. An error describes
-// a lasting obstacle, so the caller should not just wait and retry. The settings for automatic splits (split.*) do
-// not apply, because an administrator has requested these splits.
+// Isolate plans the splits that give a namespace its own shard. The namespace need not exist yet. Isolate ignores the
+// settings for automatic splits (split.*), because an administrator has asked for these splits. Its errors are not
+// temporary, so the caller should not retry.
 func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	ps := open(in)
 	at := slices.IndexFunc(ps.Shards, func(sh cluster.ShardInfo) bool { return sh.Split.Range.Contains(n.Hash) })
@@ -84,9 +84,9 @@ func isolationOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) (_ IsolationPla
 	return planIsolation(sh.Split.Range, n.Hash, others, cluster.MinShardHashes)
 }
 
-// tooClose returns the error for a namespace that cannot get its own shard. A shard must cover at least
-// MinShardHashes hash values, so namespaces with very close hashes cannot always be separated. The error names the
-// other namespaces whose hashes are less than 2*MinShardHashes away. More distant ones cannot be the cause.
+// tooClose returns the error for a namespace that no split can separate from its neighbours. This happens if their
+// hashes are very close, because each shard must cover at least MinShardHashes hash values. The error names the
+// neighbours that are close enough to be the cause.
 func tooClose(sh *cluster.ShardInfo, n cluster.NamespaceInfo) error {
 	var names []string
 	for _, other := range neighboursOf(sh, n) {
@@ -128,8 +128,8 @@ func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
 //   - A shard remains after its namespace is removed, because shards never merge.
 //   - The extra shards can give a store so many replicas that automatic splits stop.
 //
-// The driver does not remember why it created a shard. So the function guesses: if a shard's hash range is too narrow
-// to split, the shard was made for a namespace. If all shards are that narrow, the function reports nothing.
+// The driver does not record which shards were made for a namespace. It recognizes them by their very narrow hash
+// range, provided that the cluster also has wider shards.
 func (ps *pass) findIsolationCosts() (all []health.Issue) {
 	var wide, unused []*cluster.ShardInfo
 	for i := range ps.Shards {

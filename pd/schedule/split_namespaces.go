@@ -26,23 +26,23 @@ const (
 	// crowdPart decides when a shard's smaller namespaces are worth splitting off from its largest namespace.
 	// Together they must hold more than 1/crowdPart of the size in the cluster setting split.bytes.
 	crowdPart = 8
-	// countPart is used to judge whether one namespace fills a shard. Routers count the namespace's bytes, whereas
-	// stores measure the shard's bytes, including overhead for each key and element. So a namespace may fill its
-	// shard even if its count is only 1/countPart of the shard's size.
+	// A namespace can be considered to fill its shard only if its size is at least 1/countPart of the shard's size.
+	// The fraction is low because the two sizes are measured differently. Only the shard's size includes the storage
+	// overhead of each key and element.
 	countPart = 4
 	// hotShare is the minimum fraction of a shard's requests that a namespace must get to count as the cause of the
 	// shard's load.
 	hotShare = 0.8
-	// busyPart decides when a namespace counts as busy. Its request rate must reach 1/busyPart of the cluster setting
-	// split.spread-rate. This threshold is low on purpose. A namespace's commits delay the other namespaces in its
-	// shard long before the shard is overloaded.
+	// Automatic splits separate busy namespaces from each other. A namespace is busy if its request rate reaches
+	// 1/busyPart of the setting split.spread-rate. The threshold is low, because a namespace slows down its
+	// neighbours long before their shard is overloaded.
 	busyPart = 10
 )
 
 func busyNamespaceRate(rules placement.Rules) float64 { return rules.SplitSpreadRate / busyPart }
 
-// heavy reports whether a namespace is large or busy enough to be separated from other such namespaces by a split. A
-// busy namespace counts only once it has been busy for the time in the setting split.window.
+// heavy reports whether a namespace is large, or has been busy for at least the setting split.window. A shard with
+// several heavy namespaces should be split, to separate them.
 func (ps *pass) heavy(n cluster.NamespaceInfo) bool {
 	return n.Bytes >= ps.Rules.SplitSpreadBytes || ps.history.namespaceBusyFor(n.Name) >= ps.Rules.SplitWindow
 }
@@ -77,9 +77,9 @@ func (sp *splitter) whyNotSeparate(sh *cluster.ShardInfo) string {
 		humanize.IBytes(sp.Rules.SplitSpreadBytes), busyNamespaceRate(sp.Rules), sp.Rules.SplitWindow)
 }
 
-// cutBySize returns the hash at which to split a shard. It divides the namespaces into two groups of about equal
-// size. If too little data can be split off from the largest namespace, the result is zero. Zero means "split in the
-// middle of the hash range".
+// cutBySize chooses the hash at which to split a shard, so that the namespaces on each side have about the same total
+// size. It returns zero if the namespaces other than the largest hold too little data. The shard is then split in the
+// middle of its hash range.
 func (sp *splitter) cutBySize(sh *cluster.ShardInfo) partition.Hash {
 	if !sp.crowded(sh) {
 		return 0
@@ -110,9 +110,9 @@ func (sp *splitter) splitHelps(sh *cluster.ShardInfo) bool {
 	return sp.crowded(sh) || !lopsided(sh) && !sp.heldByNamespace(sh)
 }
 
-// crowded reports whether a shard's smaller namespaces hold enough data to be split off from its largest namespace.
-// Each namespace lies at one hash. A namespace is not counted if it lies so close to the largest that no split can
-// separate the two.
+// crowded reports whether a shard holds enough data in its smaller namespaces to justify a split. It adds up the
+// namespaces that a split could separate from the largest one. A namespace cannot be separated if its hash is too
+// close to that of the largest.
 func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 	var others uint64
 	largest := largestNamespace(sh)
@@ -126,9 +126,9 @@ func (sp *splitter) crowded(sh *cluster.ShardInfo) bool {
 
 // heldByNamespace reports whether almost all of a shard's data belongs to one namespace.
 //
-// A shard also holds keys that are spread evenly over the whole cluster, and their size must be estimated. The
-// estimate is the width of the shard's hash range times leastDensity. leastDensity is the number of bytes per hash
-// value in the cluster's most sparsely filled shard.
+// One condition is that the shard has few ordinary keys, which are spread over all hashes. Their size is not measured
+// separately. So the function assumes leastDensity bytes of them per hash value, as in the cluster's most sparsely
+// filled shard.
 func (sp *splitter) heldByNamespace(sh *cluster.ShardInfo) bool {
 	spread := sp.leastDensity * float64(cluster.Width(sh.Split.Range))
 	return len(sh.Split.Namespaces) > 0 && largestNamespace(sh).Bytes >= sh.Bytes/countPart && !sp.crowded(sh) &&

@@ -28,8 +28,8 @@ func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most fl
 			continue
 		}
 		proximity := ps.Proximity(at, otherVoters(sh, p.Store(), buffer[:0]))
-		// Keep the voter with the highest proximity, which is the candidate for a move to another store. In a tie,
-		// prefer to move a follower rather than the leader.
+		// Pick the voter with the highest proximity, a score for the failure domains that it shares with the other
+		// voters. That voter may be moved to another store, so in a tie avoid picking the leader.
 		if proximity > most || proximity == most && proximity > 0 && who == sh.Leader.Store() {
 			who, most = p.Store(), proximity
 		}

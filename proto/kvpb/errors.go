@@ -8,14 +8,15 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Detail returns an ErrorDetail with the given reason, the kind of that reason, and a formatted message. The message
-// should tell a user what happened, where, and what to do. The caller fills in the shard, the store and the term.
+// Detail builds an ErrorDetail from a reason and a formatted message. It derives the field Kind from the reason, and
+// leaves Shard, Store and Term for the caller to set. The message should tell a user what happened, where, and what
+// to do.
 func Detail(r Reason, format string, args ...any) *ErrorDetail {
 	return &ErrorDetail{Kind: RowOf(r).Kind, Reason: r, Message: fmt.Sprintf(format, args...)}
 }
 
-// Error wraps a detail in an error. gRPC sends that error as a status with the reason's code and the detail attached.
-// DetailOf reads the detail back, on the server or on the client.
+// Error turns d into a Go error. If a gRPC handler returns that error, the client gets the status code for d.Reason,
+// with d attached. DetailOf extracts d again, on the server or on the client.
 func Error(d *ErrorDetail) error { return &failure{d} }
 
 // Errorf is short for Error(Detail(...)), for failures that need only a reason and a message.
@@ -41,12 +42,12 @@ func (r Reason) IsOutcome() bool {
 	return false
 }
 
-// IsOutcome reports whether the error comes from executing the command, as an overflow or a wrong type does. Such an
-// error is the command's final result. The receiver may be nil.
+// IsOutcome reports whether the command was executed, and this error is its final result. Examples are an overflow
+// and a key of the wrong type. The receiver may be nil.
 func (d *ErrorDetail) IsOutcome() bool { return d.GetReason().IsOutcome() || d.GetWrongType() }
 
-// ShedRetryMs separates two kinds of BUSY error. If the error's RetryAfterMs is at least this value, the store is
-// overloaded and is shedding load. Routers do not retry such an error.
+// ShedRetryMs is the lowest RetryAfterMs with which a BUSY error signals that a store is shedding load. Routers pass
+// such an error to the client without retrying.
 const ShedRetryMs = 1000
 
 // IsShed reports whether the error means that a store is shedding load: it has more requests of this kind than it can

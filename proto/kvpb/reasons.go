@@ -14,8 +14,8 @@ import (
 type Retrier string
 
 const (
-	// RouterRetries means that the router retries the request until its deadline. A client sees such an error only
-	// after the deadline, or when the router itself is busy or stopping.
+	// RouterRetries marks errors after which the router retries the request. A client sees one only if the deadline
+	// has passed, or if the router itself is busy or stopping.
 	RouterRetries Retrier = "the router, within the deadline"
 	// ClientRetries means that the request had no effect, and may succeed if the client sends it again later.
 	ClientRetries Retrier = "the client, after a pause"

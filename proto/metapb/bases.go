@@ -1,8 +1,8 @@
 package metapb
 
-// maxEarlierBases limits Formation.Earlier, which lists the bases of a shard's past generations. A store needs these
-// bases to prove that an outdated replica's data is safe to delete. If the replica is older than all listed
-// generations, the data is kept (R63).
+// maxEarlierBases limits Formation.Earlier, which lists the bases of past generations. Before deleting an outdated
+// replica, a store uses the bases to check that later generations have inherited its writes. A replica that is too
+// old for this check is kept (R63).
 const maxEarlierBases = 16
 
 // Bases lists the log positions at which the shard's most recent generations began. The oldest comes first, and the

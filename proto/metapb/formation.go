@@ -1,7 +1,7 @@
 package metapb
 
-// NewestLoss finds the shard's latest recovery that may have lost acknowledged writes. It returns the generation
-// created by that recovery, which can be the current generation. It returns zero if there was no such recovery.
+// NewestLoss returns the newest generation that began with a possible loss of acknowledged writes. It returns zero if
+// no recovery of the shard has risked such a loss.
 func (f *Formation) NewestLoss() uint32 {
 	if f.GetLoss() != "" {
 		return f.Generation

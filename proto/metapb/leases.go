@@ -1,7 +1,7 @@
 package metapb
 
-// LeaseStage returns the state of read leases: on, off, or being turned on or off. If the lease setting has not been
-// changed since the cluster was created, createdWithLeases decides between on and off.
+// LeaseStage returns whether read leases are on, off or being switched. If the setting was never changed, the plan
+// does not record it. Leases are then on if createdWithLeases is true.
 func (p *DurabilityPlan) LeaseStage(createdWithLeases bool) LeaseStage {
 	switch {
 	case p.GetLeases() != LeaseStage_LEASE_STAGE_UNSPECIFIED:

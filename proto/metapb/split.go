@@ -40,9 +40,9 @@ func (s *Shard) PlannedChild(c *SplitChild) *Shard {
 	return &Shard{Id: c.Shard, Range: c.Range, Version: s.Version + 1, Parent: s.Id}
 }
 
-// BegunChild returns the record for c, one of the new shards in a split of s. It is used once the split has taken
-// effect. The index and term say where in the parent's Raft log that happened. Stores and the placement driver each
-// compute this record, and must get the same result.
+// BegunChild returns the record of the new shard c, once the split of s has taken effect. The index and term identify
+// the entry in the Raft log of s that completed the split. Stores and the placement driver each compute this record,
+// and must get the same result.
 func (s *Shard) BegunChild(c *SplitChild, index, term uint64) *Shard {
 	child := s.PlannedChild(c)
 	child.Generation = s.Generation + 1

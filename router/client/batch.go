@@ -15,8 +15,9 @@ type Op struct {
 	mistakes mistakes
 }
 
-// copies returns copies of a key and a value, made with one allocation. A canceled call can return while its request
-// is still being sent. Without the copies, the application could corrupt that request by reusing its buffers.
+// The function "copies" clones a key and a value with one allocation, so that the application can reuse its buffers.
+// A request must not refer to those buffers, because a canceled call can return while the request is still being
+// sent.
 func copies(key, value []byte) (k, v []byte) {
 	b := append(append(make([]byte, 0, len(key)+len(value)), key...), value...)
 	return b[:len(key):len(key)], b[len(key):]

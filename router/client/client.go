@@ -37,19 +37,20 @@ type Options struct {
 	NoSession bool
 	// Credentials secure the connections, for example with TLS. If it is nil, they are not encrypted.
 	Credentials credentials.TransportCredentials
-	// User and Password, or else Token, authenticate the client. If none is set, the client's certificate is used.
-	// These secrets travel in plain text unless the field Credentials encrypts the connections.
+	// User and Password authenticate the client, and Token is an alternative to them. A password or token travels in
+	// plain text unless the field Credentials enables TLS. If there is no password or token, the client is identified
+	// by its certificate.
 	User, Password, Token string
 	// TokenSource supplies an authentication token that expires or is rotated, for example from a [TokenFile]. Use it
 	// instead of the field Token. For each new token the client reopens its streams, which interrupts the writes in
 	// flight. If NoSession is set, those writes cannot be retried, and return ErrUnknown.
 	TokenSource TokenSource
-	// Namespace and Database make the client see the same keys as a Redis client of that namespace and database. The
-	// cluster stores these keys with a prefix, which the router adds and removes. Ranges cover only these keys. An
-	// empty Namespace means the namespace of the user or token, or else the root namespace.
+	// Namespace and Database select the keys that the client sees, as for a Redis client. The router adds the
+	// selection's prefix to each key, and strips it from results. Scans and other ranges stay within the selection.
+	// Namespace defaults to that of the user or token, or else to the root namespace.
 	//
-	// If both fields are zero and PlainKeys is false, the client sees keys as they are stored, including their
-	// prefixes. A range without bounds then covers all namespaces.
+	// Nothing is selected if Namespace, Database and PlainKeys are all unset. The client then sees the keys of all
+	// namespaces, with their prefixes.
 	Namespace string
 	Database  int
 	// PlainKeys matters only if the fields Namespace and Database are both zero. If it is true, the client sees the
@@ -106,19 +107,20 @@ type Client struct {
 	// selection is the namespace and database chosen in the Options. If none was chosen, it is nil, and the client
 	// sees full keys, including their namespace and database prefix.
 	selection *selection
-	// metCollection is set once a scan has found a key that holds a collection. From then on, all scans set the
-	// request option WithTypes, which lets them return such keys. The option is not sent earlier because old routers
-	// refuse it. A cluster that holds a collection has no such routers.
+	// metCollection is set once a scan has found a collection. All later scans then send the option WithTypes, which
+	// they need to return collections. Old routers refuse that option, but the existence of a collection proves that
+	// all routers are new enough.
 	metCollection atomic.Bool
 }
 
 // maxRouters is the most routers that one client may connect to.
 const maxRouters = 32
 
-// Open connects to a comma-separated list of routers, and returns once a router responds. If ctx has no deadline,
-// Open gives up after Options.Timeout. It fails at once if every address has different TLS settings than the client,
-// or is not a router. A wrong password or token gives UNAUTHENTICATED, and a namespace that does not exist gives
-// PERMISSION_DENIED.
+// Open connects to a comma-separated list of routers, and returns once one of them responds. If ctx has no deadline,
+// Open gives up after Options.Timeout. It gives up at once if no address can ever work, for example because of
+// mismatched TLS settings.
+//
+// A wrong password or token gives UNAUTHENTICATED. A namespace that does not exist gives PERMISSION_DENIED.
 func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 	o = o.withDefaults()
 	if err := o.validate(); err != nil {

@@ -139,9 +139,9 @@ func withPiece(r Record) Record {
 	return r
 }
 
-// BatchDump reads up to 1,024 keys with one call, and returns one answer per key. If a key holds a small collection,
-// its elements are in [Record.Piece]. Where that field is nil, as for a collection of more than about 4 KiB, use
-// [Client.Dump]. If a key holds a string, its answer omits the value.
+// BatchDump reads up to 1,024 small collections in one call, and returns one answer per key. The elements are in
+// [Record.Piece]. That field may be nil, for example if the collection exceeds about 4 KiB. Read such a collection
+// with [Client.Dump]. For a key that holds a string, the answer has no value.
 func (c *Client) BatchDump(ctx context.Context, keys [][]byte) ([]Answer, error) {
 	var got *kvpb.BatchGetResponse
 	err := c.callUnary(ctx, "batch_get", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {

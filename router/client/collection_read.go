@@ -53,10 +53,8 @@ type StreamEntry struct {
 	Fields map[string]string
 }
 
-// Hash returns the fields and values of the hash in p.
-//
-// Like [Piece.List] and the other conversions, it fails with [ErrWrongType] if p holds another type. For a key that
-// does not exist, all conversions return an empty result.
+// Hash returns the fields and values of the hash in p. It fails with [ErrWrongType] if p holds another type. The
+// result is empty if the key did not exist. [Piece.List] and the methods for the other types follow the same rules.
 func (p Piece) Hash() (map[string]string, error) {
 	if err := p.expect(TypeHash); err != nil {
 		return nil, err

@@ -31,11 +31,11 @@ type Cut struct {
 	Positions []*kvpb.CutPosition
 }
 
-// CreateCut takes a cut: a consistent snapshot of all keys, from which scans can read. It pauses all writes briefly,
-// and therefore needs the admin permission on all keys. The router gives up after 30 s or at the deadline of ctx,
-// whichever comes first.
+// CreateCut takes a cut: a consistent snapshot of all keys, from which scans and dumps can read. It pauses all writes
+// briefly, and therefore needs the admin permission on all keys. The router gives up after 30 s or at the deadline of
+// ctx, whichever comes first.
 //
-// The cut uses disk space until [Client.ReleaseCut] is called. It expires if it is not scanned for 2 minutes.
+// The cut uses disk space until [Client.ReleaseCut] is called. It expires if it is not read for 2 minutes.
 func (c *Client) CreateCut(ctx context.Context) (Cut, error) {
 	return c.createCut(ctx, &kvpb.CreateCutRequest{})
 }

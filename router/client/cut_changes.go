@@ -6,9 +6,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// CreateHeldCut takes a consistent snapshot, like [Client.CreateCut]. In addition, it makes the shards hold on to
-// their later changes for some hours. Incremental backups need this: [Client.CutChanges] can then list what changed
-// between this snapshot and a later one.
+// CreateHeldCut takes a consistent snapshot for incremental backups. Unlike [Client.CreateCut], it also makes the
+// shards keep a history of the writes that follow, for some hours. [Client.CutChanges] uses that history to list what
+// changed between two snapshots.
 func (c *Client) CreateHeldCut(ctx context.Context) (Cut, error) {
 	cut, err := c.createCut(ctx, &kvpb.CreateCutRequest{HoldHistory: true})
 	if err == nil && len(cut.Positions) == 0 {
@@ -18,12 +18,13 @@ func (c *Client) CreateHeldCut(ctx context.Context) (Cut, error) {
 	return cut, err
 }
 
-// CutChanges returns a page of the records that were written between two cuts, which are consistent snapshots. Both
-// must come from [Client.CreateHeldCut]. The token identifies the later cut. For the first page, pass one of the
-// earlier cut's [Cut.Positions] as "after". For each later page, pass the position at which the previous page ended.
+// CutChanges returns a page of the records that were written to one shard between two cuts (consistent snapshots).
+// Both cuts must come from [Client.CreateHeldCut]. The token identifies the later cut.
 //
-// The call needs read permission on all keys. It fails with the reason HISTORY_GONE if the changes are no longer
-// known.
+// For the first page, set "after" to the shard's entry in [Cut.Positions] of the earlier cut. For each further page,
+// pass the position at which the previous page ended.
+//
+// The call needs read permission on all keys. It fails with HISTORY_GONE if the shard no longer has the changes.
 func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPosition) (page *kvpb.CutChangesResponse, err error) {
 	err = c.callUnary(ctx, "cut_changes", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
 		page, err = router.CutChanges(ctx, &kvpb.CutChangesRequest{Token: token, After: after})
@@ -32,11 +33,11 @@ func (c *Client) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPo
 	return page, err
 }
 
-// DumpAtCut reads a part of a collection, starting at the given element offset. It reads from the [Cut] (a consistent
+// DumpAtCut reads elements of a collection, starting at the given offset. It reads from the [Cut] (a consistent
 // snapshot) that the token identifies.
 //
-// The optional "stretches" select elements: 3, 5, 2 means read 3 elements, skip 5, and read 2. They work only if the
-// cut comes from [Client.CreateHeldCut].
+// The optional stretches are counts of elements to read and to skip, in turn. For example, (3, 5, 2) reads 3
+// elements, skips 5, and reads 2. Stretches need a cut from [Client.CreateHeldCut].
 func (c *Client) DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (Piece, error) {
 	p, err := c.dumpPiece(ctx, &kvpb.DumpRequest{Key: key, CutToken: token, Offset: offset, Stretches: stretches})
 	if err == nil && p.Type == TypeString {

@@ -10,10 +10,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// DeletePrefix deletes the keys with the given prefix, in steps. After each step it passes the running total to the
-// callback, which may be nil. If a router fails, the deletion resumes on another router. It is not atomic: keys
-// written concurrently may or may not be deleted. It returns ErrRefused only if nothing was deleted. An empty prefix
-// is refused, because it may come from an unset variable.
+// DeletePrefix deletes all keys with the given prefix. It refuses an empty prefix, so that an unset variable cannot
+// delete everything.
+//
+// The deletion runs in steps, so keys that are written meanwhile may survive. After each step, the optional callback
+// gets the total so far. If a router fails, the deletion resumes on another. The error is ErrRefused only if nothing
+// was deleted.
 func (c *Client) DeletePrefix(ctx context.Context, prefix []byte, progress func(deleted uint64)) (deleted uint64, err error) {
 	if len(prefix) == 0 {
 		return 0, emptyBound()
@@ -86,9 +88,8 @@ func (c *Client) deleteInSteps(ctx context.Context, request *kvpb.DeleteRangeReq
 		}
 		failed := d.attemptFailed(ctx, err)
 		d.ambiguous = d.ambiguous || failed.Kind != kvpb.Kind_KIND_REFUSED || ctx.Err() != nil
-		// Each attempt carries a timestamp, and a shard refuses it if the timestamp is too old or too far from the
-		// shard's clock. In that case, correct the clock and retry. The shard treats the retry as a new call, but
-		// deleting a key twice is harmless.
+		// If a shard has rejected the request's timestamp, adopt the shard's time for later timestamps, and retry.
+		// The retry may repeat some deletions, which is harmless.
 		old := failed.Reason == kvpb.Reason_REASON_SESSION_EXPIRED || failed.Reason == kvpb.Reason_REASON_CLOCK_SKEW
 		if failed.nowMs != 0 {
 			calls.SyncClock(failed.nowMs)

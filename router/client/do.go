@@ -29,10 +29,11 @@ func (c *Client) do(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Res
 }
 
 // tryRouters sends a request to one router after another. It stops at a response, at a permanent error, or at the
-// deadline. All attempts at a write carry the same ID, so the shard applies the write only once.
+// deadline. Unless Options.NoSession is set, all attempts at a write carry the same ID, so the shard applies the
+// write only once.
 //
-// An attempt can end with an unknown outcome. Unless a later attempt brings the write's result, tryRouters returns
-// that "unknown outcome" error.
+// If one attempt has an unknown outcome and the later ones are refused before they run, tryRouters reports the
+// unknown outcome.
 func (c *Client) tryRouters(ctx context.Context, r *kvpb.Request, write bool) (*kvpb.Response, error) {
 	deadline, ok := ctx.Deadline()
 	if !ok {

@@ -118,8 +118,8 @@ func (e *endpoint) identify(ctx context.Context) error {
 	return check(ctx, e.conn)
 }
 
-// healthCheck returns a function that checks whether the router behind the given gRPC channel responds. The check
-// must use that same channel, because a load balancer may connect another channel to another router.
+// healthCheck returns a function that checks whether the router at the other end of a gRPC channel responds. It sends
+// the check on that channel. Behind a load balancer, a new channel could reach a different router.
 func healthCheck(conn *hedge.Conn, channel *grpc.ClientConn) func(context.Context) error {
 	return func(ctx context.Context) error {
 		err := check(ctx, channel)

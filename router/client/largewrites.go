@@ -12,8 +12,8 @@ const (
 	// MiB, a router would stop reading the client's stream, which would block small calls too. This limit stays well
 	// below that.
 	writeWindowBytes = 16 << 20
-	// largePauseFactor makes the pause before a retry this many times longer, if a large write has failed with BUSY.
-	// Such retries should be rare, because each one sends the whole write again.
+	// largePauseFactor multiplies the backoff after a large write has failed with BUSY. Each retry sends the whole
+	// write again, so frequent retries would be expensive.
 	largePauseFactor = 32
 )
 

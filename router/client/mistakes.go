@@ -13,8 +13,8 @@ const (
 	warnPrevious warning = "only Put, Delete and Expire obey ReturnPrevious; other writes ignore it"
 )
 
-// refusal is the error message for a write that was given an unsupported option, such as a condition or a TTL. The
-// write is refused because ignoring the option would give a wrong result.
+// refusal is the error message for a write with options that it cannot honour, such as a TTL on an increment. The
+// client refuses such a write, because ignoring the option would give a wrong result.
 type refusal string
 
 const (
@@ -57,9 +57,8 @@ func (o writeOptions) op(w *kvpb.Write) Op {
 	switch {
 	case o.when != 0 && w.GetExpire() == nil:
 		o.refusal = refuseOnlyWhen
-	// dropsExpiry means that the caller gave an expiry to a kind of write that cannot set one. Normally, refuse the
-	// write, because the key could live longer than intended. If the write is a delete or the expiry is Never, there
-	// is no such risk, so only warn.
+	// The next two cases handle an expiry on a write that cannot set one. For a delete, or for the expiry Never, a
+	// warning is enough. Otherwise refuse the write, because the key would not expire when the caller expects.
 	case dropsExpiry && (w.GetDelete() != nil || o.expiry.GetNever()):
 		o.warning = warnExpiry
 	case dropsExpiry:

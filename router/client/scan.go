@@ -23,9 +23,9 @@ type Range struct {
 	Reverse bool
 	// KeysOnly leaves the values out.
 	KeysOnly bool
-	// WithTypes tells the router from the start that the range may hold collections. It does not change the results:
-	// a collection is always yielded with its Type and a nil Value. Without the option, the client turns it on at the
-	// first collection, which costs one retry. Old routers refuse the option.
+	// WithTypes saves one retry if the range holds collections. Without it, the first collection makes the client
+	// repeat its request. The results are the same: a collection is yielded with its Type and a nil Value. Old
+	// routers refuse the option.
 	WithTypes bool
 	// WithPieces makes the scan return the elements of small collections in [Record.Piece]. That field stays nil if
 	// the collection is larger than about 4 KiB, if [Client.Load] is still writing it, or if the cluster is too old
@@ -38,11 +38,12 @@ type Range struct {
 	Cut []byte
 }
 
-// Scan yields the records of all shards in key order. The records form a consistent snapshot only if [Range.Cut] is
-// set. In any case, a key that exists during the whole scan is yielded exactly once. If a router fails, the scan
-// resumes on another. An error ends the iteration. Check [Record.Type] if the range may hold collections.
+// Scan yields the records of all shards in key order. A key that exists throughout the scan is yielded exactly once.
+// The records form a consistent snapshot only if [Range.Cut] is set. A collection is yielded with its [Record.Type]
+// and no value.
 //
-// ctx bounds the whole scan. Without a deadline, the scan runs as long as it makes progress.
+// If a router fails, the scan resumes on another. An error ends the iteration. ctx bounds the whole scan; without a
+// deadline, the scan runs as long as it makes progress.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		span := startSpan(ctx, "scan")
@@ -140,8 +141,8 @@ func (s *scan) skipPast(key []byte) (done bool) {
 	} else {
 		s.request.Start = append(bytes.Clone(key), 0)
 	}
-	// A reverse scan is complete at the empty key, because no key sorts before it. Stored keys are never empty. But
-	// the router strips the database's prefix from each key, and that can leave nothing.
+	// End a reverse scan at the empty key, because no key sorts before it. The client sees an empty key if the stored
+	// key consists only of the database's prefix.
 	if s.request.Reverse && len(key) == 0 {
 		return true
 	}

@@ -70,8 +70,8 @@ func (s *selection) interceptStream(ctx context.Context, desc *grpc.StreamDesc, 
 
 // redirect makes a KV call use the selected namespace and database, by adding them to the gRPC metadata.
 //
-// An old router would ignore the metadata and use the wrong keys. So the returned method name belongs to an alias of
-// the KV service. Old routers do not know the alias, and refuse the call.
+// It also changes the service name in "method" to an alias that only newer routers know. An old router then refuses
+// the call, instead of ignoring the metadata and using the wrong keys.
 func (s *selection) redirect(ctx context.Context, method string) (context.Context, string) {
 	method, isKV := plainkeys.PlainMethod(method)
 	if !isKV {
@@ -99,9 +99,9 @@ func (s *selection) checkRouter(ctx context.Context, router kvpb.KVClient) error
 	return nil
 }
 
-// skipOldRouter handles a router that is too old to let clients select a namespace or database. It turns that
-// router's error into a temporary one, so that the call moves on to another router. It does so only after some router
-// has accepted the selection. Until then, all routers may be too old.
+// skipOldRouter makes a call move on from a router that is too old to support selecting a namespace or database. It
+// replaces that router's error with a temporary one. If no router has accepted the selection yet, it keeps the error,
+// because a retry might never succeed.
 func (s *selection) skipOldRouter(failed *Error, router *endpoint) *Error {
 	if s == nil || s.confirmed.Load() == nil || !isOldRouter(failed.cause) {
 		return failed

@@ -6,14 +6,14 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// SetMode changes the cluster's mode, for example to read-only or standby. Changes of the mode are numbered by
-// mode.Epoch. A shard accepts the change only if this number is higher than any it has seen. From then on, every
-// write to that shard gets a version above versionFloor.
+// SetMode makes the cluster read-write, read-only or a standby. It is for miructl's standby commands, and needs the
+// admin role.
 //
-// SetMode returns the shards' resulting modes, without duplicates. Pass a nil mode to read them without a change.
+// A shard accepts the new mode only if mode.Epoch is higher than that of any earlier mode. The shard then gives all
+// later writes versions above versionFloor. This lets a standby's versions continue after those of its primary.
 //
-// The call is for miructl's standby commands, and needs the admin role. After an error, some shards may have the new
-// mode. The call can be repeated.
+// SetMode returns the distinct modes that the shards have afterwards. With a nil mode, it only reads them. After an
+// error, some shards may have the new mode; it is safe to repeat the call.
 func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint64) ([]*kvpb.Mode, error) {
 	var got *kvpb.SetModeResponse
 	err := c.callUnary(ctx, "set_mode", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
@@ -23,20 +23,18 @@ func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint
 	return got.GetModes(), err
 }
 
-// StandbyWriter writes to a standby cluster, which refuses ordinary writes. Each write carries the sequence number
-// (Mode.Epoch) of the [Client.SetMode] call that last made the cluster a standby. Shards refuse writes with any other
-// number.
+// StandbyWriter writes to a standby cluster, which refuses ordinary writes. Each write carries a number, Mode.Epoch,
+// and shards accept only the number that was last set with [Client.SetMode]. This keeps a delayed write from
+// replacing a newer one.
 //
-// The writer never retries a write whose outcome is unknown. Shards do not deduplicate these writes, so a retry could
-// apply the write twice.
+// The writer never retries a write whose outcome is unknown, because shards do not deduplicate these writes.
 type StandbyWriter struct {
 	client *Client
 	epoch  uint64
 }
 
-// StandbyWriter returns a writer for a standby cluster. Each change of the cluster's mode has a number, called its
-// epoch (see [Client.SetMode]). Pass the epoch of the change that last made the cluster a standby. Shards refuse
-// writes with any other epoch.
+// StandbyWriter returns a writer for a standby cluster. The epoch must equal the Mode.Epoch that was last set with
+// [Client.SetMode]. Otherwise the shards refuse the writes.
 func (c *Client) StandbyWriter(epoch uint64) StandbyWriter { return StandbyWriter{c, epoch} }
 
 // BatchWrite applies a batch of writes to the standby cluster, and returns one outcome for each. As with

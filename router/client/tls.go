@@ -39,10 +39,9 @@ func (e filesError) Unwrap() error { return e.cause }
 // tlsRefusal matches the TLS handshake errors that a retry cannot fix, such as a bad certificate.
 var tlsRefusal = regexp.MustCompile(`x509: |tls: [a-z ]*certificate|does not look like a TLS handshake`)
 
-// speaksTLS reports whether the server at the address answers a TLS handshake. The client asks this when its
-// unencrypted connection was closed without an answer. There are two likely causes:
-//   - The server requires TLS, so retrying is useless.
-//   - The address belongs to a proxy, and the router behind it is still starting.
+// speaksTLS reports whether the server at the address answers a TLS handshake. The client uses it to find out why an
+// unencrypted connection was closed without an answer. If the server speaks TLS, retrying is useless. If not, the
+// server may be a proxy whose router is still starting.
 func speaksTLS(ctx context.Context, addr string) bool {
 	conn, err := new(tls.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {

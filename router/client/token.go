@@ -84,9 +84,9 @@ func openTokens(ctx context.Context, o Options) (*tokens, error) {
 	return t, nil
 }
 
-// replaceRefused asks the TokenSource for a new token if a router has refused the token that was sent. If it gets a
-// different token, it marks the error so that the call is retried. If the TokenSource fails, it adds the cause to the
-// error's message.
+// replaceRefused asks the TokenSource for a new token if the error "failed" says that a router has refused the token
+// "sent". If the new token differs, the error is marked as worth a retry. If the TokenSource fails, its error is
+// appended to failed.Message.
 func (t *tokens) replaceRefused(ctx context.Context, failed *Error, sent *token, deadline time.Time) {
 	if t.source == nil || failed.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
 		return
@@ -159,8 +159,8 @@ func (t *token) bind(ctx context.Context) context.Context {
 	return ctx
 }
 
-// explainEnd improves the error of a stream that was opened with authentication token t. The client closes such a
-// stream when t is replaced. gRPC reports that only as a cancellation, so explainEnd names the real cause.
+// When the authentication token t is replaced, the client cancels the streams that were opened with it. explainEnd
+// takes the error of such a stream, and replaces gRPC's bare "canceled" with the real cause.
 func (t *token) explainEnd(err error) error {
 	if err != nil && t.inUse.Err() != nil {
 		return errors.New("the token was replaced")

@@ -13,15 +13,14 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Transact runs the given function, and commits the function's writes atomically if no key that it read has changed.
-// After a conflict Transact runs the function again, until the deadline, so the function should have no other
-// effects. The keys may be in different shards, as in a [Txn].
+// Transact runs fn, and commits its writes atomically if none of the keys that it read has changed. After a conflict,
+// Transact runs fn again, until the deadline. So fn should have no side effects outside the transaction. The keys may
+// be in different shards.
 //
-// Calls of one Client that conflict on a key take turns, in the order of their arrival.
+// If several Transact calls on one Client conflict on a key, they take turns, in order of arrival.
 //
-// If the function returns an error, nothing is written. The error may be due to inconsistent reads, because other
-// writers can change keys between two reads. Transact therefore returns the error only if the keys that were read are
-// unchanged, and otherwise runs the function again.
+// If fn returns an error, nothing is written. Transact returns that error only if the keys that fn read are
+// unchanged. Otherwise it runs fn again, because inconsistent reads may have caused the error.
 func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -41,8 +40,9 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 		}
 		attempt := conflicts
 		if len(turns.held) > 0 {
-			// Use the shortest backoff, because this client's other Transact calls on the same keys are queued behind
-			// this call. A long pause would stall all of them, and let other processes keep winning the conflicts.
+			// While this call holds the turn on its keys, the client's other Transact calls on those keys wait behind
+			// it. So use the shortest backoff. A long pause would stall them all, while other processes kept winning
+			// the conflicts.
 			attempt = 0
 		}
 		if !backOff(ctx, attempt, deadline) {
@@ -52,9 +52,9 @@ func (c *Client) Transact(ctx context.Context, fn func(*Tx) error) error {
 	}
 }
 
-// Tx is one attempt at a transaction, and is passed to the callback of [Client.Transact]. It is not safe for
-// concurrent use, and is valid only until the callback returns. After that, Get fails. Put and Delete panic once the
-// commit has begun, because their writes would otherwise be silently lost.
+// Tx is one attempt at a transaction. [Client.Transact] passes it to the callback. It is not safe for concurrent use,
+// and must not be used after the callback returns. A late Get fails. Put and Delete panic if the commit has already
+// begun, so that no write is silently lost.
 type Tx struct {
 	client *Client
 	ctx    context.Context
@@ -100,8 +100,9 @@ func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 		return false, err // Skip the commit. There is nothing to write, and a single read cannot be inconsistent.
 	}
 	if err == nil && tx.conflicts == 0 && tx.client.hotKeys.anyOf(tx.rewritten()) {
-		// Other Transact calls of this client are queued for one of these keys, and committing now would invalidate
-		// their reads. Report a conflict instead, which makes this call join the queue.
+		// Other Transact calls of this client are taking turns on a key that this call has read and written.
+		// Committing now would invalidate their reads. Report a conflict instead, so that this call waits for its
+		// turn too.
 		return true, nil
 	}
 	result, failed := tx.client.Txn(tx.ctx, tx.commit)
@@ -111,8 +112,8 @@ func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 	return !result.Succeeded, err
 }
 
-// withConflicts adds the number of conflicts to the error of a Transact call that timed out. The bare error would
-// blame the server that got the last request. But the likely cause of the timeout is the retries after conflicts.
+// withConflicts adds the number of conflicts to the error of a Transact call that has run out of time. The original
+// error describes only the last request, although the conflicts probably used up the time.
 func (tx *Tx) withConflicts(err error) error {
 	var failed *Error
 	if tx.conflicts == 0 || !errors.As(err, &failed) {

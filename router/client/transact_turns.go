@@ -7,16 +7,15 @@ import (
 	"time"
 )
 
-// hotKeys queues a client's Transact calls that conflict on a key, so that they run one at a time, in order of
-// arrival. Without the queue, the calls would keep invalidating each other's reads, and those that had failed most
-// would back off longest.
+// hotKeys makes a client's Transact calls take turns if they conflict on a key. Each such key has a queue, which is
+// served in order of arrival. Otherwise the calls would keep invalidating each other's reads, and the growing backoff
+// would starve the oldest calls.
 //
-// A call joins a key's queue after its first conflict. If the key already has a queue, the call joins it without
-// trying to commit first.
+// A call joins a key's queue after its first conflict. If the queue already exists, the call joins without trying to
+// commit first.
 //
-// Correctness does not depend on the queue, because each commit still checks that its reads are unchanged. A call
-// waits for at most three quarters of the time until its deadline, and then runs anyway. So a stuck or nested call
-// cannot block the others forever.
+// The queue is only an optimization, because each commit still checks its reads. A call stops waiting after three
+// quarters of its remaining time, so one stuck call cannot block the others forever.
 type hotKeys struct {
 	mu   sync.Mutex
 	keys map[string]*hotKey // the keys that currently have a queue of Transact calls
@@ -24,8 +23,8 @@ type hotKeys struct {
 
 type hotKey struct {
 	key string
-	// turn is the lock that lets one Transact call at a time work on the key. A call locks it by sending to the
-	// channel. The lock is fair, because Go wakes blocked senders in order.
+	// The channel "turn" acts as a lock, so that one Transact call at a time works on the key. Sending to the channel
+	// takes the lock. The lock is fair, because Go wakes blocked senders in order.
 	turn chan struct{}
 	// This counts the Transact calls that are working on the key or waiting for their turn. It is guarded by
 	// hotKeys.mu.
@@ -62,16 +61,16 @@ func (h *hotKeys) leave(k *hotKey) {
 	}
 }
 
-// A client's Transact calls take turns on a contended key, by means of an in-memory lock for that key. The type turns
-// lists the locks that one call holds. These locks do not affect other clients.
+// The type "turns" holds the locks of one Transact call. A client has an in-memory lock for each contended key, so
+// that its Transact calls take turns on that key. These locks do not affect other clients.
 type turns struct {
 	keys *hotKeys
 	held []*hotKey
 }
 
-// await takes the in-memory lock of each key, so that this client's other Transact calls on those keys must wait. It
-// returns false if the given time runs out, or if there are no keys. The keys must be sorted, so that two calls
-// cannot deadlock.
+// await waits until it is this Transact call's turn on all the given keys, by taking each key's in-memory lock. If
+// "patience" runs out, it releases all locks. It reports whether the call now holds any lock. The keys must be
+// sorted, so that two calls cannot deadlock.
 func (t *turns) await(ctx context.Context, keys []string, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()

@@ -10,11 +10,10 @@ import (
 )
 
 // Txn is a transaction. If all comparisons in Txn.If hold, the operations in Txn.Then run. Otherwise those in
-// Txn.Else run. Each operation sees the effects of the earlier operations.
+// Txn.Else run. Each operation sees the effects of the earlier ones.
 //
-// The keys may lie in any shards. Keys with the same hash {tag} share a shard, which makes a transaction several
-// times cheaper. If the cluster's feature level is below 6, a transaction over keys with different tags fails with
-// CROSS_SHARD.
+// The keys may be in any shards. A transaction is several times cheaper if its keys share a hash tag, as "{u1}:name"
+// and "{u1}:mail" do. Below feature level 6 they must share one, or the transaction fails with CROSS_SHARD.
 type Txn struct {
 	If         []Comparison
 	Then, Else []Op
@@ -44,9 +43,9 @@ func GetOp(key []byte, options ...ReadOption) Op {
 type TxnResult struct {
 	// Succeeded says that all comparisons held.
 	Succeeded bool
-	// Applied is false if any write of the chosen branch, Txn.Then or Txn.Else, was refused or not applied. FailedOp
-	// is then the index of that write. In that case none of the branch's writes take effect, and its reads return the
-	// records as they were before the transaction.
+	// Applied is false if the transaction was rolled back because one write failed, for example on its condition.
+	// FailedOp is then the index of that write in Txn.Then or Txn.Else. No write takes effect, and the reads return
+	// the records from before the transaction.
 	Applied  bool
 	FailedOp int
 	// Outcomes has one element for each operation of the branch that ran, Txn.Then or Txn.Else.

@@ -73,8 +73,8 @@ type Event struct {
 	// Command says how a collection has changed, with the name that Redis's keyspace notifications use, such as
 	// "hset". The event does not carry the collection's elements: read them with [Client.Dump].
 	Command string
-	// ResumeToken lets a new watch resume exactly after this event. It is nil in some events. After a change without
-	// a token, another event brings a token within a second.
+	// ResumeToken lets a new watch resume exactly after this event. Not every event has a token, but each change is
+	// followed by a token within a second.
 	ResumeToken []byte
 	// Cause is the error that has interrupted the watch, in an [EventInterrupted].
 	Cause error
@@ -84,13 +84,14 @@ type Event struct {
 // Start a new watch that has WithState set and no ResumeToken.
 var ErrHistoryGone = errors.New("history gone")
 
-// Watch yields every change of the selected keys once, until ctx ends or the caller leaves its loop. The changes of
-// one key come in the order of their versions. The cluster must be at feature level 5 or higher.
+// Watch yields the changes of the selected keys, until ctx ends or the caller leaves its loop. Each change comes
+// once, and the changes of one key come in order. The cluster must be at feature level 5 or higher.
 //
-// Once a router has answered, the watch outlasts failures of routers and stores: it reconnects for as long as it
-// takes. Each outage is logged to Options.Log, and is also yielded as an event if Watch.ReportOutages is set. An
-// error ends the iteration. That error is the context's error, a refusal such as PERMISSION_DENIED, or
-// [ErrHistoryGone].
+// Once a router has answered, the watch reconnects after any outage, however long. It logs each outage to
+// Options.Log, and also yields an event if Watch.ReportOutages is set.
+//
+// The watch yields an error only if it cannot go on, and then ends. That error is the context's error,
+// [ErrHistoryGone], or a refusal such as PERMISSION_DENIED.
 func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		s := &watcher{client: c, yield: yield, since: time.Now(), request: &kvpb.WatchRequest{
@@ -136,10 +137,9 @@ type watcher struct {
 	ready       bool // set if EventReady has been yielded since the last EventReset
 	attempts    int  // failed attempts since the watch was last up to date
 
-	// These maps filter out duplicate events. After a reconnect, the router resends all changes since the last resume
-	// token. Each map goes from a changed key to the newest version received since that token:
-	//   - "recent" holds the changes received on the current stream.
-	//   - "repeats" holds the changes received on earlier streams, which must not be yielded again.
+	// After a reconnect, the router resends all changes since the last resume token. These maps let the watch skip
+	// the duplicates. For each key, they hold the newest version that has arrived since that token. "recent" covers
+	// the current stream, and "repeats" covers earlier streams.
 	recent, repeats map[string]uint64
 }
 
@@ -199,15 +199,13 @@ func (s *watcher) deliver(m *kvpb.WatchResponse) bool {
 		s.ready = true
 		last = Event{Kind: EventReady}
 	}
-	// After a reconnect, the router resends changes that the caller has already seen. If some of those are still to
-	// come, yield the event without the resume token. A new watch that started from this token would yield those
-	// changes again.
+	// Withhold the resume token while the router is still resending changes that the caller saw before a reconnect.
+	// The token points before those changes, so a watch that resumed from it would yield them again.
 	if len(s.repeats) > 0 {
 		return last.Kind == 0 || s.yield(last, nil)
 	}
-	// If there is no event, the code below yields an EventProgress to carry the resume token. Skip that while the
-	// watch is catching up. Some shards may still be unavailable then, and EventProgress must not come during an
-	// outage.
+	// A resume token without a change is normally yielded as an EventProgress. Yield nothing if the watch is still
+	// catching up, because callers are promised that no EventProgress comes during an outage.
 	if last.Kind == 0 && m.CatchingUp {
 		return true
 	}

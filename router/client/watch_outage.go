@@ -67,8 +67,8 @@ func (s *watcher) endOutage() bool {
 	return !s.reportOutages || s.yield(Event{Kind: EventCaughtUp}, nil)
 }
 
-// watchPauseFactor makes a watch wait this many times longer before a retry than other calls do, up to one second.
-// The longer pauses spread the retries when thousands of watches fail together.
+// watchPauseFactor multiplies the usual backoff when a watch reconnects. The resulting pauses of up to one second
+// spread the load when thousands of watches fail together.
 const watchPauseFactor = 10
 
 // prepareRetry prepares the watch to reconnect, and waits for the backoff. It returns false if ctx has ended.

@@ -24,8 +24,8 @@ const (
 	maxControls          = 32
 )
 
-// watchStreams carries all watches to one router on a single stream, which stays open while any watch uses it. The
-// stream has its own connection, so that a flood of changes cannot delay other calls.
+// watchStreams manages the gRPC stream that all of a client's watches on one router share. The stream stays open
+// while any watch uses it. It has its own connection, so that a flood of changes cannot delay other calls.
 type watchStreams struct {
 	dial   func() (*hedge.Conn, error)
 	tokens *tokens
@@ -52,9 +52,9 @@ type watchStream struct {
 	controls      []*kvpb.WatchControl
 }
 
-// subscription is one watch on a shared stream. It buffers every message that arrives for it, so a slow watch never
-// holds up the other watches. The buffer is bounded, because the router sends a watch at most kvpb.WatchWindowBytes
-// of unacknowledged data.
+// subscription is one watch on a shared stream. It buffers all its incoming messages, so that a slow watch never
+// holds up the others. Flow control bounds the buffer: the router pauses a watch once kvpb.WatchWindowBytes are
+// unacknowledged.
 type subscription struct {
 	stream  *watchStream
 	id      uint64

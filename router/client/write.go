@@ -60,11 +60,12 @@ func Never() WriteOption {
 // any time.
 type ExpireWhen = kvpb.ExpireWhen
 
-// These are the conditions that [OnlyWhen] can put on an Expire, with the matching options of Redis's EXPIRE:
+// These are the conditions that [OnlyWhen] can put on an Expire. The matching options of Redis's EXPIRE are in
+// parentheses.
 //   - WhenNone: the key has no expiry (NX).
 //   - WhenAny: the key has an expiry (XX).
-//   - WhenLater: the new expiry is later than the current one (GT).
-//   - WhenSooner: the new expiry is sooner than the current one (LT).
+//   - WhenLater: the key has an expiry, and the new one is later (GT).
+//   - WhenSooner: the key has no expiry, or the new one is sooner (LT).
 //   - WhenCutShort: the key has an expiry, and the new one is sooner (XX LT).
 const (
 	WhenNone     ExpireWhen = kvpb.ExpireWhen_EXPIRE_WHEN_HAS_NONE

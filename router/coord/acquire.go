@@ -23,8 +23,8 @@ type contender struct {
 	// uncertain is set if an attempt to write the lock's key had an unknown outcome. The key may then exist with this
 	// contender's value, even though the attempt counts as failed.
 	uncertain bool
-	// seen is the version of the lock's key at the last attempt, when another process held the lock. While waiting,
-	// the contender ignores deletions of the key with a lower version.
+	// "seen" is the version that the lock's key had when the contender last found the lock taken. A deletion with a
+	// lower version happened before that, and so is no reason to try again.
 	seen uint64
 }
 
@@ -43,8 +43,9 @@ func contend(ctx context.Context, kv *client.Client, key string, owner []byte, o
 	return c.claim, nil
 }
 
-// waitAndTry tries to take the lock again, after an attempt has failed with the given error. If that error is
-// ErrHeld, it retries each time the lock's key is removed. After any other error it pauses and retries once.
+// waitAndTry continues after a failed attempt to take the lock; "last" is that attempt's error. If the lock was held,
+// waitAndTry tries again at each release, for as long as other processes win. After any other error, it pauses and
+// tries once.
 func (c *contender) waitAndTry(ctx context.Context, last error) error {
 	if !errors.Is(last, ErrHeld) {
 		if !pause(ctx, retryPause()) {
@@ -74,8 +75,8 @@ func (c *contender) waitAndTry(ctx context.Context, last error) error {
 func (c *contender) try(ctx context.Context) error {
 	w, err := c.put(ctx, client.IfAbsent())
 	if err == nil && !w.Applied && w.Previous != nil && bytes.Equal(w.Previous.Value, c.claim.owner) {
-		// The key already holds this contender's value, so an earlier attempt has succeeded unnoticed. Write the key
-		// again to restart its TTL, because the contender does not know how much time is left.
+		// The key already holds this call's unique value, so an earlier write succeeded although it returned an
+		// error. It is unknown how much of the TTL is left. Write the key again to restart the TTL.
 		w, err = c.put(ctx, client.IfValue(c.claim.owner))
 	}
 	if err != nil || w.Applied {
@@ -92,8 +93,8 @@ func (c *contender) try(ctx context.Context) error {
 // goroutine starts renewing the key's TTL.
 func (c *contender) put(ctx context.Context, condition client.WriteOption) (client.Write, error) {
 	claim, sent := c.claim, time.Now()
-	// Unless it is renewed, the lock is valid for a limited time, counted from when this write is sent. Limit the
-	// write to half of that time, so that the other half remains for the first renewal.
+	// The lock's validity starts to run out as soon as this write is sent. Let the write time out after half of the
+	// validity, so that there is still time to renew the lock.
 	writing, cancel := context.WithTimeout(ctx, claim.options.validity()/2)
 	defer cancel()
 	w, err := claim.kv.Put(writing, claim.key, claim.owner, client.TTL(claim.options.TTL), condition)
@@ -106,8 +107,9 @@ func (c *contender) put(ctx context.Context, condition client.WriteOption) (clie
 	return w, err
 }
 
-// withdraw cleans up after the contender has given up. A write with an unknown outcome may have created the lock's
-// key after all. withdraw deletes that key, so that other processes need not wait for it to expire.
+// withdraw cleans up when a call stops trying to take the lock. If one of its writes had an unknown outcome, the call
+// may hold the lock without knowing. withdraw then deletes the key, so that other processes need not wait for it to
+// expire.
 func (c *contender) withdraw(ctx context.Context) {
 	if !c.uncertain {
 		return
@@ -122,8 +124,9 @@ func mayPass(err error) bool {
 	return errors.Is(err, client.ErrTemporary) || errors.Is(err, client.ErrUnknown)
 }
 
-// gaveUp returns the error for a wait whose context has ended. It wraps the context's error, and only quotes the last
-// failure. If it wrapped that failure too, the result could match client.ErrTemporary, and invite a useless retry.
+// gaveUp returns the error for a wait whose context has ended. The result wraps the context's error, but includes the
+// last failure only as text. Otherwise errors.Is could match client.ErrTemporary, and the caller might retry with the
+// ended context.
 func gaveUp(ctx context.Context, last error) error {
 	return fmt.Errorf("%w, after: %s", ctx.Err(), last.Error())
 }

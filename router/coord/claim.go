@@ -23,14 +23,13 @@ var (
 	errReplaced = fmt.Errorf("%w: another process has written its key", ErrLost)
 )
 
-// Claim is a process's hold on a key. The key has a TTL, which the claim renews in the background. Lock, Campaign and
-// Register each return a claim. It lasts until it is released or lost, and never becomes valid again. It is safe for
-// concurrent use.
+// Claim is a process's hold on a key, as returned by Lock, Campaign and Register. The key has a TTL, which the claim
+// renews in the background. Once a claim is released or lost, it has ended for good. A Claim is safe for concurrent
+// use.
 //
-// If renewals fail, the claim ends at least Options.Margin before its key expires. Network delays cannot break this
-// guarantee. The claim's timer starts when a write is sent, and the key's TTL starts later, when the store receives
-// the write. No clocks of different machines are compared. A renewal with an unknown outcome does not extend the
-// claim.
+// If renewals fail, the claim ends at least Options.Margin before its key expires. The claim counts its time from
+// when it sent the last successful write. The store starts the TTL later, on receiving that write. So the guarantee
+// holds despite network delays, and needs no synchronized clock on the client.
 //
 // Renewals and the release apply only if the key still belongs to this claim. If they arrive late, they cannot affect
 // the key's next holder.
@@ -55,8 +54,8 @@ type Claim struct {
 	stopped chan struct{}
 }
 
-// begin activates the claim after its key was first written, and starts the goroutine that renews the key's TTL.
-// "sent" is when that write was sent, and "version" is the version that it created.
+// begin makes the claim valid, and starts the goroutine that renews its TTL. Call it once the claim's key has been
+// written. "sent" is when that write was sent, and "version" is the key's resulting version.
 func (c *Claim) begin(ctx context.Context, sent time.Time, version uint64) {
 	c.ctx, c.end = context.WithCancelCause(context.WithoutCancel(ctx))
 	c.fence, c.version = version, version
@@ -104,15 +103,14 @@ func (c *Claim) remaining() time.Duration {
 // number so far, and refuse requests with a lower one.
 func (c *Claim) Fence() uint64 { return c.fence }
 
-// Held returns a condition that makes a transaction succeed only while this claim still holds its key. The condition
-// does not rely on clocks. It is always false for a claim from [Register], because such a claim is not exclusive.
+// Held returns a condition that lets a transaction succeed only while this claim still holds its key. The condition
+// does not rely on clocks. It works for locks and elections; for a claim from [Register] it is always false.
 //
-// The transaction may use any keys. It is cheapest if they have the same hash {tag} as the claim's key, and so are in
-// the same shard.
+// The transaction may use any keys, but is cheapest if they share a hash tag with the claim's key.
 func (c *Claim) Held() client.Comparison {
 	if c.owner == nil {
-		// This claim comes from Register. Any process may overwrite its key, so it must not be used as a lock. Return
-		// a condition that is always false: no record ever has version 1.
+		// A claim without an owner comes from the function Register, and is not a lock: any process may overwrite its
+		// key. So return a condition that is always false. No record ever has version 1.
 		return client.Compare(c.key, client.IfVersion(1))
 	}
 	return client.Compare(c.key, client.IfValue(c.owner))
@@ -192,8 +190,8 @@ func (c *Claim) renew() error {
 	// claim.
 	ctx := trace.ContextWithSpanContext(c.ctx, trace.SpanContext{})
 	if c.owner == nil {
-		// This claim comes from Register, so Release needs the key's latest version in order to delete the key. Each
-		// renewal changes that version. So wait for the renewal's response, even if the claim ends meanwhile.
+		// Let the renewal finish even if the claim ends meanwhile. A claim without an owner recognizes its key only
+		// by the version, which each renewal changes. Without the new version, Release could not delete the key.
 		ctx = context.WithoutCancel(ctx)
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.remaining())

@@ -41,8 +41,8 @@ type follower struct {
 	err    error // why the watch has ended; set before the channel above is closed
 }
 
-// follow starts a watch, and passes its events to the callback on a new goroutine. The caller must stop the returned
-// follower. The callback must return when its context ends.
+// follow runs a watch on a new goroutine, and passes each event to the callback. The result is a handle, whose method
+// "stop" the caller must call. The callback must not block once the context passed to it has ended.
 func follow(ctx context.Context, kv *client.Client, w client.Watch, handle func(context.Context, client.Event)) *follower {
 	ctx, cancel := context.WithCancel(ctx)
 	f := &follower{cancel: cancel, ended: make(chan struct{})}

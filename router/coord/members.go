@@ -10,9 +10,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// pausePerMember limits the CPU time that [Members] spends on copying its map of watched keys. After yielding a map,
-// Members pauses this long per key, which makes 20 ms for 10,000 keys. Each yield needs two copies at about 0.1 µs
-// per key each, so copying uses at most a tenth of a core.
+// pausePerMember is how long [Members] pauses per key after it has yielded a map, for example 20 ms for 10,000 keys.
+// Copying the map costs about 0.2 µs per key, so the pause limits that work to a tenth of a core.
 const pausePerMember = 2 * time.Microsecond
 
 // Members watches the keys that have the given prefix, until ctx ends. It yields a map from these keys to their
@@ -20,9 +19,9 @@ const pausePerMember = 2 * time.Microsecond
 // never appear. Renewing a key's TTL does not count as a change. The caller may modify each map, but not the byte
 // slices in it. An error ends the iteration.
 //
-// Outages of the cluster are not reported, so the last map may be out of date. After an outage, Members replays the
-// changes that it has missed. The replay may omit values longer than 32 bytes. Such a value appears when its key's
-// TTL is next renewed.
+// Outages of the cluster are not reported, so the last map may be out of date. After an outage, Members catches up on
+// the missed changes. A value of more than 32 bytes may appear only once Members has reached that key's latest write
+// or renewal.
 func Members(ctx context.Context, kv *client.Client, prefix string) iter.Seq2[map[string][]byte, error] {
 	return valuesOf(memberViews(ctx, kv, client.Watch{Prefix: []byte(prefix)}))
 }

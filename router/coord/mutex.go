@@ -9,10 +9,10 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Mutex is a lock on one key, among all processes that use that key. It is safe for concurrent
-// use: goroutines that share a Mutex exclude each other as processes do. It is not reentrant.
+// Mutex is a distributed lock. All processes that use the same key exclude each other, and so do goroutines that
+// share one Mutex. The lock is not reentrant.
 //
-// The key's value is a random ID of the holder's claim.
+// While the lock is held, the key contains a random ID that identifies the holder.
 type Mutex struct {
 	kv      *client.Client
 	key     string
@@ -26,11 +26,11 @@ func NewMutex(kv *client.Client, key string, o Options) *Mutex {
 	return &Mutex{kv: kv, key: key, options: o}
 }
 
-// NewFairMutex returns a lock that waiters get in the order of their arrival. It does not contact the cluster. Each
-// waiter writes a key under "<key>/waiters/", so the user needs read and write permission on that prefix too.
+// NewFairMutex returns a lock that is granted in order of arrival. It does not contact the cluster. Each waiter
+// writes a key under "<key>/waiters/", so the user needs read and write permission on that prefix too.
 //
-// A fair mutex and a plain one from [NewMutex] may use the same key. They then exclude each other and share one
-// sequence of fencing numbers, but the plain mutex jumps the queue.
+// It is safe to use the same key with [NewMutex] as well. The two locks exclude each other, and [Claim.Fence] keeps
+// increasing across both. But the lock from NewMutex jumps the queue.
 func NewFairMutex(kv *client.Client, key string, o Options) *Mutex {
 	return &Mutex{kv: kv, key: key, options: o, fair: true}
 }

@@ -8,8 +8,8 @@ import (
 
 // Options configures a claim. The zero value selects the defaults.
 type Options struct {
-	// TTL is the lifetime of a claim's key, and each renewal restarts it. If the holder dies, other processes wait at
-	// most this long. The default of 10 s lets a claim outlast a Raft election and a switch to another router.
+	// TTL is how long a claim's key lives after its last renewal. If the holder dies, other processes wait at most
+	// this long. With the default of 10 s, a claim survives a Raft election or the failure of a router.
 	TTL time.Duration
 	// Margin is a safety gap between two holders of a key. If renewals fail, the holder's claim ends this long before
 	// the key expires. The margin must cover the clock skew between stores, and the time that the holder needs to

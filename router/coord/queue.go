@@ -17,17 +17,17 @@ import (
 //
 //  1. A new waiter scans the slots, and picks a ticket higher than all that it sees.
 //  2. It writes that ticket to a free slot.
-//  3. While any slot has a lower ticket, it waits for the waiter just ahead of it to leave.
+//  3. While any slot has a lower ticket, it waits for the waiter just ahead to leave.
 //  4. It takes the lock's key, as a plain mutex does, and releases its slot.
 //
-// The queue decides only which waiter tries next. Mutual exclusion and fencing numbers depend on the lock's key
-// alone. So the lock is safe even if a process ignores the queue, or if two waiters both think that they are first.
+// The queue provides only fairness. Mutual exclusion depends on the lock's key alone. So the lock is safe even if a
+// process ignores the queue, or two waiters both think that they are first.
 //
-// The scan in step 1 is not a snapshot, but it returns every key that exists from its start to its end. A new waiter
-// thus sees every waiter that already had a slot.
+// Step 1 needs no snapshot. A scan never misses a key that exists throughout the scan, so it finds all earlier
+// waiters.
 //
-// Slots reuse a few key names, instead of being named after their tickets. A scan must skip each deleted key until
-// RocksDB compacts it, so unique names would make scans slower with every past waiter.
+// Slots reuse a small set of key names. With unique names, every past waiter would leave a tombstone in RocksDB, and
+// scans would get slower.
 type queue struct {
 	kv      *client.Client
 	lock    string
@@ -43,13 +43,12 @@ type waiter struct {
 }
 
 const (
-	// These are the lengths of the two parts of a ticket: a hexadecimal number and a random ID. A ticket gives a
-	// waiter's place in the lock's queue. It must fit in 32 bytes, because waiters read each other's tickets from
-	// watch events, which may omit longer values.
+	// A ticket gives a waiter's place in the lock's queue. It consists of a hexadecimal number and a random ID, with
+	// these lengths. Their sum must not exceed 32 bytes. Waiters read each other's tickets from watch events, which
+	// may omit longer values.
 	ticketDigits, ticketIDBytes = 12, 20
-	// To join a lock's queue, a waiter picks one of a limited number of keys, called slots. It chooses among
-	// slotsPerWaiter times as many slots as there are waiters, and among at least minSlots. So the chosen slot is
-	// usually free.
+	// To join a lock's queue, a waiter writes to a randomly chosen key, called a slot. The number of slots to choose
+	// from is max(minSlots, slotsPerWaiter * waiters), so the chosen slot is usually free.
 	minSlots, slotsPerWaiter = 64, 4
 )
 
@@ -60,8 +59,8 @@ func (q queue) prefix() string { return q.lock + "/waiters/{" + q.lock + "}/" }
 // acquire joins the queue, and takes the lock when it is this waiter's turn. If told not to wait, it does not join,
 // and returns ErrHeld if the lock has a holder or a waiter.
 func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, error) {
-	// The ticket is this waiter's place in the queue. It is chosen once, outside the retries. If an outage makes the
-	// waiter's queue entry expire, the waiter thus rejoins at the same place.
+	// The ticket gives this waiter's place in the queue. All retries use the same ticket, so the waiter keeps its
+	// place even if it drops out of the queue during an outage.
 	var ticket string
 	for {
 		var claim *Claim
@@ -134,11 +133,11 @@ func (q queue) pickSlot(waiters int) string {
 	return q.prefix() + strconv.Itoa(mathrand.N(max(minSlots, slotsPerWaiter*waiters)))
 }
 
-// waitInSlot joins the lock's queue, waits until it is first, and takes the lock. Each waiter occupies one key,
-// called a slot. The slot's value is the waiter's ticket, and tickets decide the order of the queue.
+// waitInSlot joins the lock's queue, waits for this waiter's turn, and takes the lock. To join, it writes the ticket
+// to the given key, which is called the waiter's slot. Lower tickets go first.
 //
-// The error is ErrHeld if another waiter occupies the given key. It is ErrLost if the slot is lost during the wait,
-// for example by expiring.
+// The error is ErrHeld if another waiter already has that slot. It is ErrLost if the slot expires or is removed
+// during the wait.
 func (q queue) waitInSlot(ctx context.Context, key, ticket string, owner []byte) (*Claim, error) {
 	slot, err := contend(ctx, q.kv, key, []byte(ticket), q.options, false)
 	if err != nil {

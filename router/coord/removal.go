@@ -11,28 +11,24 @@ import (
 )
 
 const (
-	// anyVersion is a placeholder for "the key is gone, but the version of its deletion is unknown". A process that
-	// waits for a lock ignores deletions with an outdated version. The placeholder is the highest possible version,
-	// so that it is never ignored.
+	// anyVersion stands in for the version of a key's deletion when the real version is unknown. It is the highest
+	// possible version, so a waiter never dismisses the deletion as outdated.
 	anyVersion = math.MaxUint64
-	// A waiting process polls a key, such as a lock's, around the time when the key should expire. minReadPause is
-	// the shortest pause between two of those reads.
+	// minReadPause is the shortest pause between two reads that check whether a key has expired.
 	minReadPause = 20 * time.Millisecond
 )
 
-// awaited lets a process wait until a key is deleted or expires. An example is the key of a lock that another process
-// holds.
+// The type "awaited" waits until a key is deleted or expires, for example until a lock becomes free.
 //
-// The process watches the key. But a watch reports an expiry only when the store removes the record, which takes
-// seconds if many keys expire together. A read shows the expiry at once, so the process also reads the key at its
-// expiry time.
+// It watches the key, and also reads the key at its expiry time. A read shows the expiry at once. The watch reports
+// it only when the store removes the record, which can be seconds later.
 type awaited struct {
 	kv  *client.Client
 	key []byte
 	// value is optional. If it is set, the key also counts as removed once it holds any other value.
 	value []byte
-	// ttl is the TTL that the record is expected to have. It caps the pause between two reads that check whether the
-	// record has expired.
+	// ttl is the key's expected TTL, and so the furthest that its expiry can lie ahead. The waiter never pauses
+	// longer than this before it reads the key again.
 	ttl time.Duration
 }
 
@@ -44,8 +40,8 @@ func (a awaited) awaitRemoval(ctx context.Context) error {
 	return nil
 }
 
-// removals yields a version whenever a.key is deleted or expires. This is the version of that change, or anyVersion
-// if it is unknown. The same removal may be reported twice.
+// removals waits for a.key to be deleted or to expire, and yields the version of each such removal. If the version is
+// unknown, it yields anyVersion. The same removal may be reported twice.
 func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
 	return func(yield func(uint64, error) bool) {
 		sightings := make(chan sighting)
@@ -65,8 +61,8 @@ func (a awaited) removals(ctx context.Context) iter.Seq2[uint64, error] {
 			}
 			switch {
 			case err != nil:
-				// The read has failed, so try again in a second. The error need not be reported here. If its cause is
-				// permanent, the watch on the key fails too, and the select above yields that error.
+				// If reading the key has failed, try again in a second. This cannot hide a permanent error, because
+				// such an error also ends the watch, and the select above then yields it.
 				due = time.After(time.Second)
 			case !seen.expiry.IsZero():
 				due = time.After(a.readPause(seen.expiry))
@@ -134,11 +130,11 @@ func (a awaited) sightingOf(r client.Record) sighting {
 	return sighting{expiry: r.Expiry}
 }
 
-// readPause returns how long to wait before checking again whether the record has expired. Normally that is the time
-// until its expiry, but this machine's clock may be wrong:
-//   - If the clock is ahead, the record seems overdue. A record that is 1 s overdue is checked again after 1 s, then
-//     after 2 s, and so on.
-//   - If the clock is behind, the expiry seems too far away. So the pause is capped at the TTL.
+// readPause returns how long to wait before checking again whether the key has expired. Normally that is the time
+// until the expiry. But this machine's clock may be wrong:
+//   - If the expiry seems to have passed, the pause is the time since the expiry. Each pause is then twice the
+//     previous one.
+//   - If the expiry seems more than one TTL away, the pause is one TTL.
 func (a awaited) readPause(expiry time.Time) time.Duration {
 	return max(minReadPause, min(time.Until(expiry).Abs(), a.ttl))
 }

@@ -66,8 +66,8 @@ func applyChange(values map[string][]byte, event client.Event) (changed bool) {
 	case event.Kind != client.EventPut:
 		delete(values, key)
 		return present
-	// Skip an event whose value was omitted. That is safe, because such an event is always followed by another one
-	// for the same key.
+	// Skip an event without its value. A watch omits a value only if the key has changed again, so a newer event will
+	// follow.
 	case event.ValueOmitted:
 		return false
 	}

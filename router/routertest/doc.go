@@ -1,6 +1,6 @@
-// Package routertest fakes the cluster behind a router: a placement driver, and stores that serve real connections,
-// share one in-memory state and fail as scripted.
+// Package routertest fakes the placement driver and the stores behind a router. The fake stores accept real
+// connections, and fail when the test tells them to.
 //
-// Each shard is the real state machine (package fsmtest) without Raft: there is one copy of the data, and leadership
-// is what the test declares it to be. A test may also split a shard, and undo the split.
+// Each shard runs the real state machine (package fsmtest), but without Raft. All stores share one copy of the data
+// in memory, and the test chooses the leaders. A test may also split a shard, and undo the split.
 package routertest

@@ -35,8 +35,8 @@ func (c *Cluster) Answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	if refusal := c.unavailable(store, s, r); refusal != nil {
 		return Refuse(refusal)
 	}
-	// Serve the requests that belong to a cut before checking the leader and the epoch. A store's snapshot for a cut
-	// stays readable after the shard's leader or epoch has changed.
+	// A cut is a consistent snapshot of all shards. Serve its requests before checking the leader and the epoch,
+	// because a snapshot stays readable after either has changed.
 	if answer := s.data.Cut(store, r); answer != nil {
 		return answer
 	}

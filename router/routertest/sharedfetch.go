@@ -2,15 +2,15 @@ package routertest
 
 import "github.com/miruvor/miruvor/proto/kvpb"
 
-// A router may combine several gets into one Fetch request. sharedFetchBytes is the MaxBytes of such a request, and
-// must equal dispatch.LargeValueBytes. Importing that constant would cause an import cycle in tests.
+// sharedFetchBytes is the MaxBytes that a router sets when it combines several gets into one Fetch request. It
+// duplicates dispatch.LargeValueBytes, because importing package dispatch would cause an import cycle in tests.
 const sharedFetchBytes = 256 << 10
 
-// answer returns the store's response to a request.
+// answer returns the fake store's response to a request.
 //
-// A router may combine concurrent gets into one Fetch, depending on timing. But a test that intercepts requests with
-// a Script callback needs predictable requests. So in such a test the store refuses a combined Fetch, and the router
-// then sends each get alone.
+// Depending on timing, a router may combine concurrent gets into one Fetch. A test that intercepts requests
+// (hasScript) needs them to be predictable. In such a test the store refuses a combined Fetch, which makes the router
+// send the gets one by one.
 func (s *Store) answer(r *kvpb.Request) *kvpb.Response {
 	if IsSharedFetch(r.GetFetch()) && s.cluster.hasScript() {
 		return Refuse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the test's script expects single gets"))
@@ -18,11 +18,10 @@ func (s *Store) answer(r *kvpb.Request) *kvpb.Response {
 	return s.cluster.Answer(s.ID, r)
 }
 
-// IsSharedFetch reports whether a Fetch consists of independent gets that a router has combined. Such a Fetch has a
-// fixed MaxBytes, and never sets Unconfirmed.
+// IsSharedFetch reports whether a Fetch consists of independent gets that a router has combined. It recognizes such a
+// Fetch mainly by its size limit, MaxBytes.
 //
-// A transaction's Fetch can match by accident. A transaction divides its size limit among its shards, and with
-// exactly 32 shards that gives the same MaxBytes.
+// It can wrongly return true for a transaction over exactly 32 shards, whose Fetches happen to have the same limit.
 func IsSharedFetch(r *kvpb.FetchRequest) bool {
 	return r.GetMaxBytes() == sharedFetchBytes && !r.Unconfirmed
 }

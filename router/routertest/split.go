@@ -20,8 +20,9 @@ func (c *Cluster) Split(id ident.ShardID) (first, second ident.ShardID) {
 	return c.split(c.shards[id])
 }
 
-// TrySplit splits a shard, unless the shard has a prepared transaction. In that case it returns false, whereas Split
-// would wait. TrySplit is therefore safe to call from a test's callback that intercepts requests.
+// TrySplit is like Split, but returns false instead of waiting if the shard has a prepared transaction. Use it in a
+// callback that intercepts requests. Split could deadlock there, because the transaction may be waiting for the
+// intercepted request.
 func (c *Cluster) TrySplit(id ident.ShardID) (first, second ident.ShardID, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,9 +47,11 @@ func (c *Cluster) split(parent *shard) (first, second ident.ShardID) {
 	return c.lastID - 1, c.lastID
 }
 
-// Return undoes a split. In a real cluster, that happens if the parent shard is recovered in the middle of its split.
-// The parent serves again with the data that it had at the split. The children and their writes are discarded. Do not
-// call Return after a child has split again. The placement driver reports the change only after Publish.
+// Return undoes a split, as a real cluster does if it must recover the parent shard during the split. The parent
+// serves again with the data that it had at the split. The children and their writes are discarded. Neither child may
+// have split in the meantime.
+//
+// Call Cluster.Publish afterwards to send the new routes to the routers.
 func (c *Cluster) Return(id ident.ShardID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,9 +60,9 @@ func (c *Cluster) Return(id ident.ShardID) {
 	parent.epoch.Version += 2
 }
 
-// ReturnAfterRebuild undoes a split, imitating a placement driver whose records were lost and rebuilt. Return gives
-// the restored parent a higher range version than its children, so that the parent's route replaces theirs.
-// ReturnAfterRebuild omits that step, because the rebuilt driver does not know that the children were ready to serve.
+// ReturnAfterRebuild undoes a split, as a placement driver would after its records were lost and rebuilt. Such a
+// driver does not know that the children have served. So, unlike Cluster.Return, it leaves the parent's range version
+// below that of the children.
 func (c *Cluster) ReturnAfterRebuild(id ident.ShardID) {
 	c.mu.Lock()
 	c.dropChildren(id).epoch.Generation++

@@ -74,14 +74,14 @@ func (s *Store) Kill() {
 	}
 }
 
-// fullMessageBytes is the size at which the store stops adding responses to a message and begins another. Without
-// this limit, many large values could make one message too large to send. That would break the stream again at each
-// retry.
+// fullMessageBytes is the size at which the fake store stops adding responses to a message and begins another.
+// Without this limit, many large values could make a message too large to send. Every retry of the requests would
+// then fail in the same way.
 const fullMessageBytes = 1 << 20
 
-// Serve handles a router's stream. Each incoming message holds a batch of requests. Their responses go back in one
-// message, or in several if they are large. Requests that wait for changes are answered separately. A request gets no
-// response if the test has intercepted and dropped it.
+// Serve handles a router's stream. Each incoming message holds a batch of requests. Their responses go back together,
+// in as few messages as their size allows. A long poll gets its own message later, so that it does not delay the
+// batch. A request gets no response if the test drops it.
 func (s *Store) Serve(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Responses]) error {
 	var sending sync.Mutex
 	send := func(answers *kvpb.Responses) error {

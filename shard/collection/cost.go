@@ -1,7 +1,8 @@
 package collection
 
-// IsOpenEnded reports whether the work of an encoded op may grow with the size of its collection. Any other op visits
-// only a few root-to-leaf paths of the B+tree for each argument, or removes whole subtrees.
+// IsOpenEnded reports whether the cost of an encoded op may grow with the size of its collection. For example, it is
+// true for HGETALL and false for HGET. An op that removes whole subtrees of the collection's B+tree, such as LTRIM,
+// counts as cheap.
 func IsOpenEnded(encoded []byte) bool { return isOpenEnded(CodeOf(encoded), firstInt(encoded)) }
 
 // isOpenEnded reports whether an op's cost can grow with the size of its collection, however small the op itself is.

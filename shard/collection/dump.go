@@ -12,8 +12,9 @@ const (
 	// Dump reads a chunk of the collection's elements, starting at the offset Ints[0]. The reply is an encoded Piece
 	// in a bulk string, or null if the key is absent.
 	Dump Code = 1
-	// Load adds the elements of the encoded Piece in Args[0]. The piece at offset 0 replaces whatever the key holds.
-	// Until the last piece is loaded, other ops are refused, except Size and the ops that replace the key.
+	// Load restores a collection chunk by chunk. Args[0] holds one chunk of elements, as an encoded Piece. The first
+	// chunk replaces whatever the key holds. Until the last chunk is loaded, the only other ops allowed are Size and
+	// those that replace the key.
 	Load Code = 2
 	// DumpStretches is like Dump, but returns only selected ranges of elements. Ints[0] is the offset at which to
 	// start. The remaining Ints are counts: how many elements to take, how many to skip, how many to take, and so on.
@@ -26,9 +27,9 @@ var dumpOps = []spec{
 	{code: DumpStretches, name: "dump|stretches", does: reads, ints: 2, valid: validStretches, run: dumpPiece},
 }
 
-// DumpOp returns the op that reads a chunk of a collection's elements, starting at the given offset. The optional
-// "stretches" select only some elements: the first number says how many to take, the second how many to skip, and so
-// on.
+// DumpOp returns the op that reads a chunk of a collection's elements, starting at the given offset. Any further
+// arguments say alternately how many elements to take and to skip. For example, DumpOp(0, 5, 100, 2) takes 5
+// elements, skips 100, and takes 2.
 func DumpOp(offset uint64, stretches ...uint64) Op {
 	op := Op{Code: Dump, Ints: []int64{int64(offset)}}
 	for _, n := range stretches {
@@ -37,8 +38,8 @@ func DumpOp(offset uint64, stretches ...uint64) Op {
 	return op
 }
 
-// MaxStretches bounds the number of stretches in a DumpStretches op. A stretch is a count of consecutive elements to
-// dump or to skip. The bound is high enough to fill one reply even if no two dumped elements are adjacent.
+// MaxStretches limits the list of counts in a DumpStretches op, such as "take 5, skip 100, take 2". Each count is
+// called a stretch. The limit allows one "take" and one "skip" for every element that fits into a reply.
 const MaxStretches = 2 * maxPieceElements
 
 // A DumpStretches op selects elements of a collection by a list of counts, such as "take 5, skip 100, take 2".
@@ -93,9 +94,9 @@ func (c *call) dumpStretch(p *Piece, from uint64, count int64) {
 	})
 }
 
-// PieceInHead dumps all elements of a small collection without reading any further records. "body" comes from the
-// collection's head, the record under its key (C2). The result is false if the collection does not fit entirely into
-// the head, or if the dump is refused.
+// PieceInHead returns all elements of a small collection that is stored entirely in its head. The head is the record
+// under the collection's key (C2), and "body" is its content. The result is false if the collection has further
+// records, or if it cannot be read.
 func PieceInHead(t Type, body []byte) (Piece, bool) {
 	op := DumpOp(0)
 	result, err := Run(&op, Stored{Exists: true, Type: t, Body: body, Nodes: noNodes{}})

@@ -6,9 +6,9 @@ import (
 )
 
 // An op on a large collection can report which elements it has changed, so that a backup needs to read only those
-// (B10). A backup identifies elements by their positions in the output of the op Dump. But the B+tree that stores the
-// collection records each change by its position in the tree (tree.Splice). This file converts tree positions to Dump
-// positions.
+// (B10). The collection's B+tree reports each change by its position in the tree (tree.Splice). A backup needs the
+// position in a dump, the flat list of the collection's elements. This file converts the first kind of position to
+// the second.
 
 // An op can report which elements of a collection it has changed, as an edit.Edit. maxEditBytes bounds the encoded
 // size of that report. It is enough for about 60,000 scattered changes. Changing the limit needs a new feature level.
@@ -27,15 +27,14 @@ func HasEdits(t Type, body []byte) bool {
 
 func (c *call) hasEdits() bool {
 	if c.expiryEntries() > 0 {
-		// An edit names the changed elements by their positions, which does not work for a hash with expiring fields.
-		// A standby cluster that replays the edit removes expired fields by its own clock. So its fields may be at
-		// other positions.
+		// Changes to a hash with expiring fields cannot be described by position. A cluster that replays the changes
+		// from a backup expires fields by its own clock. The same field could thus have different positions in the
+		// two clusters.
 		return false
 	}
 	if c.typ == Hash || c.typ == Set {
-		// An edit names the changed elements by their positions in the B+tree. A backup applies those positions to
-		// the output of Dump, so both must have the same order. That holds only for a large hash or set: Dump lists a
-		// small one in insertion order.
+		// Changes can be described by position only if a dump lists the elements in the B+tree's order. A small hash
+		// or set does not qualify, because it is dumped in insertion order.
 		return c.loadedSoFar == 0 && c.tree.Len() > maxOrderedDump
 	}
 	return c.loadedSoFar == 0 && c.tree.HasNodes()
@@ -63,9 +62,9 @@ func (c *call) encodeEdit(entriesBefore uint64) []byte {
 	return encoded
 }
 
-// sortedSetSplices converts the positions of changes (splices) in a sorted set's B+tree to positions in the output of
-// Dump. The first half of the tree holds the members for lookup by name, and the second half holds them again, sorted
-// by score. Dump lists only the second half, so changes to the first half are dropped.
+// sortedSetSplices converts changes (splices) of a sorted set from positions in its B+tree to positions in a dump of
+// its elements. The tree holds each member twice: by name in the first half, and by score in the second. A dump lists
+// only the second half, so changes to the first half are dropped.
 func sortedSetSplices(all []tree.Splice, entriesBefore uint64) []tree.Splice {
 	names, kept := entriesBefore/2, all[:0]
 	for _, s := range all {
@@ -79,14 +78,14 @@ func sortedSetSplices(all []tree.Splice, entriesBefore uint64) []tree.Splice {
 	return kept
 }
 
-// streamSplices converts the positions of changes (splices) in a stream's B+tree to positions in the output of Dump.
-// The two differ in these ways:
+// streamSplices converts changes (splices) of a stream from positions in its B+tree to positions in a dump of its
+// elements. There are two differences:
 //   - A dump begins with an extra element for the stream's counters. That element is always reported as changed.
-//   - A dump omits the keys with ownedTag, which index the pending entries by consumer. Changes to these keys are
+//   - The tree ends with an internal index (the keys with ownedTag), which a dump omits. Changes to that index are
 //     dropped.
 //
-// If Splice.Key is empty, the tag is unknown, and the change is kept. Keeping a change to an ownedTag key is
-// harmless, because its position lies beyond the end of the dump.
+// A splice without a Key is kept, although it may belong to the index. That is harmless, because its position would
+// then lie beyond the end of the dump.
 func streamSplices(all []tree.Splice, _ uint64) []tree.Splice {
 	kept := all[:0]
 	for _, s := range all {

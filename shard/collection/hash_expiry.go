@@ -11,14 +11,14 @@ import (
 )
 
 // The expiry of a hash field is stored apart from the field, so fields without an expiry need no extra bytes. Each
-// expiry takes two entries in the hash's B+tree, which sort after all fields (C29):
+// expiry takes two entries at the end of the hash's B+tree (C29):
 //
 //	key                                    value
 //	byExpiry + expiry time + field's key   none
 //	byField + field's key                  expiry time
 //
-// Only the op HReap checks whether fields have expired, and it removes them. The caller runs HReap as a separate
-// write before other ops.
+// The op HReap removes expired fields. No other op checks for them, so the user of this package must first run HReap
+// as a separate write.
 
 // These are the ops on the expiry times of hash fields. All but HReap give the same reply as the corresponding Redis
 // command.
@@ -43,9 +43,9 @@ const (
 const MaxFieldExpiry = 1<<46 - 1
 
 const (
-	// byExpiry and byField are the key prefixes under which a Redis hash stores the expiry times of its fields in its
-	// B+tree. Their seven 0xff bytes make them sort after the keys of all fields. No field's key can begin that way,
-	// because it begins with a 52-bit hash code and four zero bits.
+	// byExpiry and byField are prefixes of keys in a Redis hash's B+tree. The entries under them hold the fields'
+	// expiry times, and must sort after all fields. Seven 0xff bytes ensure that order, because the seventh byte of a
+	// field's key always ends in four zero bits.
 	byExpiry    = "\xff\xff\xff\xff\xff\xff\xff\x00"
 	byField     = "\xff\xff\xff\xff\xff\xff\xff\x01"
 	expiryBytes = 8
@@ -243,9 +243,9 @@ func hashExpiries(c *call, op *Op) error {
 func hashReap(c *call, _ *Op) error {
 	due := func() bool { return c.expiryEntries() > 0 && c.counters[firstExpiry] <= c.now }
 	if afterExpired, _ := c.tree.Rank(expiryKey(c.now+1, nil)); afterExpired == 2*c.members() {
-		// The tree holds the fields first, and then their expiry entries in time order. So a rank of twice the number
-		// of fields means that every field has expired. Clear the tree in one call, which avoids reading the nodes
-		// that store the fields.
+		// Every field has expired, so clear the whole tree without reading the fields. The condition above works
+		// because the tree holds n fields, followed by their expiry times in ascending order. If the times that have
+		// passed end at position 2n, all n have passed.
 		c.tree.Remove(0, c.tree.Len())
 		c.header = header{}
 	}

@@ -39,9 +39,9 @@ func scanMembers(write memberWriter) func(*call, *Op) error {
 	}
 }
 
-// replyMembers adds the entries to the reply as one array, set or map, sorted by listingOrder. It encodes each entry
-// as soon as it is read, and sorts afterwards. That takes far less memory than collecting the tree entries, and lets
-// the op fail as soon as the reply is too large.
+// replyMembers adds the entries to the reply as one array, set or map, sorted by listingOrder. It encodes the entries
+// before it sorts them. Encoded entries take far less memory than tree.Entry values, and a reply that is too large is
+// detected early.
 func (c *call) replyMembers(kind Kind, entries iter.Seq[tree.Entry], write memberWriter) {
 	unsorted, starts := Builder{bounded: true}, []int{0}
 	order := c.listingOrder(func(yield func(tree.Entry) bool) {

@@ -22,9 +22,8 @@ import (
 // they are added.
 const nextInsertion = 0
 
-// maxOrderedDump is the size, in elements, up to which Dump lists a hash or set in order of insertion. Copies and
-// backups use Dump, so they preserve the order up to this size. Redis itself preserves it only up to 128 elements by
-// default.
+// maxOrderedDump is the most elements that a hash or set may have to be dumped in insertion order. A larger one loses
+// that order when it is copied or backed up. By default, Redis keeps the order only up to 128 elements.
 const maxOrderedDump = 1024
 
 func memberKey(name []byte) []byte { return nameKey("", name) }

@@ -12,11 +12,13 @@ import (
 var ErrCorrupt = tree.ErrCorrupt
 
 // header is a collection's metadata. The record under the collection's key holds the header, followed by the root of
-// the B+tree that stores the elements (C1). The header is encoded as uvarints: loadedSoFar, the number of counters,
-// and the counters. Trailing counters that are zero are left out.
+// the elements' B+tree (C1).
+//
+// The fields below are encoded in order, as uvarints. The array is written without its trailing zeros, and is
+// preceded by the number of remaining elements.
 type header struct {
-	// loadedSoFar is the number of elements that an unfinished restore or import of the key has loaded. It is zero
-	// for a complete collection.
+	// A restore or import loads a collection in several steps. loadedSoFar counts the elements that have arrived. It
+	// is zero once the collection is complete.
 	loadedSoFar uint64
 	// counters holds numbers whose meaning depends on the collection's type, such as the length of a stream.
 	counters [8]uint64

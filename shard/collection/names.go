@@ -7,9 +7,9 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// In a collection's B+tree, fields and members are ordered by a hash of their name (C3). That keeps the keys in the
-// inner nodes short, even if names share long prefixes. The hash also serves as a scan cursor that needs no state on
-// the server.
+// In a collection's B+tree, fields and members are ordered by a hash of their name (C3). Unlike names, hashes differ
+// within their first bytes, so inner nodes need only short separator keys. The hash also serves as a scan cursor that
+// needs no state on the server.
 const (
 	// nameHashBits is the width of the hash of a field or member name. Clients get the hash as a scan cursor. Lua and
 	// JavaScript store numbers as float64, which holds 52 bits without rounding.

@@ -45,9 +45,10 @@ func (p *Piece) Add(e Element) bool {
 	return true
 }
 
-// AppendPiece appends the encoding of p to b. The first byte is the type. The second byte is 1 if p.Last is set. The
-// offset and the number of elements follow as uvarints. Each element is a list of byte strings, and is encoded as
-// their count followed by each string with a length prefix.
+// AppendPiece appends the encoding of p to b. The encoding consists of:
+//   - one byte for p.Type, and one for p.Last
+//   - p.Offset and the number of elements, as uvarints
+//   - for each element, the number of its strings, and then each string with a length prefix
 func AppendPiece(b []byte, p *Piece) []byte {
 	last := byte(0)
 	if p.Last {

@@ -3,8 +3,10 @@ package collection
 import "github.com/miruvor/miruvor/internal/level"
 
 // Rename moves a collection and its expiry from the key Args[0] to the op's key. Both keys must have the same hash
-// (C28). For this op, the function Run takes the source collection, and only checks that the move is allowed. The
-// caller of Run performs the move.
+// (C28).
+//
+// The function Run does not perform the move. Given the collection at Args[0], it only checks that the move is
+// allowed, and leaves the rest to its caller.
 const Rename Code = 6
 
 var renameOps = []spec{{code: Rename, name: "rename", event: "restore", does: writes | grows, args: 1, run: permitRename}}

@@ -132,8 +132,8 @@ func (b *Builder) kind(k Kind, textBytes int) {
 // Builder.grow, which wastes less memory.
 const smallReplyBytes = 4 << 10
 
-// grow enlarges the buffer to hold the needed number of bytes, normally by at least half. Go's append would take
-// smaller steps, and the discarded buffers would total four times the reply's size.
+// grow enlarges the buffer so that it holds at least "needed" bytes. The capacity grows by 50 % or more, up to
+// MaxReply. Go's append grows in smaller steps, and would leave garbage of four times the reply's size.
 func (b *Builder) grow(needed int) {
 	size := min(max(needed, cap(b.buf)+cap(b.buf)/2), MaxReply)
 	if b.grows != nil {

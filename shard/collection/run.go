@@ -15,8 +15,8 @@ type Stored struct {
 	// Exists is false if the key is absent or has expired.
 	Exists bool
 	Type   Type
-	// Body is the value, if the key holds a string. For a collection, it is the encoded header and the root of the
-	// B+tree that stores the elements.
+	// Body is the content of the key's record. For a string it is the value. For a collection it is the metadata (the
+	// header), followed by the root node of the elements' B+tree.
 	Body  []byte
 	Nodes Nodes
 	// Now is the shard's time in ms since 1970, for an op that has no Time of its own.
@@ -65,8 +65,8 @@ type Result struct {
 	Work int
 }
 
-// Run executes an op on the stored collection s. If s.Nodes or s.Meter, which the caller supplies, returns an error,
-// Run passes it on unchanged. Any other error means corrupt data, and wraps ErrCorrupt.
+// Run executes an op on the stored collection s. It returns errors from s.Nodes and s.Meter unchanged. Any other
+// error means corrupt data, and wraps ErrCorrupt.
 func Run(op *Op, s Stored) (Result, error) { return run(op, s, &treeLimits) }
 
 // call is the state of one op. If the op is refused, all its changes are discarded.

@@ -2,12 +2,11 @@ package collection
 
 import "github.com/miruvor/miruvor/shard/collection/tree"
 
-// Size is the op that measures a collection's bytes for a storage quota (C27). A large collection takes several such
-// ops. Each measures one range of the collection's B+tree, starting at the position Ints[0]. The reply holds the
-// bytes in that range and the next start position, which is 0 at the end.
+// Size is the op that measures a collection's bytes for a storage quota (C27). One op measures a limited part of the
+// collection's B+tree, starting at the position Ints[0]. The reply holds that part's size and the start position for
+// the next op, which is 0 at the end.
 //
-// The op also works during a restore or import of the key. It never enters the Raft log, so it needs no feature
-// level.
+// Size works even on a partly restored collection. It never enters the Raft log, so it needs no feature level.
 const Size Code = 4
 
 const (
@@ -20,8 +19,8 @@ const (
 	// wordBytes is the maximum overhead, in bytes, of storing one field, member or value. It covers metadata such as
 	// length prefixes and the hash of the name.
 	wordBytes = 40
-	// pendingBytes is the space needed to record that a stream entry was delivered but not acknowledged. It covers
-	// the record and its index entry, without the names of the group and the consumer.
+	// pendingBytes is the storage needed to remember that a stream entry was delivered but not acknowledged. This
+	// takes two B+tree entries. The names of the group and the consumer are counted separately.
 	pendingBytes = 64
 )
 
@@ -75,9 +74,9 @@ func HeadBytes(body []byte) (uint64, error) {
 	return sizeOfElements(c), err
 }
 
-// NodeBytes returns the storage usage of one node of a collection's B+tree. A node that holds just a large value
-// counts as zero, because the value is counted in the leaf that points to it. For a node that does not exist, pass
-// empty data.
+// NodeBytes returns the storage usage of one node of a collection's B+tree. A large value is stored in a node of its
+// own. Such a node counts as zero, because the leaf that points to it already counts the value. Empty data stands for
+// a missing node.
 func NodeBytes(number uint64, data []byte) (uint64, error) {
 	if tree.IsValue(number) || len(data) == 0 {
 		return 0, nil
@@ -88,8 +87,8 @@ func NodeBytes(number uint64, data []byte) (uint64, error) {
 
 func sizeOfElements(c tree.Contents) uint64 { return lengthBytes*c.Elements + c.Bytes }
 
-// HadNodes reports whether a collection has ever outgrown the record under its key, and stored B+tree nodes
-// separately. If so, some of those nodes may still await deletion, even if the collection has shrunk again.
+// HadNodes reports whether a collection has ever been too large for a single record. If so, it has stored B+tree
+// nodes in further records. Some of those may still await deletion, even if the collection is small again.
 func HadNodes(body []byte) bool {
 	_, state, _ := parseHeader(body) // The error can be ignored here, because HeadBytes reports a corrupt body.
 	_, hadNodes := tree.RootOf(state)
@@ -106,8 +105,8 @@ func MaxAdded(encoded []byte) int {
 	// An expiring field's name is stored three times: with its value, and in two indexes of expiry times.
 	case ExpiresFields(encoded):
 		return 3*len(encoded) + 2*wordBytes*max(len(op.Args), min(len(encoded)/4, maxPieceElements))
-	// A Load op restores dumped elements. Count their size twice, because they may be sorted set members or pending
-	// stream entries, which are stored twice.
+	// A Load op restores elements of any type, so assume that each is stored twice. That is true of a sorted set's
+	// members, and also of a stream's pending entries.
 	case op.Code == Load:
 		return 2*len(encoded) + 2*wordBytes*min(len(encoded)/2, maxPieceElements)
 	case op.Code.Type() == SortedSet:
@@ -116,8 +115,8 @@ func MaxAdded(encoded []byte) int {
 	return len(encoded) + wordBytes*len(op.Args)
 }
 
-// AddedByDelivery returns an upper bound on the bytes that an encoded op has added to a stream by delivering entries
-// to a consumer. It needs the op's reply, because only the reply shows how many entries have become pending.
+// AddedByDelivery returns an upper bound on the bytes that an op such as XREADGROUP has added to a stream. The stream
+// stores a record for each entry that it delivers to a consumer. The op's reply r shows how many were delivered.
 func AddedByDelivery(encoded []byte, r Reply) int {
 	op, err := ParseOp(encoded)
 	if err != nil {

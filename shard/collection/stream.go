@@ -87,9 +87,9 @@ const (
 // pending entry stores the names of its group and its consumer twice.
 const MaxGroupName = 1 << 10
 
-// A stream keeps its entries, groups and consumers in one B+tree. These tags are the first byte of each key. Stream
-// entries sort first, so an entry has the same position in the tree as in the stream. Within a key, the name of a
-// group or consumer has a length prefix, unless that name ends the key.
+// A stream keeps its entries, groups and consumers in one B+tree. The first byte of each key is one of these tags.
+// entryTag is the lowest, so the stream's n-th entry is at position n in the tree. A name within a key has a length
+// prefix, unless it is the key's last part.
 const (
 	// entryTag begins the B+tree key of a stream entry. The rest of the key is the entry's ID. The entry's fields and
 	// values are stored under this key.

@@ -157,8 +157,8 @@ func streamRange(c *call, op *Op) error {
 }
 
 // streamRead serves XREAD, and replies with the entries after an ID. If there are none, it replies with that ID
-// instead. A blocking XREAD needs this when the client gives "$" for the end of the stream. The reply tells the
-// router which ID "$" meant, so that it can wait for later entries.
+// instead. A client may give the ID as "$", the current end of the stream. For a blocking XREAD, the router needs the
+// actual ID to wait for later entries.
 func streamRead(c *call, op *Op) error {
 	s, after := stream{c}, streamIDAt(op, 0)
 	if op.Has(XNew) {
@@ -177,9 +177,9 @@ func streamRead(c *call, op *Op) error {
 	return nil
 }
 
-// entriesAfter returns the entries after an ID, as many as "count" and the size limit of one read allow. Each entry
-// uses up its own size plus extraBytes of that limit. XREADGROUP passes extraBytes to allow for the records that it
-// writes for each delivery.
+// entriesAfter returns up to "count" entries that follow an ID. It stops early at the size limit of one read. For
+// that limit, extraBytes is added to each entry's size. XREADGROUP uses extraBytes to account for the records that it
+// writes for each delivered entry.
 func (s stream) entriesAfter(id StreamID, count int64, extraBytes int) (entries []tree.Entry) {
 	if !id.less(s.lastID()) {
 		return nil

@@ -53,9 +53,9 @@ type layout struct {
 	// load imports one element, given in the form that layout.dump exports. It must validate the element, because any
 	// client may have sent it.
 	load func(c *call, e Element) error
-	// A splice gives the position of an insertion or removal. The optional function "splices" converts such positions
-	// from the collection's B+tree to the output of layout.dump. The positions differ for some types. For example, a
-	// sorted set's tree holds each member twice, but its dump lists each member once.
+	// The optional function "splices" translates the positions of inserted and removed elements. Its input has
+	// positions in the B+tree, and its result has positions in the list that layout.dump exports. For example, a
+	// sorted set has each member twice in its tree, but only once in the exported list.
 	splices func(ofTree []tree.Splice, entriesBefore uint64) []tree.Splice
 	// check, if set, tests the invariants of the type.
 	check func(c *call) error

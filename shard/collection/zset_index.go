@@ -11,15 +11,15 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// zset is a sorted set in a tree (C3). Each member has two entries:
+// zset is a sorted set, stored in a B+tree (C3). The tree holds two indexes, and each member has an entry in both:
 //
 //	index     key                        value
 //	by name   'm', hash of name, member  score
 //	by score  's', score, member         none
 //
-// A score is stored in 8 bytes that sort like the number. All entries by name come first, so of n
-// members the one with rank r is the tree's entry n+r. Ranks, counts and the ends of ranges therefore
-// take one path from the root each, whatever the size of the set.
+// A score is encoded in 8 bytes that sort in numerical order. The name index comes first. So if the set has n
+// members, the member with rank r is at position n+r. Finding a rank or one end of a range thus takes a single
+// descent from the root.
 type zset struct{ tree *tree.Tree }
 
 const (
@@ -63,9 +63,9 @@ func (z zset) remove(member []byte) bool {
 
 // removeRanks removes the members with the given ranks.
 //
-// A sorted set has two indexes. The members to remove are adjacent in the score index, but must be deleted one by one
-// from the name index. If most members are removed, removeRanks instead drops the name index and rebuilds it from the
-// remaining members. The time thus depends on the removed or the remaining members, whichever are fewer.
+// A sorted set has one index by score and one by name. In the score index, the members are adjacent and can be
+// removed at once. In the name index, each needs a separate deletion. So if more than half are removed, it is faster
+// to rebuild the name index from the remaining members.
 func (z zset) removeRanks(r ranks) {
 	size := z.len()
 	if r.len() <= size-r.len() {
@@ -92,13 +92,13 @@ func (z zset) removeRanks(r ranks) {
 	}
 }
 
-// A sorted set has an index for looking up members by name. An op that removes most members rewrites this index from
-// the remaining ones (removeRanks). The op fails immediately if more than maxRewrittenMembers members would remain.
-// Otherwise it could run for seconds, only to fail at the general limit on an op's work.
+// maxRewrittenMembers limits an op that removes most of a sorted set. Such an op rebuilds the set's index of names
+// (removeRanks). It fails immediately if the new index would have more members than this. Without this check, the op
+// could run for seconds before failing at its limit on work.
 const maxRewrittenMembers = 1 << 18
 
-// scoreKeys returns the keys at the positions [from, to) of the B+tree that stores the sorted set. These positions
-// differ from the members' ranks, because the tree has two entries for each member.
+// scoreKeys returns keys from the sorted set's score index. Each key holds a score and a member. The range [from, to)
+// gives positions in the whole B+tree, where the index of names comes before the score index.
 func (z zset) scoreKeys(from, to uint64) [][]byte {
 	var keys [][]byte
 	for e := range z.tree.Ascend(from, to) {

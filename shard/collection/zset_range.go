@@ -130,9 +130,9 @@ func (z zset) belowLexBound(bound []byte, orEqual byte) uint64 {
 	if _, highest := z.at(z.len() - 1); lowest == highest {
 		return z.below(sortable(lowest), member)
 	}
-	// The scores are not all equal, so do a binary search by member, as if the members were in lexicographical order.
-	// Redis leaves the result of ZRANGEBYLEX unspecified in this case. Like Redis, this search is correct if the
-	// lexicographical order happens to match the order by score.
+	// The members have different scores, so they may not be sorted by name. Redis leaves the result of ZRANGEBYLEX
+	// unspecified in this case. Do a binary search by name anyway. As in Redis, the result is correct if the names
+	// happen to be sorted.
 	return uint64(sort.Search(int(z.len()), func(rank int) bool {
 		other, _ := z.at(uint64(rank))
 		return bytes.Compare(other, member) >= 0

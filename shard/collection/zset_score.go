@@ -55,8 +55,8 @@ func parseDouble(arg []byte) (f float64, inRange, ok bool) {
 	return f, strings.Trim(text, "+-.0xX") == "", true
 }
 
-// AppendScore formats a score as Redis 7.2 does: with the fewest digits that give the same double
-// again, and with an exponent only if it would otherwise need many zeros.
+// AppendScore formats a score as Redis 7.2 does. It writes the fewest digits that parse back to the same float64. It
+// uses an exponent only to avoid a long run of zeros.
 func AppendScore(buf []byte, score float64) []byte {
 	switch {
 	case math.IsInf(score, 1):

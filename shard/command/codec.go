@@ -9,15 +9,16 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 )
 
-// The format of an entry. Integers are unsigned varints unless said otherwise
-// (encoding/binary).
+// These constants define the encoding of a log entry. Integers are uvarints unless noted. An entry consists of the
+// fields of Header, followed by the commands:
 //
 //	format  u8: the feature level + 1
 //	flags   u8, from format 3 on: bit 0 boundary
 //	proposer, first, time, count
 //	count commands
 //
-// A command:
+// Each command is encoded as below. "guard" is the kind of its Condition, and "lifetime" is the kind of its Expiry.
+// The last four rows are present only if the command uses them.
 //
 //	kind   u8; from format 9 on, bit 7 says that it has a standby's epoch
 //	flags  u8: bits 0-2 guard, bit 3 return previous,
@@ -35,7 +36,7 @@ import (
 //	session: client (u64), sequence, answered below, first sent
 //	the standby's epoch
 //
-// Format 1 had Put, Delete, Increment and RaiseFence.
+// Format 1 supports only Put, Delete, Increment and RaiseFence.
 const (
 	// Format is the number of the newest log entry format.
 	Format = 11

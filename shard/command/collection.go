@@ -54,9 +54,9 @@ func (c *Command) checkReclaim() error {
 	return nil
 }
 
-// HasOps reports whether the command, or a command inside it, is a write to a collection. In a transaction it looks
-// at one branch: the else branch if the argument is true, and the then branch if it is false. For a TxnDecide, the
-// transaction's writes in other shards count too.
+// HasOps reports whether the command, or a command nested in it, writes to a collection. For a transaction, it checks
+// only one branch. Pass false for the "then" branch, or true for the "else" branch. For a TxnDecide, writes in the
+// transaction's other shards count too.
 func (c *Command) HasOps(otherwise bool) bool {
 	writes := c.Writes
 	if c.Kind.HasBranches() {

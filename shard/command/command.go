@@ -101,8 +101,8 @@ type Command struct {
 	Atomic         bool // a Batch or Txn applies all of its writes or none
 	ReturnPrevious bool
 	When           When
-	// Quiet leaves the results of writes out of the outcome, which then lists only the results of reads (X16). It
-	// applies to a LargeTxn, or to one shard's part of a transaction.
+	// Quiet asks for a shorter outcome, with results only for reads and none for writes (X16). The flag can be set in
+	// a LargeTxn, or in one shard's part of a transaction.
 	Quiet bool
 	// AsBatch is set if the command is one shard's part of an atomic batch over several shards. Unlike a transaction,
 	// a batch tries every write, even after one has failed (X13).
@@ -117,9 +117,9 @@ type Command struct {
 	Condition Condition
 	Expiry    Expiry
 	Session   Session
-	// StandbyEpoch is set only in writes that are copied from a primary cluster to its standby. The shard refuses
-	// such a write unless StandbyEpoch equals the shard's Mode.Epoch. The copying process raises Mode.Epoch as it
-	// goes, so a delayed write cannot overwrite newer data (B13).
+	// StandbyEpoch is set only in writes that are copied from a primary cluster to its standby. It keeps a delayed
+	// write from overwriting newer data (B13). The copying process repeatedly raises a counter in the shard,
+	// Mode.Epoch. The shard refuses the write unless StandbyEpoch equals that counter.
 	StandbyEpoch uint64
 	Writes       []Command
 	// Step holds the operands of a step of a transaction over shards. It is nil for all other kinds of commands.
@@ -143,11 +143,11 @@ func (c *Command) MayAmplify() bool {
 	}
 }
 
-// Header is the beginning of a log entry. The i-th command of the entry belongs to the proposal with the ID
-// (Proposer, First+i).
+// Header is the beginning of a log entry. It gives each command a proposal ID: command i has the ID (Proposer,
+// First+i).
 //
-// Proposal IDs are unique. Different replicas differ in Proposer, because replica IDs are never reused. Different
-// boots of one replica differ in First, whose upper bits hold the boot number after a restart.
+// Proposal IDs are unique, because no two replicas ever have the same replica ID. They stay unique across restarts,
+// because a restarted replica puts its boot number into the upper bits of First.
 type Header struct {
 	Proposer ident.PeerID
 	First    uint64

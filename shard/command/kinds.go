@@ -124,8 +124,8 @@ var kinds = [math.MaxUint8 + 1]struct {
 	name     string      // the label in metrics and logs; empty unless the kind is a client's write of one key
 	operands operands
 	rewrites bool // set if the command may store the key's whole existing value again, as Append does
-	// perByte gives the unit of Command.Number if that is an offset into the key's value: 1 for a byte offset, and 8
-	// for a bit offset. Otherwise it is zero.
+	// perByte is nonzero if Command.Number is an offset into the key's value. Dividing the offset by perByte converts
+	// it to bytes. It is 1 for SetRange, and 8 for SetBit.
 	perByte int64
 }{
 	Put:            {level: level.First, name: "put", operands: valueOnly},

@@ -6,15 +6,16 @@ const (
 	// collections no longer use, and deletes the nodes. Both the number of lists and the total number of deleted
 	// nodes are limited to MaxReclaim.
 	MaxReclaim = 256
-	// maxReclaimBytes limits the size of Command.Value in a Reclaim command, which deletes unused collection data.
-	// The value holds up to MaxReclaim engine keys, each of which identifies a list of data to delete.
+	// maxReclaimBytes limits the size of Command.Value in a Reclaim command, which deletes unused B+tree nodes. The
+	// shard stores lists of such nodes. Command.Value holds the keys of up to MaxReclaim lists.
 	maxReclaimBytes = 32 * MaxReclaim
 )
 
 // These limits apply to commands and log entries in general (command.go).
 const (
-	// MaxKey and MaxValue bound the bytes of a key and of a value. The limits of a command are checked before it is
-	// proposed. Changing one needs a new log entry format, or replicas that run different releases would diverge.
+	// MaxKey and MaxValue are the maximum sizes of a key and a value, in bytes. They are checked before a command is
+	// proposed. Changing any limit on commands needs a new log entry format. Otherwise replicas that run different
+	// releases would diverge.
 	MaxKey   = 4 << 10
 	MaxValue = 4 << 20
 	// MaxNumber bounds the length in bytes of the decimal number in an IncrementFloat command.
@@ -59,19 +60,19 @@ const (
 	// MaxWideOps bounds the operations and the keys of a LargeTxn once the feature level is at least level.WideTxns
 	// (X30). Below that level, MaxTxnOps and MaxTxnKeys apply.
 	MaxWideOps = 160 << 10
-	// MaxWideWork bounds the bytes that a LargeTxn may process if it compares a range of keys. It applies instead of
-	// MaxOutput, and is enough for 10,000 changes to a long list.
+	// MaxWideWork is how many bytes a LargeTxn may process if it contains a CompareRange. Other transactions have the
+	// lower limit MaxOutput. To give a sense of scale, 10,000 changes to a long Redis list fit within MaxWideWork.
 	MaxWideWork = 2 * MaxOutput
 	// MaxRangeRecords limits the CompareRange comparisons of one LargeTxn. Each of them checks that a range of keys
 	// is unchanged. Together, the ranges may hold at most this many records.
 	MaxRangeRecords = 256 << 10
-	// MaxTxnRead bounds the value bytes that one branch of a transaction reads, and thus how long the branch occupies
-	// an applier. A plain Txn has too few operations to exceed this limit.
+	// MaxTxnRead limits the total size of the values that one branch of a transaction reads. This bounds the time
+	// needed to apply the branch. A plain Txn has too few operations to exceed the limit.
 	MaxTxnRead uint64 = MaxBatch * MaxValue
 	// MaxForget is the maximum number of finished transactions that one TxnForget command cleans up.
 	MaxForget = 4096
-	// MaxOthersBytes limits the size of Others.Results. In a transaction over several shards, one shard stores all
-	// results in order to answer retries. Others.Results brings it the results from the other shards.
+	// MaxOthersBytes limits the size of Others.Results. That field carries the results of a multi-shard transaction
+	// to the shard that decides the commit. The shard stores them to answer retries.
 	MaxOthersBytes = 64 << 10
 	// MaxTxnAhead bounds how far the deadline of a transaction (Attempt.Limit) may be ahead of a leader's clock, in
 	// ms (X1).

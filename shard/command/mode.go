@@ -15,8 +15,9 @@ const (
 	ReadWrite ModeKind = iota
 	// ReadOnly accepts no writes.
 	ReadOnly
-	// Standby accepts only writes that are replicated from the primary cluster. Each write must carry the shard's
-	// current Mode.Epoch in Command.StandbyEpoch. This keeps a delayed write from overwriting newer data.
+	// Standby accepts only writes that are copied from the primary cluster. The copying process repeatedly raises the
+	// counter Mode.Epoch, and each write must carry the current value in Command.StandbyEpoch. A delayed write with
+	// an old value is refused, and so cannot overwrite newer data.
 	Standby
 )
 
@@ -31,9 +32,10 @@ type Mode struct {
 	Note string
 }
 
-// MayFollow reports whether a shard may change from the old mode to m. The new mode must have a higher Epoch. Also, a
-// standby that was promoted to primary never becomes a standby again, because clients may have written to it. A
-// promoted shard is one that is not a standby, but still has replication progress in Mode.Note.
+// MayFollow reports whether a shard may change from the old mode to m. There are two rules:
+//   - The mode's version number (Mode.Epoch) must rise.
+//   - A promoted standby must not become a standby again, because clients may have written to it. Such a shard is
+//     recognized by the replication progress left in Mode.Note.
 func (m Mode) MayFollow(old Mode) bool {
 	promoted := old.Kind != Standby && old.Note != ""
 	return m.Epoch > old.Epoch && (m.Kind != Standby || !promoted)
@@ -57,9 +59,9 @@ func ParseMode(b []byte) (Mode, error) {
 	return Mode{Kind: ModeKind(b[0]), Epoch: epoch, Note: string(b[1+n:])}, nil
 }
 
-// ChangesKeys reports whether the command is, or contains, an eviction or a write by a client. For a transaction, it
-// looks at both branches. The result is false for Reap, which removes only expired data. It is also false for
-// TxnFinish, whose writes were already accepted with TxnPrepare.
+// ChangesKeys reports whether a read-only shard must refuse the command. It is true for client writes and evictions,
+// even inside a batch or in either branch of a transaction. It is false for Reap, which removes only expired data. It
+// is false for TxnFinish, because the shard has already accepted the writes at TxnPrepare.
 func (c *Command) ChangesKeys() bool {
 	for i := range c.Writes {
 		if kind := c.Writes[i].Kind; kind.IsWrite() || kind == Evict {

@@ -40,8 +40,8 @@ type Step struct {
 	// failed in another shard; Step.Hash is then the hash of the compared key.
 	Else bool
 
-	// This group of fields is used by TxnDecide, which runs in just one of a transaction's shards. The fields
-	// describe the other shards. Participants holds one key hash for each of them, by which that shard can be found.
+	// TxnDecide runs in just one of a transaction's shards. These three fields tell it about the other shards.
+	// Participants identifies each of those shards by the hash of one of its keys.
 	Participants           []partition.Hash
 	ThenOthers, ElseOthers Others
 
@@ -57,10 +57,10 @@ type Others struct {
 	// HasOps is set if this branch of the transaction writes to a collection in one of the other shards (C12).
 	HasOps        bool
 	ReturnedBytes uint32
-	// Results holds the encoded results from the transaction's other shards. The shard that decides the commit stores
-	// them with its own results, so that a router can answer a retry. Only routers decode them.
+	// Results holds the encoded results from the transaction's other shards. Only routers decode them. The shard that
+	// decides the commit stores them together with its own results, to answer a retry.
 	//
-	// If Results is empty, the shard stores no results at all. Its own would not be enough to answer the retry.
+	// A retry needs the results of all shards. So if Results is empty, the deciding shard stores no results at all.
 	Results []byte
 }
 
@@ -73,9 +73,8 @@ func (s *Step) OthersOf(otherwise bool) *Others {
 	return &s.ThenOthers
 }
 
-// Hashes returns the routing hashes in c.Step. Transaction commands such as TxnFinish use these to address a shard
-// without naming a key. The shard's hash range must contain all of them (X11). The hashes of the command's keys are
-// not included.
+// Hashes returns the hashes by which a transaction command, such as TxnFinish, is routed to its shard. The shard must
+// own all of these hashes (X11). They come from c.Step only: the method does not hash the command's keys.
 func (c *Command) Hashes() (hashes []partition.Hash) {
 	switch c.Kind {
 	case TxnDecide, TxnAbort:
@@ -164,12 +163,14 @@ func (s *Step) check(kind Kind) error {
 	return nil
 }
 
-// These constants are used to encode a LargeTxn, or a step (such as TxnPrepare) of a transaction over shards. A log
-// entry holds their arguments in the order below. Each list is preceded by its length, and hashes are u32.
-//   - One byte holds the flags that are defined here.
-//   - Except in a LargeTxn, these fields of Step follow: ID (16 bytes), Home, Limit, Hash, Participants, ThenOthers,
-//     ElseOthers and Forget. Each Others value is written as ReturnedBytes and Results.
-//   - If the command has branches, Command.Number and Command.Writes come last.
+// These flag bits are part of the encoding of LargeTxn, TxnPrepare and the other multi-shard transaction commands.
+// The arguments of such a command are encoded in this order:
+//   - One byte with these flags.
+//   - The fields of Step, except in a LargeTxn: ID (16 bytes), Home, Limit, Hash, Participants, ThenOthers,
+//     ElseOthers and Forget. An Others value is written as ReturnedBytes and Results.
+//   - Command.Number and Command.Writes, if the command has branches.
+//
+// Each list is preceded by its length, and hashes are u32.
 const (
 	quietBit = 1 << iota
 	asBatchBit

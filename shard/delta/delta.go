@@ -1,7 +1,8 @@
-// Package delta finds the changes between two cuts, which are consistent snapshots of a cluster, for continuous
-// backups (B9, B10). The changes are read from the shards page by page. The package says which page to request next,
-// and merges successive changes to the same collection. The caller sends the requests, so miructl and the simulator
-// run the same code.
+// Package delta helps a continuous backup find what has changed between two cuts (B9, B10). A cut is a consistent
+// snapshot of the cluster.
+//
+// The backup reads the changes from the shards in pages. This package says which page to request next, and merges
+// successive changes to the same collection. It does no I/O, so both miructl and the simulator can use it.
 package delta
 
 import (
@@ -14,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Span holds the progress of a backup that reads the changes to one hash range, page by page. The changes are those
-// between two cuts (snapshots of the cluster). In each cut, the range lies within a single shard. Only one goroutine
-// may use a Span.
+// Span tracks the progress of an incremental backup in one hash range. The backup reads, page by page, what has
+// changed between two cuts (snapshots of the cluster). The range does not cross a shard boundary in either cut. A
+// Span is not safe for concurrent use.
 type Span struct {
 	// Next is the position from which to request the next page of changes. It is nil after the last page.
 	Next *kvpb.CutPosition
@@ -81,10 +82,11 @@ func Check(positions []*kvpb.CutPosition) error {
 	return nil
 }
 
-// Accept processes the page of changes that was requested with s.Next, and advances s.Next.
+// Accept processes one page of changed records for a backup. The caller must have requested the page from the
+// position s.Next, which Accept then advances.
 //
-// It also fills in Record.Edit for each collection in the page. That field says which elements have changed since the
-// start of the Span. It stays nil if some of the changes are unknown.
+// For a collection whose content is not in the page, Accept sets Record.Edit to say which elements have changed. It
+// leaves the field nil unless all changes since the start of the Span are known.
 func (s *Span) Accept(page *kvpb.CutChangesResponse) error {
 	if page.Reached != nil && page.Reached.Version <= s.Next.Position.Version {
 		return errors.New("a page of changes has not advanced")

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// rename renames a collection. The old and the new key must have the same hash (C28). Only the record under the key
-// moves. The B+tree nodes with the elements stay in place, because they are stored under the key's hash and the
-// collection's ID, and neither changes.
+// rename renames a collection by moving the record under its key. The B+tree nodes with the elements are not moved.
+// They are stored under the collection's ID and the key's partition hash. The old and the new key must therefore have
+// the same partition hash (C28).
 func (e *Evaluator) rename(c *command.Command, op *collection.Op, stored *keys.Record, out *Outcome) error {
 	from := op.Arg(0)
 	if command.CheckKey(from) != nil || bytes.Equal(from, c.Key) || partition.Of(from) != partition.Of(c.Key) {

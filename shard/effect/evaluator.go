@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Store holds the records on which an Evaluator works. It assigns versions and knows the time. If a method fails, the
-// Evaluator ends the command and returns the error unchanged.
+// Store is the interface through which an Evaluator reads and writes records. It also supplies version numbers and
+// the current time. If a method returns an error, the Evaluator stops the command and returns that error unchanged.
 type Store interface {
-	// Get returns the newest record of a key, or nil. The returned record must not change afterwards, except through
-	// an Editor. Commands treat an expired record as absent.
+	// Get returns the newest record of a key, or nil if there is none. If "expired" is true, commands treat the key
+	// as absent. Once returned, a record may be modified only through an Editor.
 	Get(key []byte) (r *keys.Record, expired bool, err error)
 	// Nodes returns a reader for the B+tree nodes that hold a collection's elements. "head" is the record that Get
 	// has returned for the key, and "op" is the encoded op that is about to run. The reader is used only until the
@@ -73,31 +73,32 @@ type Evaluator struct {
 	Store Store
 	// Editor, if set, lets commands change strings in place instead of copying them.
 	//
-	// A shard's state machine must leave it nil. All replicas must compute the same cost for a command, because they
-	// refuse commands that cost too much. An Editor would lower the computed cost (Evaluator.Work).
+	// A shard's state machine must leave it nil. An edit in place has a lower cost (Evaluator.Work) than a copy.
+	// Replicas could then disagree on whether a command exceeds its cost limit.
 	Editor Editor
 	// RangesHold reports whether all the given CompareRange comparisons of a transaction hold. Only a shard's state
 	// machine sets this function.
 	RangesHold func(ranges []command.Command) (bool, error)
 	// WantsEdits makes ops report the changed elements in OpChange.Edit.
 	WantsEdits bool
-	// StopsAtExpiredFields makes the read of a hash with expired fields fail with ErrExpiredFields. If it is false,
-	// commands see all stored fields, including the expired ones.
+	// StopsAtExpiredFields says what happens when a command reads a Redis hash with expired fields. If it is true,
+	// the command fails with ErrExpiredFields. If it is false, the command sees all stored fields, even the expired
+	// ones.
 	StopsAtExpiredFields bool
-	// Work is the cost of the commands so far, measured in bytes. It adds up the values and tree nodes written, and
-	// the cost that each collection op reports (C11). A rollback does not reduce it.
+	// Work is the total cost of the commands so far, in bytes. It includes the size of all written values and B+tree
+	// nodes, and the cost of each op on a collection (C11). A rollback does not reduce it.
 	Work int
-	// Copied counts the bytes of the string values that commands have written. These bytes are also part of the total
-	// cost, Evaluator.Work. Created counts new bytes that did not come from the client, such as the zeros with which
-	// SetRange pads a string. Neither count affects the outcome of a command.
+	// Copied is the share of Evaluator.Work that comes from writing string values. Created counts the bytes that
+	// commands have generated, such as the zeros with which SetRange pads a string. Both are only for accounting: the
+	// Evaluator checks no limit against them.
 	Copied, Created int
 	// OpRefusal says why the last op was refused. It is zero if the op was not refused. The field is needed for
 	// read-only ops, whose Outcome has an error message but no reason code.
 	OpRefusal collection.Reason
 	// bytesRead counts the bytes of the values that commands had to read, including expired values.
 	bytesRead uint64
-	// firstOwnVersion is the version that the current transaction's first write in this shard gets. It is used to
-	// recognize the transaction's own writes. It is zero outside RunPart.
+	// firstOwnVersion lets a transaction recognize its own writes. Its first write in this shard gets this version,
+	// and later writes get higher ones. The field is zero outside RunPart.
 	firstOwnVersion uint64
 }
 
@@ -140,11 +141,9 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	switch {
 	case c.Reads():
 		stored, expired, err = e.get(c.Key)
-	// The command does not need the old record, but the Store may need it. If so, read the record, but do not count
-	// it in e.bytesRead.
-	//
-	// A transaction runs at prepare and again at commit, and both runs must count the same bytes. The Store might
-	// need the old record in only one of the two runs.
+	// If only e.Store needs the old record, read it without adding to e.bytesRead. A transaction runs twice, at
+	// prepare and at commit, and e.Store may need the record in only one run. Counting this read could thus give the
+	// two runs different totals.
 	case !e.Store.AllowsBlindWrites(c.Key):
 		stored, expired, err = e.Store.Get(c.Key)
 	}
@@ -177,9 +176,9 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	return out, err
 }
 
-// namesOwnVersion reports whether an IfVersion condition names a version at or above that of the current
-// transaction's first write. Such a condition must fail, so that the transaction has the same results as its earlier
-// dry run (X5). In the dry run, writes get no versions, so the condition could not hold.
+// namesOwnVersion reports whether an IfVersion condition could match one of the current transaction's own writes. The
+// caller must then treat the condition as false. It was false in the transaction's dry run, where writes get no
+// versions, and both runs must agree (X5).
 func (e *Evaluator) namesOwnVersion(c *command.Condition) bool {
 	return c.Guard == command.IfVersion && e.firstOwnVersion != 0 && c.Version >= e.firstOwnVersion
 }
@@ -254,9 +253,8 @@ func (e *Evaluator) count(c *command.Command, before, next *keys.Record) {
 	e.Created += max(0, len(next.Value)-given)
 }
 
-// read executes a Read or a CollectionRead command. If a Read asks for the value of a key that holds a collection,
-// the outcome has the raw record under that key. Package shard/write later decides how much of the record goes into
-// the response.
+// read executes a Read or a CollectionRead command. If a Read finds a collection, the value in the outcome is the
+// collection's internal record. Package shard/write later decides how much of that record goes into the response.
 func (e *Evaluator) read(c *command.Command) (Outcome, error) {
 	if c.Kind == command.CollectionRead {
 		return e.readOp(c)
@@ -309,8 +307,8 @@ func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 	return Outcome{Applied: true}, err
 }
 
-// evict removes a key to make room in a namespace that is used as a cache. The leader has chosen the key earlier. If
-// a client has written the key since then, that choice is outdated, and the key stays (R58).
+// evict removes a key to make room in a namespace that is used as a cache. The command carries the version that the
+// key had when the leader picked it. If a client has written the key since then, the key stays (R58).
 func (e *Evaluator) evict(c *command.Command) (Outcome, error) {
 	stored, _, err := e.Store.Get(c.Key)
 	if err != nil || stored == nil || stored.Version != c.Condition.Version {

@@ -24,8 +24,9 @@ type Outcome struct {
 	OldBit    uint8             // SetBit: the bit before the write
 	Type      collection.Type   // Read, CollectionRead: the type of the record
 	OpRefused collection.Reason // Collection: why the op failed, or zero
-	// Length is the length of the value after an Append, a SetRange or a read. For a Reclaim command, which works
-	// through lists of unused collection nodes, it is instead the number of lists completed.
+	// Length has two meanings:
+	//   - Append, SetRange and reads: the length of the value after the command.
+	//   - Reclaim: how many lists of unused B+tree nodes the command has fully deleted.
 	Length   uint32
 	Deleted  uint32 // DeleteRange: the number of live keys removed; Reclaim: the number of nodes removed
 	FailedOp uint32 // Txn: the index of the operation that caused the rollback
@@ -42,8 +43,10 @@ type Outcome struct {
 
 	// Version and Expiry are those of the record after the command; an Expiry of 0 means never.
 	Version, Expiry uint64
-	// Previous is the key's record from before the command. It is set if the command asked for it, or if the
-	// command's condition did not hold. A CollectionRead instead uses Previous.Value to return the op's reply.
+	// Previous is the key's record from before the command. It is set if Command.ReturnPrevious is true, or if the
+	// command's condition failed.
+	//
+	// A CollectionRead uses the field for another purpose: Previous.Value holds the op's reply.
 	Previous *keys.Record
 	// Omitted is the original length of Previous.Value, if OmitValue has discarded that value because the response
 	// does not need it.
@@ -60,8 +63,9 @@ type Outcome struct {
 // have an operation's outcome, but not its command.
 const AnyKind command.Kind = 0
 
-// Result packs the results that are specific to the given kind of command into one number and one string. This form
-// is used in messages, and in the outcomes that are stored for retries.
+// Result returns the command's result as one number and one string, whose meaning depends on the kind. For example,
+// the number is the new value for an Increment, and the old bit for a SetBit. Messages and stored outcomes carry
+// results in this form.
 func (o *Outcome) Result(kind command.Kind) (number int64, text string) {
 	switch kind {
 	case command.SetBit:

@@ -63,9 +63,8 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 		}
 		if held, _ := holds(&compares[i].Condition, r); !held {
 			out := Outcome{Else: true}
-			// Report which key failed the comparison, except in a plain Txn. Outcomes are stored for retries, and
-			// must be identical on all replicas. The outcome of a plain Txn is defined without this hash, and must
-			// stay that way.
+			// Report the hash of the key that failed the comparison. A plain Txn must leave FailedHash at zero. Its
+			// outcome is stored for retries, and replicas that run different releases must store the same bytes.
 			if c.Kind != command.Txn {
 				out.FailedHash = partition.Of(compares[i].Key)
 			}
@@ -103,11 +102,11 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int) (
 	return Outcome{Applied: true, Writes: results}, nil
 }
 
-// rollBack undoes the writes of a transaction's branch, and then repeats the branch's reads. The repeated reads count
-// towards the limit on the branch's work.
+// rollBack undoes the writes of a transaction's branch, and repeats its reads. The repeated reads count towards the
+// branch's limit on work.
 //
-// The first reads may have seen the undone writes, whose version numbers will now be reused. If those results were
-// returned, a client could see two different values with the same version.
+// The original read results cannot be returned, because they may show the undone writes. The versions of those writes
+// will be reused, so a client could see two values with the same version.
 func (e *Evaluator) rollBack(ops []command.Command, out Outcome, workBefore int) (Outcome, error) {
 	if err := e.Store.Rollback(); err != nil {
 		return Outcome{}, err
@@ -125,8 +124,8 @@ func (e *Evaluator) rollBack(ops []command.Command, out Outcome, workBefore int)
 			result.Previous, err = e.live(ops[i].Key)
 			result.Existed, result.Previous = result.Previous != nil, visible(result.Previous)
 			if ops[i].Condition.Guard == command.Unguarded && !ops[i].ReturnPrevious {
-				// Do not return the key's record. This write has no condition and does not ask for the old value, so
-				// it needs no read permission. The client may therefore not be allowed to see the record.
+				// Withhold the key's record, because the client might lack the permission to read it. A write needs
+				// that permission only if it has a condition or asks for the old value.
 				result.Previous = nil
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// This file evaluates parts of transactions. A part is what a transaction over several shards does in one shard. If
-// the comparisons of all parts hold, each part runs its then branch, and otherwise its else branch. A failure in one
-// part can roll back all parts. Package fsm stores the locks and the commit decisions.
+// This file evaluates one shard's part of a multi-shard transaction. If the comparisons hold in all shards, every
+// shard runs the "then" branch. Otherwise every shard runs the "else" branch. An operation that fails in one shard
+// can roll back the whole transaction. Package fsm stores the locks and the commit decisions.
 
 // FailedElsewhere is the value of Outcome.FailedOp if the transaction was rolled back because of an operation in
 // another shard.
@@ -32,9 +32,10 @@ type StepOutcome struct {
 	Committed, Else bool
 	Participants    []partition.Hash
 	SessionExpired  bool
-	// Result holds the results of the transaction's operations in this shard, or is nil. After a retry, they may come
-	// from an earlier attempt. ResultOf is the ID of the attempt that produced them. It is zero if that attempt ran
-	// as a single-shard transaction, which has no ID.
+	// Result holds the results of the transaction's operations in this shard. It is nil if no results are available.
+	//
+	// ResultOf is the ID of the attempt that produced Result. After a retry, this can be an earlier attempt. ResultOf
+	// is zero if that attempt ran in a single shard, and so had no ID.
 	Result   *Outcome
 	ResultOf command.TxnID
 	// Others holds the encoded results from the transaction's other shards. The shard that decides the commit stores
@@ -54,9 +55,9 @@ type Lock struct {
 // versions yet.
 type Branch struct {
 	Outcome
-	// Unchanged is used if the transaction fails in another shard. The branch's writes then do not happen, so its
-	// reads must report the unchanged data. Unchanged holds those alternative results, keyed by each read's index in
-	// Outcome.Writes. Reads that do not depend on the writes are left out.
+	// Unchanged holds what the branch's reads return if its writes are rolled back. That happens if an operation
+	// fails in another shard. The map key is the read's index in Outcome.Writes. Reads that do not depend on the
+	// writes are left out.
 	Unchanged map[int]Outcome
 }
 
@@ -99,11 +100,11 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	}
 	returned, ops := 0, out.Operations(c)
 	for i := range ops {
-		// The transaction may still fail in another shard, and its reads must then report the data without its
-		// writes. Compute those results now, by repeating the reads on the unchanged data.
+		// Repeat each read on the data from before the transaction. The client gets these results if a failure in
+		// another shard rolls the transaction back.
 		//
-		// Writes in a dry run have version zero. A read that found a nonzero version has thus seen unchanged data
-		// already, and is skipped.
+		// Skip reads that found a nonzero version. They already saw the old data, because all writes in a dry run
+		// have version zero.
 		if !ops[i].Kind.IsRead() || out.Writes[i].Version != 0 {
 			continue
 		}
@@ -125,12 +126,11 @@ func (e *Evaluator) try(c *command.Command, otherwise bool) (*Branch, error) {
 	return b, nil
 }
 
-// RunPart executes this shard's part of a transaction over several shards. It runs one branch, and rolls it back if
-// any of the shards refuses that branch (X4, X5).
+// RunPart executes one branch of a multi-shard transaction in this shard. It rolls the branch back if any shard has
+// refused it (X4, X5).
 //
-// The results must match those of the earlier dry run in Prepare. That needs care if the branch writes a key, and
-// then tests the key with IfVersion. The test always fails in the dry run, whose writes get no versions. RunPart
-// therefore makes it fail too.
+// The results must equal those of the dry run in Prepare. Writes get no versions in a dry run, so an IfVersion
+// condition never matches the transaction's own writes. RunPart sets e.firstOwnVersion to get the same behaviour.
 func (e *Evaluator) RunPart(c *command.Command, otherwise bool, others *command.Others) (Outcome, error) {
 	e.firstOwnVersion = e.Store.Version() + 1
 	out, err := e.runPart(c, otherwise, others)

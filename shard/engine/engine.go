@@ -47,9 +47,8 @@ type Engine interface {
 	// CreateSpace creates an empty space. The creation is only as durable as a Commit without sync. If any later
 	// batch survives a crash, so does the space.
 	CreateSpace() (Space, error)
-	// DropSpace removes a space and its keys for good; durable on return.
-	// Views taken before stay readable until they are released. Local cannot be
-	// dropped.
+	// DropSpace deletes a space with all its keys. The deletion is durable on return. Existing views of the space
+	// stay readable until they are released. The space Local, which holds the store's own data, cannot be dropped.
 	DropSpace(Space) error
 	// Spaces lists the spaces that exist, Local first, then ascending.
 	Spaces() []Space
@@ -65,19 +64,18 @@ type Engine interface {
 
 	// NewBatch returns an empty batch. Release it after use.
 	NewBatch() Batch
-	// Commit applies the batch atomically to all its spaces. Readers see the whole batch or none of it, even after a
-	// crash. If a batch survives a crash, so do all earlier batches.
+	// Commit applies the batch atomically, even if it writes to several spaces. Readers see the whole batch or none
+	// of it, even after a crash. If a batch survives a crash, so do all earlier batches.
 	//
-	// If "sync" is true, this batch and all earlier batches are durable on return, and this batch is not visible
-	// before it is durable. Otherwise the batch survives a crash of the process, but perhaps not a crash of the
-	// machine.
+	// If "sync" is true, the batch is made durable before readers see it and before Commit returns. If "sync" is
+	// false, the batch survives a process crash, but a machine crash may lose it.
 	Commit(b Batch, sync bool) error
 	// Sync makes durable every batch committed before the call.
 	Sync() error
 	// Sequence returns a number that grows with each committed batch, also across restarts.
 	Sequence() uint64
-	// SyncedSequence returns the sequence number up to which all batches are known to be durable, or zero if none is
-	// known. After any crash, Sequence returns at least that number. SyncedSequence never waits for the disk.
+	// SyncedSequence returns the sequence number of the newest batch that is known to be durable. It returns zero if
+	// there is no such batch. No crash can set Sequence back below this number. The call never waits for the disk.
 	SyncedSequence() uint64
 
 	Journal
@@ -121,9 +119,9 @@ type View interface {
 	Space() Space
 	// Get returns the newest committed value, as a copy that the caller owns.
 	Get(key []byte) (value []byte, ok bool, err error)
-	// GetMany passes the newest committed value of each key to the callback, in the order of the keys. A value is
-	// valid only during that call. The keys are not read from one snapshot. If a key cannot be read, GetMany skips
-	// the callback for that key and continues. It returns the first such error.
+	// GetMany reads the newest committed value of each key, but not from a single snapshot. It calls the callback for
+	// keys[0], keys[1] and so on. A value is valid only until the callback returns. Keys that cannot be read are
+	// skipped, and the first read error is returned at the end.
 	GetMany(keys [][]byte, found func(i int, value []byte, ok bool)) error
 	// GetCached is like GetMany, but never reads from the disk. It may fail for any key with ErrNotCached.
 	GetCached(keys [][]byte, found func(i int, value []byte, ok bool)) error

@@ -28,7 +28,7 @@ type Journal interface {
 	// ReadJournal returns a record that covers the given index, and perhaps further records that follow without a
 	// gap. It returns nothing if the record for the index was discarded or is damaged. The call may take seconds.
 	ReadJournal(s JournalStream, index uint64) ([][]byte, error)
-	// HoldJournal postpones the deletion of old journal records for at least 10 s. It covers the records that were
-	// written before the last restart, which a shard's recovery may still need. The call never blocks.
+	// HoldJournal keeps the journal records from before the last restart for at least another 10 s. Call it while the
+	// recovery of a shard may still need them. It never blocks.
 	HoldJournal()
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// writeCollection applies a write that creates, changes, replaces or deletes a collection (C6, C8). It also schedules
-// the deletion of any B+tree nodes that become unused. Expired collections must go through it too, because their
-// nodes are still stored.
+// writeCollection applies a write that creates, changes, replaces or deletes a collection (C6, C8). It schedules the
+// deletion of the B+tree nodes that become unused.
 //
-// A rename must not use writeCollection to delete the old key, because the new key still needs the nodes.
+// Call it even if the old collection has expired, because its nodes are still stored. Do not call it to delete the
+// old key of a rename, because the new key still needs the nodes.
 func (m *Machine) writeCollection(c *effect.Change) error {
 	m.state.Sequence++
 	version := m.state.Version()
@@ -46,9 +46,9 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 	return nil
 }
 
-// editOf returns an edit, which says which elements of a large collection a write has changed. It lets an incremental
-// backup copy just those elements (B10). An Expire command changes no elements, and gets an empty edit. The result is
-// nil if the changed elements were not tracked, as in a small collection.
+// editOf returns which elements of a large collection a write has changed. An incremental backup can then copy just
+// those elements (B10). For an Expire command, the result says that no element has changed. A nil result means that
+// the changes are unknown, as they are for small collections.
 func editOf(c *effect.Change) *headEdit {
 	switch {
 	case c.Op != nil && c.Op.Edit != nil:
@@ -92,11 +92,12 @@ func (m *Machine) evaluateOps(c *command.Command) (effect.Outcome, error) {
 	return out, nil
 }
 
-// The outcome of a write to a collection must be kept in the session table. Otherwise a retried pop could not return
-// the popped elements (C12). unkept returns a refusal if the outcome does not fit there, and zero if it does. After a
-// refusal, the caller must roll the write back. The outcome must not change after this check.
+// The method "unkept" checks that the outcome of a write to a collection fits into the session table. The outcome
+// must be stored so that, for example, a retried pop can return the popped elements (C12).
 //
-// Commands without a session are checked too, which limits the size of their responses.
+// The result is zero if the outcome fits. Otherwise it is a refusal, and the caller must roll the write back. The
+// outcome must not change after this check. Commands without a session are checked too, to limit the size of their
+// responses.
 func (m *Machine) unkept(c *command.Command, out *effect.Outcome) effect.Refusal {
 	if !out.Applied || !c.HasOps(out.Else) {
 		return 0
@@ -110,8 +111,8 @@ func (m *Machine) unkept(c *command.Command, out *effect.Outcome) effect.Refusal
 	return 0
 }
 
-// Written yields, in order, the user keys that were written since the last engine commit. Each key comes with its new
-// version, or with zero if the key was removed. The keys are valid until Machine.Committed is called.
+// Written yields the user key and version of each write since the last engine commit, oldest write first. The version
+// is zero for a deletion. The keys are valid until Machine.Committed is called.
 func (m *Machine) Written() iter.Seq2[[]byte, uint64] {
 	return func(yield func([]byte, uint64) bool) {
 		for i := range m.overlay.written {

@@ -8,18 +8,17 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Cache keeps recently used data of collections in memory (C26). The state machines of one applier goroutine share
-// it. It holds the records under the collections' keys, and the B+tree nodes with their elements. It never affects
-// results.
+// Cache keeps recently used parts of collections in memory: their B+tree nodes, and the records under their keys
+// (C26). All state machines that run on one goroutine share a Cache. Caching never affects results.
 //
-// An op must read a node before changing it, and a read from the engine costs about as much as the op itself.
-// Together with some smaller optimizations, the cache cuts the CPU time of an HSET from 123 us to 92 us in the
-// benchmark "miruload collections".
+// An op must read a node before changing it, and an engine read costs about as much as the op itself. In the
+// benchmark "miruload collections", the cache and some smaller optimizations cut the CPU time of an HSET from 123 us
+// to 92 us.
 //
-// The oldest record is evicted first. The records of a closed state machine stay, unused, until they are evicted.
+// The oldest entry is evicted first. Closing a state machine does not remove its entries.
 //
-// Invariant: unless it is invalidated (cached.gone), a cached record equals what the engine holds after the state
-// machine's last Flush.
+// Invariant: each entry is either marked as invalid (cached.gone), or up to date as of its state machine's last
+// Flush.
 type Cache struct {
 	limit, bytes   int
 	byHash         map[uint64]*cached

@@ -11,17 +11,18 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A write that deletes a collection, or a long range of its elements, does not visit all those elements. It only
-// detaches parts of the collection's B+tree, and lists them in a garbage record (C8). The leader finds these records
-// and proposes Reclaim commands, each of which deletes a bounded number of nodes. All replicas thus delete the same
-// nodes at the same entry.
+// Large parts of collections are deleted in two steps (C8). First, the client's write detaches subtrees from the
+// collection's B+tree, and lists them in a garbage record. Later, the leader finds that record and proposes Reclaim
+// commands. Each command deletes a limited number of nodes. Because the commands go through the log, all replicas
+// delete the same nodes at the same entry.
 //
-// No collection refers to those nodes any more. Reclaim therefore needs no lock, consumes no version and is not
-// reported to watches.
+// Clients cannot see detached nodes. Reclaim therefore needs no lock, uses no version and is not reported to watches.
 
-// discard schedules parts of a collection's B+tree for deletion. It stores the given node numbers in a list (a
-// garbage record), and a later Reclaim command deletes those nodes and all below them. If there are only a few nodes,
-// and each holds just one large value, discard deletes them at once instead.
+// discard schedules subtrees of a collection's B+tree for deletion. "numbers" identifies their root nodes. The
+// numbers are stored in a garbage record, which a later Reclaim command processes.
+//
+// A node that stores a single large value has no children. If the list has only a few nodes, all of this kind, they
+// are deleted immediately.
 func (m *Machine) discard(key []byte, id uint64, numbers []uint64) {
 	if len(numbers) == 0 {
 		return
@@ -111,10 +112,10 @@ func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, e
 }
 
 // deleteNode deletes an unused node of a collection's B+tree, and returns the node's children. A missing node is not
-// an error, because no client can ask for its data any more.
+// an error, because its data is no longer needed.
 //
-// If the collection's recorded size includes this node, deleteNode adds the node's bytes to *counted. The caller must
-// then reduce the recorded size by that total.
+// The shard stores the size of each large collection (keys.NodeSum). If that size includes the node, deleteNode adds
+// the node's bytes to *counted. The caller must subtract *counted from the stored size.
 func (m *Machine) deleteNode(hash partition.Hash, id, number uint64, counted *uint64) (children []uint64, err error) {
 	key := keys.NodeKey(hash, id, number)
 	var data []byte

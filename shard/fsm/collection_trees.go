@@ -13,9 +13,9 @@ import (
 // trees buffers the current batch's changes to the B+trees in which collections store their elements (C6). It holds
 // changes to tree nodes and to garbage records, which list the subtrees that await deletion.
 //
-// These changes use up no version number and are not reported to watches, so they are kept apart from the writes of
-// user keys. They form a list, in which each change points to the previous change of the same key. A rollback thus
-// only cuts off the end of the list. A batch writes each node once, however many ops have changed the node.
+// Changes to trees are kept apart from the writes of user keys, because they use no version and watches do not see
+// them. Each change is appended to a list, and points to the previous change of the same node or record. A rollback
+// just truncates the list. Only the last change of each node is written to the engine.
 //
 // A collection's head is the record under its key, and holds the root of its tree. Invariants:
 //
@@ -147,9 +147,8 @@ func (m *Machine) loadTrees() (err error) {
 	return err
 }
 
-// nodesOf reads the B+tree nodes of one collection for an op. Readers on other goroutines must check each node's
-// version to detect concurrent writes (C7). nodesOf skips that check, because it runs on the only goroutine that
-// writes the nodes.
+// nodesOf reads the B+tree nodes of one collection for an op. It runs on the only goroutine that writes nodes. So
+// unlike other readers, it need not check node versions to detect concurrent writes (C7).
 type nodesOf struct {
 	m   *Machine
 	key []byte

@@ -3,11 +3,11 @@ package fsm
 // Cost is the work that applying a command took. It is not part of the stored outcome, because a retry that is
 // answered from the session costs nothing.
 type Cost struct {
-	// Work is the number of bytes that the command has processed (C11). Strings are cheap to process, so their sizes
-	// are first divided by copyDiscount.
+	// Work estimates the command's effort from the bytes that it has processed (C11). Bytes of collections count in
+	// full. Bytes of string values are cheaper to process, so their number is divided by copyDiscount.
 	Work uint32
-	// CreatedBytes counts new bytes in strings that did not come from the client. An example is the zeros with which
-	// SetRange pads a string.
+	// CreatedBytes counts the bytes that the command has generated instead of receiving them from the client. For
+	// example, SetRange generates zeros to pad a string.
 	CreatedBytes uint32
 }
 
@@ -39,8 +39,8 @@ type pauses struct {
 	atRecords bool
 }
 
-// count is called with each B+tree node or value that has been read. Whenever their sizes add up to p.everyBytes, it
-// pauses the state machine to let other shards work.
+// count keeps a long command from blocking other shards. Call it with each B+tree node or value that is read. It
+// pauses the state machine each time another p.everyBytes bytes have been read.
 func (p *pauses) count(node []byte) error {
 	p.readBytes += max(len(node), minNodeBytes)
 	if p.readBytes < p.everyBytes || p.pauser == nil {

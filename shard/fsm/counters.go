@@ -11,19 +11,18 @@ import (
 
 // counters counts this shard's keys and bytes for each Redis database of each namespace (R54).
 //
-// One record of counters is stored for each namespace that has keys in this shard. So there are never more such
-// records than keys, and a removed namespace leaves nothing behind. Only the records in use are in memory.
+// The counters of one namespace share a record, which exists only while the namespace has keys in this shard. A
+// removed namespace thus leaves nothing behind. Only the records in use are in memory.
 //
-// Data that was written before the shard had counters is counted gradually, in key order. The cursor is the key that
-// this scan has reached.
+// A background scan counts the data from before the shard had counters, in key order. The cursor is the key that the
+// scan has reached.
 //
-// A large collection stores its elements in B+tree nodes. A keys.NodeSum record holds their total size. Invariants:
+// For a large collection, a keys.NodeSum record holds the total size of the elements in its B+tree nodes. Invariants:
 //
-//   - A counter is the sum of keys.AmountOf over its user keys below the cursor, plus the NodeSums of its
-//     collections.
+//   - A database's counter covers its keys below the cursor. Each key adds keys.AmountOf, plus its NodeSum if any.
 //   - A collection has a NodeSum if and only if its key is counted and it has ever had a node.
-//   - A NodeSum covers the collection's stored nodes below the cursor. An op such as LTRIM does not read the subtrees
-//     that it removes (C8), so their bytes stay counted until a Reclaim command deletes them.
+//   - A NodeSum covers the collection's stored nodes below the cursor. This includes subtrees that an op such as
+//     LTRIM has detached, until a Reclaim command deletes them (C8).
 //
 // counters_write.go maintains these invariants during writes, counters_cursor.go while the cursor advances, and
 // split_counters.go in the children of a split.

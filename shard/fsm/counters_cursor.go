@@ -19,8 +19,8 @@ import (
 // records. The scan visits the keys of all namespaces first, and then the B+tree nodes of collections. A write
 // updates the counters only if the cursor has already passed its record.
 //
-// All replicas must stop each Count command at the same key (R38). Deleted records therefore do not count towards the
-// command's limit.
+// All replicas must stop each Count command at the same key (R38). A replica may still come across a deleted record,
+// if the deletion has not reached its engine yet. Such records therefore do not count towards the command's limit.
 
 // advance applies a Count command. A series of these commands scans a shard's existing data, to build the key and
 // byte counters of its namespaces. Each continues the scan for about "budget" bytes.
@@ -40,9 +40,9 @@ func (t counting) advance(budget int) error {
 // cost is zero if a buffered write has deleted the record.
 type countFunc func(key []byte) (cost int, next []byte, err error)
 
-// advanceOver adds the uncounted records in [lower, upper) to the key and byte counters of their namespaces. It
-// subtracts the bytes that it reads from *budget, and stops when that is used up. It saves its position in
-// counters.cursor.
+// advanceOver continues the scan that counts the existing keys and bytes of each namespace. It visits the records in
+// [lower, upper), starting at counters.cursor, and advances that cursor. *budget is the number of bytes that it may
+// still read, and shrinks with each record.
 func (t counting) advanceOver(lower, upper []byte, budget *int, count countFunc) error {
 	cursor := &t.m.counters.cursor
 	if *budget <= 0 || *cursor >= keys.Cursor(upper) {
@@ -119,14 +119,14 @@ func (t counting) readNodeBytes(node keys.TreeKey) (size uint64, cost int, err e
 	return size, max(len(data), minCountedBytes), err
 }
 
-// measure adds up the sizes of a collection's B+tree nodes, for a rename. It is needed if the namespace counters
-// include the new key, but not the old one.
+// measure adds up the sizes of a collection's B+tree nodes. A rename needs this if the new key counts towards a
+// namespace's size, and the old key did not.
 //
-// A background scan builds those counters. measure reads only the nodes that the scan has passed, since the scan will
-// count the others. Usually there is nothing to read:
-//   - While the scan is still visiting keys, it has passed no nodes.
-//   - After that, the only uncounted keys are outside all namespaces. In a cluster with namespaces, no client can
-//     rename such keys.
+// Namespace sizes are first computed by a background scan, which visits all keys and then all nodes. measure skips
+// the nodes that this scan has yet to count.
+//
+// So measure rarely reads anything. By the time the scan reaches the nodes, only keys outside all namespaces are
+// uncounted. Clients cannot rename those in a cluster with namespaces.
 func (t counting) measure(sum keys.TreeKey) (total uint64, err error) {
 	upper := []byte(min(t.m.counters.cursor, keys.Cursor(endOfNodes(sum))))
 	if bytes.Compare(upper, sum[:]) <= 0 {

@@ -10,10 +10,10 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// counting groups the Machine's methods that update the key and byte counters of namespaces.
+// counting groups the methods that keep each namespace's count of keys and bytes up to date.
 //
-// For a large collection, these methods also keep a record of its size (keys.NodeSum). They store it like a node of
-// the collection's B+tree, so that rollbacks, the cache and splits handle it like any node.
+// They also record the size of each large collection, in a keys.NodeSum. That record is stored as an extra B+tree
+// node, so it needs no special code for rollbacks, caching or splits.
 type counting struct{ m *Machine }
 
 // Each namespace has counters for its keys and its bytes. The method "write" updates them for one change to a key.
@@ -55,9 +55,9 @@ func (t counting) add(to keys.Counter, hash partition.Hash, a keys.Amount) error
 	return t.m.counters.add(t.m.view, to, hash, a)
 }
 
-// To save memory, a range deletion omits the old values of the strings that it deletes. The usual accounting in
-// counting.write thus sees empty strings. The method "omitted" makes up for that: it subtracts one string's real
-// length from its namespace's byte counter.
+// The method "omitted" subtracts the length of a deleted string from its namespace's byte counter. Normally
+// counting.write does that. But a range deletion does not keep the old values in memory, so counting.write sees a
+// length of zero.
 func (t counting) omitted(key []byte, bytes int) error {
 	counter, counted := t.m.counters.cursor.CounterOf(key)
 	if !counted {
@@ -92,8 +92,8 @@ func (t counting) writeNodes(c *effect.Change, counter keys.Counter, hash partit
 	return t.addToSum(keys.NodeSumKey(hash, id), grown)
 }
 
-// growth returns the change in a collection's recorded size when one of its B+tree nodes is written. "next" is the
-// node's new content, and has no data if the node is being deleted.
+// growth returns how many bytes the write of one B+tree node adds to its collection's size (keys.NodeSum). A negative
+// result wraps around. "next" is the node's new content. For a deletion, next.Data is empty.
 func (t counting) growth(hash partition.Hash, id uint64, next tree.Node) (uint64, error) {
 	key := keys.NodeKey(hash, id, next.Number)
 	if tree.IsValue(next.Number) || !t.m.counters.cursor.HasPassed(key) {
@@ -105,8 +105,8 @@ func (t counting) growth(hash partition.Hash, id uint64, next tree.Node) (uint64
 	return after - before, cmp.Or(err, badBefore, badAfter)
 }
 
-// rename updates the namespace counters for a renamed collection. It subtracts the size of the collection's B+tree
-// nodes from the old key's counter, and adds it to the new key's counter.
+// rename updates the byte counters for a renamed collection. Each Redis database of a namespace has its own counter.
+// The size of the collection's B+tree nodes moves from the old key's database to the new key's database.
 func (t counting) rename(c *effect.Change) (err error) {
 	cursor := t.m.counters.cursor
 	key := keys.NodeSumKey(partition.Of(c.Key), c.Record.Collection)

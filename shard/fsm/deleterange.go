@@ -9,13 +9,11 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// deleteRange removes up to c.Number keys from the start of a range. It includes the keys that are still buffered in
-// the open batch, so the result does not depend on how a replica groups entries into batches. Expired records are
-// removed, but not counted in Outcome.Deleted.
+// deleteRange removes up to c.Number keys from the start of a range. It also finds keys whose writes have not reached
+// the engine yet, so all replicas get the same result. Expired keys are removed, but not counted in Outcome.Deleted.
 //
-// The deletion stops before a locked key, even if that key does not exist yet (X6). The transaction that holds the
-// lock may have committed already, and be about to create the key here. If the deletion went on, it would miss that
-// committed write.
+// The deletion stops at the first locked key, even if that key does not exist yet (X6). The lock may belong to a
+// committed transaction that is about to create the key. Going past the lock would leave that key undeleted.
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit := int(c.Number)
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)

@@ -24,9 +24,11 @@ type CachedKey struct {
 	Locked bool
 }
 
-// VisitCache lists candidates for eviction from the namespace with the given prefix. It passes each key in [from, to)
-// to the callback, until the callback returns false. A nil bound means the start or end of the namespace. The
-// CachedKey is valid only during the callback. The Machine must have no uncommitted batch.
+// VisitCache lists candidates for eviction in a namespace that is used as a cache. "prefix" identifies the namespace.
+// The callback gets each key in [from, to), and returns false to stop. It must not keep the CachedKey. A nil bound
+// means the start or end of the namespace.
+//
+// Call VisitCache only when all applied writes have been committed to the engine.
 func (m *Machine) VisitCache(prefix, from, to []byte, visit func(*CachedKey) bool) error {
 	if from == nil {
 		from = prefix

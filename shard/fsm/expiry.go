@@ -12,12 +12,12 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// Whether a record has expired depends on the applied state alone (R34). Its expiry is compared with the shard's
-// time, which is the highest timestamp of any applied entry. The state machine never reads a clock.
+// The state machine never reads a clock to decide whether a key has expired (R34). It uses the shard's time, which is
+// the highest timestamp of any applied entry.
 //
-// The space keeps an index, in order of time, of all records that will expire (keys.Expiry). If a field of a hash
-// expires before the hash itself, the hash is listed under the earliest expiry of its fields. The leader scans the
-// index, and proposes a Reap command to remove each expired record.
+// An index lists all expiring keys in order of time (keys.Expiry). A Redis hash is listed under its earliest expiry,
+// whether of the key or of a field. The leader scans the index, and proposes Reap commands to remove what has
+// expired.
 
 // expiries is the in-memory summary of the expiry index, which lists the shard's expiring keys in order of time.
 type expiries struct {
@@ -25,8 +25,8 @@ type expiries struct {
 	// look for an old index entry to remove.
 	indexed uint64
 	stored  uint64 // the value of "indexed" that was last written to the engine
-	// due is a time before which no key in the expiry index expires. It is only a local hint, and no replicated state
-	// depends on it.
+	// due is a lower bound on the next expiry time. The search for expired keys starts there. It is only a local
+	// hint, and no replicated state depends on it.
 	due uint64
 }
 
@@ -111,8 +111,8 @@ func Reap(key []byte, version uint64) command.Command {
 	return command.Command{Kind: command.Reap, Key: bytes.Clone(key), Condition: command.Condition{Guard: command.IfVersion, Version: version}}
 }
 
-// Due returns a command that removes up to MaxReap records that have expired by the given time. It returns nil if
-// there are none. Call it only when all applied writes have been committed to the engine.
+// Due finds up to MaxReap keys that have expired by the given time, and returns a command to remove them. It returns
+// nil if it finds none. Call it only when all applied writes have been committed to the engine.
 func (m *Machine) Due(now uint64) (*command.Command, error) {
 	if err := m.Load(); err != nil || m.conf.End != nil {
 		return nil, err
@@ -145,8 +145,8 @@ func (m *Machine) Due(now uint64) (*command.Command, error) {
 	if len(c.Writes) == 0 {
 		return nil, it.Err()
 	}
-	// Make the next call of Due start at the first expired record found here. The returned command might never be
-	// applied, and its records must then be found again.
+	// Rewind the search to the first key in the returned command. If that command is never applied, the next call of
+	// Due must find the same keys again.
 	m.expiry.due = first
 	return c, it.Err()
 }

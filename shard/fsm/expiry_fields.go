@@ -8,10 +8,11 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// The expired fields of a Redis hash are not merely hidden from readers. A Reap command removes them, and gives the
-// hash a new version (C29). One version of a hash therefore has the same content for all clients, and an expired
-// field cannot reappear. The leader proposes these commands, as it does for expired keys. If another command finds
-// expired fields first, it removes them itself.
+// When fields of a Redis hash expire, they are removed by a write, which gives the hash a new version (C29). Merely
+// hiding them from readers would let one version have different contents, and let a field reappear.
+//
+// Normally the leader proposes a Reap command to remove the fields, as it does for expired keys. If a client's
+// command reads the hash first, the fields are removed before that command runs.
 
 // evaluate runs a command. If the command reads a Redis hash that has expired fields, evaluate removes those fields
 // and runs the command again.
@@ -37,17 +38,15 @@ func (m *Machine) evaluateAsStored(c *command.Command) (effect.Outcome, error) {
 	}
 }
 
-// reapFieldsOf removes the expired fields of the Redis hashes that a command uses. It returns false if some remain.
+// reapFieldsOf removes the expired fields of the Redis hashes that the command c uses. It returns false if it has to
+// give up before all are removed.
 //
-// The caller must have checked that no lock blocks the command. That check also covers the removal, even if the
-// command only reads. Once a hash has expired fields, every lock on it blocks readers too.
+// The caller must have checked that no lock blocks c. Any lock on a hash with expired fields blocks even reads, so
+// these hashes are known to be unlocked.
 //
-// Nothing is removed if the command only compares a hash's version, or commits a job such as a script. A removal
-// would change the version, and make the job's commit fail. If fields expired all the time, the job would never
-// commit.
-//
-// Skipping the removal is safe. If the version is unchanged, no client has seen the field expire. The command can
-// thus count as having run before the expiry.
+// The removal is skipped if c only compares a hash's version, or commits a job such as a script. It would change the
+// version, and make the commit fail. If fields kept expiring, the job could never commit. Skipping is safe: while the
+// version is unchanged, no client has seen the expiry, so c counts as running before it.
 func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	parts := c.Writes
 	if c.Kind.IsWrite() {
@@ -73,8 +72,8 @@ func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	if len(reaps) == 0 {
 		return true, nil
 	}
-	// Removing expired hash fields can be expensive, so give up if this log entry has reached its limit on work. A
-	// normally cheap command, such as Delete, can get here even then, because exceedsEntryBudget lets it through.
+	// If this log entry has reached its limit on work, do not remove the expired hash fields, which can be expensive.
+	// The earlier check in exceedsEntryBudget is not enough, because it exempts cheap commands such as Delete.
 	if m.evaluator.Work >= command.MaxOutput {
 		return false, nil
 	}

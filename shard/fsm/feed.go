@@ -13,9 +13,9 @@ import (
 // recording on or off (F2, F3).
 //
 // The history is stored as consecutively numbered records, so that it can be written, read and trimmed without an
-// iterator. The changes of each log entry are appended to the newest record, called the tail, until that record is
-// full. Sharing records in this way saves writes on followers, which apply dozens of entries in one batch. It also
-// leaves every replica fewer records to delete.
+// iterator. New changes are appended to the newest record, called the tail, until it is full. One record can thus
+// cover several log entries. This saves engine writes on followers, which apply dozens of entries in one batch. It
+// also makes trimming cheaper.
 //
 // Invariants:
 //
@@ -70,8 +70,8 @@ func (h *History) IsHeld(nowMs uint64) bool { return nowMs < h.HeldUntilMs }
 // hasRecorded reports whether the shard has ever kept a change history.
 func (h *History) hasRecorded() bool { return h.Recording || h.Floor != 0 }
 
-// TrimLimit says how far the change history may be trimmed. The history consists of numbered records, and only those
-// with numbers below the result may be deleted. While the shard is recording changes, the newest record must stay.
+// TrimLimit returns the number of the first record that must stay in the shard's history of recent writes. All older
+// records may be deleted. While the shard is recording writes, the limit protects the newest record.
 func (h *History) TrimLimit() uint64 {
 	if h.Recording && h.Next > h.First {
 		return h.Next - 1
@@ -136,8 +136,8 @@ func (f *feed) add(c *keys.Change, version, time uint64) {
 	f.tailChanged = true
 }
 
-// reuse empties a buffer for reuse. It returns nil if the buffer is far larger than usual, because each of a store's
-// hundreds of state machines could otherwise keep such a buffer.
+// reuse empties a buffer, and keeps its capacity. If the buffer has grown far larger than usual, reuse returns nil to
+// free the memory. A store has hundreds of state machines, so their oversized buffers would add up.
 func reuse(b []byte, usualBytes int) []byte {
 	if cap(b) > 8*usualBytes {
 		return nil
@@ -145,8 +145,9 @@ func reuse(b []byte, usualBytes int) []byte {
 	return b[:0]
 }
 
-// setFeed applies a FeedSet command, which switches the recording of changes on or off. A backup can also use the
-// command to keep recording on until a given time. That time can be extended, but never shortened.
+// setFeed applies a FeedSet command, which starts or stops recording the shard's writes for watches and backups. The
+// command can also carry a deadline from a backup. Recording cannot be stopped before that deadline, and the deadline
+// can only move later.
 func (m *Machine) setFeed(c *command.Command) {
 	f := &m.feed
 	if until := c.HeldUntil(); until > f.HeldUntilMs {
@@ -243,8 +244,8 @@ func (m *Machine) flushFeed(b engine.Batch) {
 	f.unpublished = true
 }
 
-// loadFeed loads the change history's metadata and its newest record. It must search for that record with an
-// iterator, because the metadata does not point to it. Such a pointer would have to be rewritten with every batch.
+// loadFeed loads the metadata and the newest record of the shard's history of recent writes. It finds the newest
+// record with an iterator. Storing that record's number in the metadata would cost an extra write in every batch.
 func (m *Machine) loadFeed() error {
 	f := &m.feed
 	var err error
@@ -286,8 +287,8 @@ func (m *Machine) TakeHistory() *History {
 	return &h
 }
 
-// History returns the metadata of the shard's stored history of recent writes. The result omits the writes that a
-// leader caches in memory. Call it only when all applied writes have been committed to the engine.
+// History returns the metadata of the shard's history of recent writes. It clears the field "recent" in the result,
+// which is only a cache of the newest writes. Call it only when all applied writes have been committed to the engine.
 func (m *Machine) History() History {
 	h := m.feed.History
 	h.recent = recent{}
@@ -299,14 +300,15 @@ type Trim struct {
 	// Below is the argument for a FeedTrim command. The command deletes the change history's records whose numbers
 	// are less than Below. Zero means that there is nothing to delete.
 	Below uint64
-	// OldestMs is a timestamp: the time of the last write in the oldest record that the trim keeps. It is left at
-	// zero if the trim stops only because it may not delete any more records.
+	// OldestMs is the timestamp of the oldest record that remains in the change history after the deletion. A
+	// record's timestamp is the time of its last write. OldestMs is zero if the deletion goes as far as
+	// History.TrimLimit or command.MaxTrim allows.
 	OldestMs uint64
 }
 
-// PlanTrim chooses which old records to delete from the shard's history of recent writes. It first selects the
-// records that were last written before the time beforeMs. It then selects more, until the rest fits into keepBytes.
-// If the history is switched off, records are selected regardless of age and size.
+// PlanTrim chooses which old records to delete from the shard's history of recent writes. It selects the records that
+// were last written before the time beforeMs. It then selects more, until the rest fits into keepBytes. If the
+// history is switched off, age and size do not matter. One call selects at most command.MaxTrim records.
 //
 // Call PlanTrim only when all applied writes have been committed to the engine.
 func (m *Machine) PlanTrim(beforeMs, keepBytes uint64) (Trim, error) {

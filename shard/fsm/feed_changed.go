@@ -30,8 +30,8 @@ func (s seeker) Get(key []byte) ([]byte, bool, error) {
 	return bytes.Clone(s.Value()), true, nil
 }
 
-// Pinned is the state of a shard at one moment, kept so that a backup can read it. It holds an engine snapshot,
-// together with the bounds of the change history and the shard's time.
+// Pinned preserves the state of a shard at one moment, so that a backup can read it. Snapshot holds the data. History
+// says which recent writes are recorded in that snapshot.
 type Pinned struct {
 	Snapshot engine.Snapshot
 	History  History
@@ -39,9 +39,9 @@ type Pinned struct {
 	TimeMs uint64
 }
 
-// ReadChanged returns a page of the records that were written after the version q.After, for an incremental backup
-// (B9). It finds the changed keys in the change history, and reads their records from the snapshot. A key that was
-// written several times is returned only once, but a deleted key may appear in several pages.
+// ReadChanged returns one page of an incremental backup: records that were written after the version q.After (B9). It
+// takes the keys from the shard's history of recent writes, and the values from p.Snapshot. An existing key is
+// returned once, however often it was written. A deleted key may appear in several pages.
 //
 // The callback "room" reserves memory for each record. If it returns false, the page ends before that record.
 func (p Pinned) ReadChanged(q PageQuery, room func(bytes int) bool) (*kvpb.ScanPageResponse, error) {
@@ -112,11 +112,11 @@ func parseChanges(encoded []byte) (changes []versionedChange, last map[string]ui
 	return changes, last, nil
 }
 
-// recordAfter returns what a backup must store for the change c: the record that c wrote, or nil if a later change
-// has replaced it.
+// recordAfter returns the record that a backup must store for the change c. It returns nil if a later write has
+// superseded c.
 //
-// An expired record is returned as a deletion. If it were left out, a restore would bring back the key's value from
-// an earlier backup. A collection that is still being restored or imported is returned as a deletion too.
+// An expired key is reported as deleted. Otherwise a restore would bring back its value from an earlier backup. A
+// collection is also reported as deleted while it is still being restored or imported.
 func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, error) {
 	deletion := &kvpb.Record{Key: bytes.Clone(c.Key), Deleted: true}
 	value, ok, err := from.Get(keys.AppendData(nil, c.Key))
@@ -142,11 +142,11 @@ func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, erro
 	return record, nil
 }
 
-// An edit lists the elements of a collection that one write has changed. composeEdits merges the edits in the given
-// changes into one edit per collection.
+// composeEdits merges the edits in the given changes into one edit per collection. An edit says which elements one
+// write has changed.
 //
-// A write without an edit leaves a gap, and only the edits after the last gap are merged. The result's FromVersion
-// shows the caller where the merged edit begins.
+// Some writes have no edit, and edits cannot be merged across such a write. Merging then starts over with the next
+// edit. FromVersion tells the caller to which version of the collection the merged edit applies.
 func composeEdits(changes []versionedChange) ([]*kvpb.CollectionEdit, error) {
 	type composed struct {
 		message *kvpb.CollectionEdit

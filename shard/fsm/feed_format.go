@@ -9,13 +9,12 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// These constants describe how the change history is stored. Numbers are u64, little endian.
-//
-// A record begins with a format byte. The fields of historyRecord follow: first, last, time, recordedBytes and the
-// encoded changes (keys.Change).
-//
-// The metadata under keys.HistoryBounds also begins with a format byte. These fields of History follow: Recording
-// (u8), First, Floor and trimmedBytes. Format 2 adds HeldUntilMs.
+// A shard stores its history of recent writes as a series of records, plus one record of metadata. Each begins with a
+// format byte. Numbers are u64, little endian.
+//   - A history record continues with the fields of historyRecord: first, last, time, recordedBytes and the encoded
+//     changes (keys.Change).
+//   - The metadata, under keys.HistoryBounds, continues with fields of History: Recording (u8), First, Floor and
+//     trimmedBytes. Format 2 adds HeldUntilMs.
 const (
 	historyFormat     = 1
 	heldBoundsFormat  = 2

@@ -34,8 +34,9 @@ func QueryOf(r *kvpb.FeedPageRequest, generation uint32) PageQuery {
 	return q
 }
 
-// ReadPage reads one page of the shard's change history from a view, which must be at least as new as h. It may run
-// on any goroutine while the state machine keeps writing, because it ignores changes with versions above h.Version.
+// ReadPage reads one page of the shard's history of recent writes. The argument h is a copy of the history's
+// metadata, and the view must be at least as new. Writes after h.Version are ignored. ReadPage can therefore run on
+// any goroutine while the state machine keeps writing.
 func ReadPage(view engine.View, h History, q PageQuery) (*kvpb.FeedPageResponse, error) {
 	for h.Recording && q.After >= h.Floor {
 		page, err := readPage(view, &h, &q)
@@ -78,9 +79,9 @@ func readPage(view getter, h *History, q *PageQuery) (*kvpb.FeedPageResponse, er
 	return out, err
 }
 
-// findRecord finds the history record at which to start reading the changes after version q.After. It returns the
-// record's number and the record. It first tries the number q.Hint, and then does a binary search. If that search
-// finds no change after q.After, the returned number is h.Next.
+// findRecord searches the shard's history of recent writes, which is stored as numbered records. It returns the
+// record at which to start reading the writes after version q.After, together with its number. It tries the number
+// q.Hint first, and falls back to a binary search. If the search finds nothing, the returned number is h.Next.
 func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, error) {
 	if h.First <= q.Hint && q.Hint < h.Next {
 		r, err := readHistoryRecord(view, q.Hint)
@@ -105,9 +106,9 @@ func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, e
 	return low, found, nil
 }
 
-// copyChanges fills a response (page) for a reader of the shard's change history. It copies the changes that match q
-// from r, which is one record of that history. It stops when the page is full, or after the version upTo. It returns
-// the version of the last change that it looked at.
+// copyChanges copies changes from one record of the shard's change history into a response page. It skips changes
+// that do not match the query q. It stops when the page is full, or after the version upTo. It returns the version of
+// the last change that it examined.
 func copyChanges(page *keys.Page, r *historyRecord, q *PageQuery, upTo uint64) (version uint64, err error) {
 	var c keys.Change
 	version = r.first - 1

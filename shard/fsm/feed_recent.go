@@ -5,12 +5,12 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// The type "recent" is a leader's in-memory copy of the newest writes. A watch that has kept up with the writes is
-// served from this copy. That saves an engine read and a handover to a reader goroutine. The copy includes values of
-// up to keys.MaxChangeValue bytes, a higher limit than in the stored change history.
+// The type "recent" is a leader's cache of its newest writes. It serves watches that are up to date, without an
+// engine read or a switch to another goroutine. It includes values of up to keys.MaxChangeValue bytes, whereas the
+// history on disk includes only smaller ones.
 //
-// The writes are in two buffers, with consecutive versions across both. A buffer is only appended to, and is never
-// reused. A copy of this struct thus stays valid while the state machine keeps writing.
+// The writes in "newer" directly follow those in "older". Bytes in these buffers are never overwritten, so a copy of
+// this struct stays valid while the state machine keeps writing.
 type recent struct {
 	older, newer historyRecord
 }

@@ -14,9 +14,9 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// The state machine copies each entry that it applies to the engine's journal, in the same batch as the entry's
-// effects (R60). So data that survives a power failure comes with the entries that produced it. A recovery can send
-// these entries instead of all the data.
+// The journal lets a recovery send a replica just the missing log entries, instead of all the data (R60). The state
+// machine writes each applied entry to the journal, in the same batch as the entry's effects. So if the effects
+// survive a power failure, the entry survives too.
 //
 // A journal record holds consecutive entries (an Excerpt). All numbers except the format are uvarints:
 //   - the format, as u8
@@ -25,8 +25,8 @@ import (
 //   - the number of entries, and the term, type and length of each entry
 //   - the data of the entries
 //
-// Records are looked up by their range of log indexes. The range of a generation's first record is stored as starting
-// at 0, so that a lookup of index 0 finds that record.
+// A record's key holds its first and last log index. The first record of a generation has 0 as its first index, so a
+// lookup of index 0 finds it.
 const journalFormat = 1
 
 // Excerpt is a series of committed entries of one generation.
@@ -157,14 +157,14 @@ func (x *Excerpt) skipTo(index uint64) {
 	}
 }
 
-// Join checks that the log entries in x can be applied on top of the state s (R61). They must directly follow s, and
-// must not go past the position "goal". If they reach its index, they must also match its term.
+// Join checks that the log entries in x can be applied on top of the state s (R61). They must directly follow s. They
+// must end either before the index of "goal", or exactly at its index and term.
 //
-// Join returns the state and configuration to which the entries must be applied. These are s and c, unless the
-// entries begin a later generation.
+// Join returns the state and configuration to apply the entries to. These are s and c, unless the entries begin a
+// later generation.
 //
-// Join compares the shard's time as well as the index and term. A cluster that was restored from copies of its data
-// directories reuses indexes and terms for new entries, and only the time tells those from the old entries.
+// The shard's time in x must also match s. Index and term are not enough, because a cluster reuses them after a
+// restore from copied data directories.
 func (x *Excerpt) Join(s State, c Configuration, goal raftlog.Position) (State, Configuration, error) {
 	end, generation := x.end(), ident.GenerationOf(x.end().Term)
 	switch {

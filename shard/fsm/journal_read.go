@@ -6,8 +6,9 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// ReadExcerpt reads the log entries in the range (after, goal] from the journal. It may return only the beginning of
-// that range, or nothing if the journal lacks the entries. The result exceeds maxBytes only if it is a single entry.
+// ReadExcerpt reads the log entries in the range (after, goal] from the journal. The result can stop short of "goal",
+// and is empty if the journal lacks the first entry. Its size is limited to maxBytes, except that the first entry may
+// be larger.
 func ReadExcerpt(j engine.Journal, shard ident.ShardID, after, goal raftlog.Position, maxBytes int) (Excerpt, error) {
 	goal, err := nextGoal(j, shard, after, goal)
 	if err != nil {
@@ -29,13 +30,13 @@ func ReadExcerpt(j engine.Journal, shard ident.ShardID, after, goal raftlog.Posi
 	return x, nil
 }
 
-// nextGoal shortens a journal read so that it stays within one generation. The read is of the log entries in (after,
-// goal]. If they span several generations, nextGoal returns the position at which the first of these generations
-// ends. Otherwise it returns "goal". It returns zero if a journal record that it needs is missing.
+// nextGoal limits a read of the log entries in (after, goal] to one generation. If the entries span several
+// generations, it returns the end of the earliest one. Otherwise it returns "goal". It returns zero if a necessary
+// journal record is missing.
 //
-// A generation's own records do not show where it ended, because a recovery may have discarded its last entries. Only
-// the first record of the next generation does. nextGoal therefore walks backwards from "goal", one generation at a
-// time.
+// The last journal record of a generation does not mark its end, because a recovery may have discarded entries. The
+// true end is stored in the first record of the next generation. nextGoal therefore walks backwards from "goal", one
+// generation at a time.
 func nextGoal(j engine.Journal, shard ident.ShardID, after, goal raftlog.Position) (raftlog.Position, error) {
 	for ident.GenerationOf(goal.Term) > ident.GenerationOf(after.Term) {
 		records, err := j.ReadJournal(streamOf(shard, goal), 0)
@@ -54,9 +55,9 @@ func nextGoal(j engine.Journal, shard ident.ShardID, after, goal raftlog.Positio
 	return goal, nil
 }
 
-// An Excerpt is a sequence of consecutive log entries from the journal. extend appends the entries of "next" to x,
-// skipping those that x already has. It stops after the log index "last", or when *roomBytes is used up. It reports
-// whether the caller should go on to append more.
+// extend appends the log entries of "next" to x, skipping those that x already has. It appends nothing beyond the log
+// index "last". *roomBytes is how many more bytes x may take, and shrinks with each entry. The result is true if the
+// caller should continue with the next journal record.
 func (x *Excerpt) extend(next Excerpt, last uint64, roomBytes *int) bool {
 	next.skipTo(x.end().Index)
 	if next.After != x.end() || len(next.Entries) == 0 {

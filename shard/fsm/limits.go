@@ -13,9 +13,9 @@ const (
 
 // This limit applies to the deletion of unused collection data (collection_reclaim.go).
 const (
-	// Each large element of a collection is stored in a B+tree node of its own. A write that removes at most
-	// fewValues such elements deletes their nodes immediately. If it removes more, it leaves all those nodes to a
-	// later cleanup (a Reclaim command). A queue thus needs no cleanup while its consumers keep up. Changing
+	// fewValues is how many large elements of a collection one write may delete immediately. Each such element has
+	// its own B+tree node. If a write removes more, all the nodes are left to a later cleanup (a Reclaim command).
+	// The shortcut spares that cleanup for a short queue, whose elements are popped a few at a time. Changing
 	// fewValues needs a new feature level.
 	fewValues = 8
 )
@@ -44,9 +44,9 @@ const (
 	// usualNamespaces is how many namespaces may keep their key and byte counters in memory between batches. Each
 	// takes about 600 bytes.
 	usualNamespaces = 128
-	// minCountedBytes keeps a Count command from scanning too many small records. That command builds the namespace
-	// counters, and stops after a given number of bytes. Each record counts as at least minCountedBytes. Changing the
-	// value needs a new feature level.
+	// minCountedBytes is the minimum cost of one record in a Count command. That command scans existing records to
+	// compute the size of each namespace, and stops after a given number of bytes. The minimum keeps it from scanning
+	// too many small records. Changing the value needs a new feature level.
 	minCountedBytes = 2 << 10
 	// maxTalliedNamespaces is the number of namespaces whose keys and bytes a split counts in memory while it copies
 	// a shard. Any further namespaces are counted in a second pass over the keys.
@@ -68,8 +68,8 @@ const (
 	recentBytes = 8 << 10
 )
 
-// removalGroups is the number of hash buckets that a shard uses to track deletions. It remembers the version of the
-// latest deletion for each bucket, instead of for each key (removals.go).
+// removalGroups is the number of groups into which a shard hashes its keys to track deletions. The shard remembers
+// only the version of the latest deletion in each group (removals.go).
 const (
 	removalGroups = 1024
 )
@@ -91,9 +91,9 @@ const (
 	// MaxOutcomeBytes is the largest result of a write that is stored to answer retries. For a larger result, only
 	// the write's sequence number is stored, which still keeps a retry from being applied.
 	MaxOutcomeBytes = command.MaxOutcome
-	// To answer retries, a shard stores the outcomes of each log entry's writes in one record, called a slot.
-	// maxSlotBytes limits its size, because a snapshot must be able to send it in one message. Once a slot is full,
-	// further writes store their sequence numbers but no outcomes.
+	// maxSlotBytes limits the size of a slot, the record that stores one log entry's outcomes for retries. A slot
+	// must fit into one message of a snapshot. Once it is full, it notes only that further writes have run, and omits
+	// their outcomes.
 	maxSlotBytes = 4 << 20
 )
 
@@ -105,15 +105,15 @@ const (
 
 // These limits apply to the stored records of the change history (feed.go).
 const (
-	// fullTailBytes is the size at which a record of the change history is full. The writes of the next log entry
-	// then begin a new record.
+	// fullTailBytes is the target size of a record in the shard's history of recent changes. Once the newest record
+	// (the tail) has this size, the next log entry begins a new one.
 	//
-	// Larger records would save writes on followers, which apply many entries in one batch. But they would cost the
-	// leader more, because it rewrites the newest record for almost every entry. Changing fullTailBytes or
+	// The size is a compromise. Followers apply many entries at once, so larger records would save them engine
+	// writes. But the leader rewrites the tail for almost every entry, and needs it small. Changing fullTailBytes or
 	// maxRecordBytes needs a new feature level.
 	fullTailBytes = 256
-	// maxRecordBytes bounds one record of the change history. The writes of one log entry normally share a record,
-	// but continue in a new record once it reaches this size.
+	// maxRecordBytes limits one record in the shard's history of recent changes. The changes of one log entry
+	// normally share a record. When that record reaches this size, the remaining changes go into a new one.
 	maxRecordBytes = 64 << 10
 )
 
@@ -129,17 +129,16 @@ const (
 
 // This limit applies to reads of the change history (feed_page.go).
 const (
-	// maxPageBytes bounds how much of the change history one request scans. Changes that are skipped because their
-	// keys are outside the requested hash range count too.
+	// maxPageBytes limits how much of the shard's history of recent writes one request scans. All scanned writes
+	// count, even those outside the requested hash range.
 	maxPageBytes = 1 << 20
 )
 
 // These limits apply to the writes that are buffered until the engine commits them (overlay.go).
 const (
-	// A value counts as large if it has at least largeValueBytes. A state machine saves memory on large values in two
-	// ways:
-	//   - It frees a buffered value as soon as a later command in the batch reads and overwrites it.
-	//   - It encodes the value in a buffer that it shares with other state machines (scratchFor).
+	// largeValueBytes is the size from which a value gets special treatment, to save memory:
+	//   - A buffered value is freed as soon as a later command in the batch reads and overwrites it.
+	//   - Several state machines share one buffer for encoding such values (scratchFor).
 	//
 	// Smaller values take little memory, even if one log entry writes a thousand of them.
 	largeValueBytes = 64 << 10

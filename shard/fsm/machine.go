@@ -22,15 +22,15 @@ import (
 //
 // An engine commit is costly, so the applier fills one batch from many entries and many machines. Replicas divide the
 // entries into batches differently, yet all must store the same bytes. So a command must see the earlier writes of
-// its own batch, which are buffered for that in the overlay. For each batch the applier calls, in this order:
+// its own batch. It finds them in a buffer called the overlay. For each batch the applier calls, in this order:
 //
 //  1. Apply, for each Run of entries. It evaluates the commands and sets the outcomes of their proposals.
 //  2. Flush, which adds the overlay, the journal, the sessions and the applied state to the batch.
 //  3. The engine's Commit.
-//  4. Committed, which empties the overlay and releases locks. If this came before the commit, the next command and
-//     readers would miss the batch's writes.
+//  4. Committed, which empties the overlay and releases locks. Doing that before step 3 would let commands and
+//     readers miss the batch's writes.
 //
-// Only then may the applier complete the proposals: a read that follows a response must find the write.
+// The applier answers the proposals only after step 4, so that a client's next read finds its write.
 //
 // Invariants:
 //
@@ -73,9 +73,9 @@ type Machine struct {
 	loaded        bool // set once Machine.Load has run
 	changed       bool // set if Machine.conf has changed since the last Flush
 	outcomeUnused bool // set if no proposal waits for the outcome of the current command
-	// lastCommand is set while the last command of a log entry runs. It lets followers skip the dry run of a
-	// TxnPrepare (Machine.try). Followers make that dry run only to learn its cost, which affects only later commands
-	// in the same entry.
+	// lastCommand is set while the last command of a log entry runs. If that command is a TxnPrepare, followers skip
+	// its dry run (Machine.try). They need the dry run only to compute how much work remains allowed for later
+	// commands in the entry.
 	lastCommand bool
 	nodes       nodesOf // reads a collection's tree nodes; reused for each op
 	key         []byte  // a reused buffer for engine keys
@@ -198,8 +198,8 @@ func (m *Machine) Flush(b engine.Batch) error {
 	return nil
 }
 
-// Load reads from the engine the state that the machine keeps in memory. Further calls do nothing. Load runs at the
-// first use and not in NewMachine, because only the applier may block on the engine.
+// Load initializes the machine's in-memory state from the engine. Further calls do nothing. NewMachine does not call
+// Load, because only the goroutine that applies entries may block on the engine.
 func (m *Machine) Load() error {
 	if m.loaded || m.stopped != nil {
 		return m.stopped
@@ -326,9 +326,9 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	}
 	m.sessions.finishEntry(m.state.Time)
 	m.dropLapsedAborts()
-	// If proposals wait for this entry, there must be as many proposals as decoded commands. A mismatch means that
-	// decoding stopped early at malformed data. Only memory corruption in the proposer can cause that. Even then the
-	// replicas do not diverge, because they all stop at the same command.
+	// If this replica proposed the entry, check that each proposal had a command. Commands are missing only if memory
+	// corruption has damaged the entry, so that decoding stopped early. Even then the replicas do not diverge,
+	// because they all stop at the same command.
 	invariant.True(len(proposals) == 0 || len(proposals) == n,
 		"shard %v, entry %d: %d proposals wait for %d commands (%v)", m.shard, e.Index, len(proposals), n, d.Err())
 	return nil

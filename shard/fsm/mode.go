@@ -35,8 +35,8 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	if out.Applied {
 		floor := uint64(c.Number)
 		if m.state.Mode.Kind == command.Standby && next.Kind != command.Standby {
-			// This standby is taking over from its primary cluster. Clients may know the versions of writes that
-			// never got here, so skip ahead to avoid reusing those versions (B14).
+			// This standby is taking over from its primary cluster. It may lack the primary's last writes, whose
+			// versions clients have seen. Advance the version counter, so that those versions are not reused (B14).
 			floor = max(floor+minGenerationGap, versionAt(m.state.Time))
 			// This standby is taking over from its primary cluster, so clients may retry writes that the primary has
 			// already applied. The shard cannot recognize such retries, because sessions are not copied to a standby.
@@ -50,9 +50,9 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	return out, nil
 }
 
-// raiseVersion makes all later writes get versions above "floor". This can leave a gap in the versions, so use it
-// only for a command that has a log entry to itself. The code that records writes for watches assumes that the
-// versions within one entry have no gaps.
+// raiseVersion makes all later writes get versions above "floor". Call it only for a command that is alone in its log
+// entry. The versions within one entry must be consecutive, because the recording of writes for watches relies on
+// that.
 func (m *Machine) raiseVersion(floor uint64) {
 	if floor <= m.state.Version() {
 		return

@@ -7,10 +7,10 @@ import (
 )
 
 // overlay buffers the writes of the current batch, so that later commands can read them before the engine commits.
-// Most batches need no such read, so the index by key is built only at the first lookup.
+// Most batches never read their own writes, so the index by key is built only at the first lookup.
 //
-// If commands read and change the same collection or large value repeatedly, only the last write is kept. Many small
-// changes to one such key thus cost one engine write.
+// Several commands in a batch may read and change the same collection or large value. Only the final value is then
+// written to the engine.
 type overlay struct {
 	written []write
 	mark    int            // the index in overlay.written of the current command's first write
@@ -43,9 +43,8 @@ type cause struct {
 	edit        *headEdit
 }
 
-// headEdit says which elements of a large collection a write has changed, for incremental backups. It accompanies the
-// write of the head, which is the record under the collection's key. "from" is the collection's version before the
-// write. "runs" encodes the ranges of kept and inserted elements.
+// headEdit tells an incremental backup which elements of a large collection one write has changed. "from" is the
+// collection's version before the write. "runs" is an encoded list of steps, such as "keep 100 elements, insert 2".
 type headEdit struct {
 	from uint64
 	runs []byte
@@ -53,8 +52,8 @@ type headEdit struct {
 
 // add buffers a write until the batch is flushed to the engine.
 func (o *overlay) add(w write) {
-	// If an earlier buffered write has the same key, save its position in w.before. overlay.replace uses that
-	// position to free the overwritten value. Skip this unless o.index is up to date, as it is after a read.
+	// Link w to the previous write of the same key, so that overlay.replace can free the overwritten value. The
+	// lookup needs o.index, which only reads bring up to date. If the index is out of date, leave w unlinked.
 	if o.indexed == len(o.written) {
 		if at, ok := o.index[string(w.key)]; ok {
 			w.before = at + 1

@@ -32,11 +32,11 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	return r, r.Expired(s.Now()), nil
 }
 
-// AllowsBlindWrites reports whether a key may be written without reading its old record. That requires:
-//   - The expiry index is empty. Otherwise the write might have to remove an index entry.
-//   - The shard has never stored tree nodes of a large collection. Otherwise the write might replace such a
-//     collection and leak its nodes (C9).
-//   - The key is not included in a namespace's counters. Otherwise its old size must be subtracted (R54).
+// AllowsBlindWrites reports whether a key may be written without reading its old record. The read is needed in three
+// cases:
+//   - The shard has expiring keys. The write may have to remove an entry from the expiry index.
+//   - The shard has ever stored B+tree nodes. The write may replace a collection, whose nodes must be deleted (C9).
+//   - The key counts towards a namespace's size. The write must subtract the key's old size (R54).
 func (s records) AllowsBlindWrites(key []byte) bool {
 	_, counted := s.m.counters.cursor.CounterOf(key)
 	return s.m.expiry.indexed == 0 && !s.m.trees.hadNodes && !counted
@@ -125,8 +125,8 @@ func (m *Machine) flush(b engine.Batch, w *write) {
 		m.cached.forget(m.key)
 	}
 	if w.deleted {
-		// A read over several shards must notice if a key is deleted while the read is running (X12). It checks
-		// Txns.LastRemoval for that. Record the deletion there now, before the engine commit makes it visible.
+		// Make Txns.LastRemoval report this deletion before the engine commit makes it visible. A read over several
+		// shards calls that method to detect concurrent deletions (X12).
 		m.txns.table.removals.note(w.key, m.state.Version())
 		b.Delete(m.view.Space(), m.key)
 	} else {

@@ -5,19 +5,22 @@ import (
 	"sync/atomic"
 )
 
-// A read over several shards reads each key twice, to check that nothing has changed. A key that is absent both times
-// could still have been created and deleted in between. The type "removals" detects that case (X12). For each key, it
-// gives an upper bound on the version of the latest deletion.
+// The type "removals" remembers roughly when each key was last deleted, as an upper bound on the deletion's version.
+// Only the goroutine that applies entries updates it, but any goroutine may read it.
 //
-// Keys are hashed into groups, and each group shares one bound. A single bound for the whole shard would be correct
-// too. But then the expiry of any key would make all concurrent reads of absent keys start over. Only the applier
-// updates the bounds, and any goroutine may read them.
+// A multi-shard read fetches each key twice, to check that nothing has changed. A key that is absent both times may
+// have been created and deleted in between. The read therefore starts over if the key's bound is newer than the first
+// fetch (X12).
+//
+// Keys are hashed into groups, with one bound per group. With a single bound per shard, any deletion or expiry would
+// restart all reads of absent keys.
 type removals struct {
-	// start is the version of the shard's newest write when the state machine was created. Earlier deletions are not
-	// tracked, so every key is treated as if it had been deleted at this version.
+	// start is the shard's version at the creation of the state machine. Deletions before that are unknown. To be
+	// safe, every key counts as possibly deleted at this version.
 	start uint64
-	// Keys are hashed into groups, and this array holds one version per group. No tracked deletion in the group has a
-	// higher version. The pointer is nil before the first deletion.
+	// The array "groups" tells readers whether a key may have been deleted recently. Keys are hashed into groups.
+	// Each element is an upper bound on the version of its group's latest deletion. The pointer is nil before the
+	// first deletion.
 	groups atomic.Pointer[[removalGroups]atomic.Uint64]
 }
 

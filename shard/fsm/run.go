@@ -33,11 +33,11 @@ type Run struct {
 	// Full is set if the buffered writes have reached their size limit, MaxEffects. If Run.Flusher is nil, the caller
 	// must then commit them to the engine before it calls Machine.Apply again.
 	Full bool
-	// Marked holds the description of a split that has just begun. It is nil unless Machine.Apply has accepted a Mark
-	// command, which begins a split. The entry with that command is always the only one in Entries.
+	// Marked is set if Machine.Apply has accepted a Mark command, which begins a shard split. It holds the command's
+	// Value, an encoded description of the split. In that case, Entries has only one entry.
 	Marked []byte
-	// Verify holds the encoded key range if the applied entry was a Verify command. Each replica must then hash that
-	// range, so that their data can be compared. Such an entry is always the only one in Entries.
+	// Verify is set if Machine.Apply has applied a Verify command, which serves to compare the replicas' data. It
+	// holds the encoded range of keys that this replica must now hash. In that case, Entries has only one entry.
 	Verify []byte
 }
 

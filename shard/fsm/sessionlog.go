@@ -12,12 +12,12 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// A session record stores the outcomes of one log entry's writes, to answer their retries. Integers are unsigned
-// varints unless noted. The record begins with the format (u8) and the shard's time. Then follows, for each write
-// that has a session:
+// A session record stores the outcomes of one log entry's writes, to answer their retries. Integers are uvarints
+// unless noted. The record begins with the format (u8) and the shard's time. Each write that has a session adds these
+// fields:
 //
 //   - the client (u64), the sequence number, and the time at which the write was first sent
-//   - the client's highest acknowledgement and latest first-sent time so far
+//   - the client's current state: sessionClient.acknowledged and sessionClient.last
 //   - the outcome's length, and the outcome; the length is zero if the outcome or the record would be too large
 //
 // An outcome consists of:

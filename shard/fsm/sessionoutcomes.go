@@ -14,8 +14,9 @@ type storedOutcome struct {
 	from, to  int // the outcome's byte range in slot.data
 }
 
-// storedOutcomes holds the outcomes of one client, by ascending sequence number. Almost all outcomes are added at the
-// end and removed at the front, which makes a slice cheaper than a map.
+// storedOutcomes holds the outcomes of one client's writes, to answer retries. It is sorted by the writes' sequence
+// numbers. A slice is cheaper than a map here, because almost all outcomes are added at the end and removed at the
+// front.
 type storedOutcomes []storedOutcome
 
 // search returns the index of the first outcome whose sequence number is at least the given one.

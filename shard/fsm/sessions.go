@@ -13,18 +13,21 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// sessions is the table that makes a retried write take effect once, and return its first outcome (R36). The shard
-// stores the outcome of each (client, sequence number) until the client acknowledges it. It also stores each client's
-// latest acknowledgement. All of this is kept in one record per log entry, under keys.Session; sessionlog.go has the
-// format. A record is deleted once nothing in it is needed.
+// sessions is the table that makes retries safe: a retried write is not applied again, and gets its original outcome
+// (R36).
 //
-// The table is bounded in two ways. If it has too many bytes, the oldest outcomes are discarded. Their sequence
-// numbers stay, so a retry is still not applied again. If it has too many outcomes or clients, the oldest record is
-// evicted whole.
+// A write is identified by its client and sequence number. The table keeps the outcome until the client acknowledges
+// receipt, and keeps each client's latest acknowledgement. It is stored under keys.Session, as one record per log
+// entry (see sessionlog.go). Records are deleted when they are no longer needed.
 //
-// The retry of an evicted write would look like a new write. So every write carries the time at which it was first
-// sent, and sessions.floor is the latest such time among the evicted writes. A write that is not in the table is
-// applied only if it was first sent after that time. Eviction can thus make an outcome unknown, but never wrong.
+// The table's size is limited:
+//   - With too many bytes, it discards the oldest outcomes. It keeps their sequence numbers, and so still recognizes
+//     retries.
+//   - With too many outcomes or clients, it evicts the oldest record entirely.
+//
+// The retry of an evicted write would look like a new write. So every write carries the time of its first try, and
+// eviction raises sessions.floor to that time. A write that is not in the table is applied only if its first try is
+// later than the floor. Eviction can thus make an outcome unknown, but never wrong.
 //
 // The table depends only on the applied entries, and is the same after a reload. Otherwise replicas would diverge.
 type sessions struct {
@@ -36,8 +39,8 @@ type sessions struct {
 	// slots[:head] count as deleted, and so do those whose slot.refs is zero.
 	slots []*slot
 	head  int
-	// To save memory, the oldest slots are stripped bare: they lose their outcomes, and keep only their writes'
-	// sequence numbers. This has been done to slots[:bare].
+	// A slot stores the outcomes of one log entry's writes, to answer retries. To save memory, the outcomes in
+	// slots[:bare] have been discarded. Those slots only remember which writes have run.
 	bare int
 	// outcomes is the number of write outcomes that are kept for retries, and "bytes" is their total size.
 	outcomes, bytes int
@@ -49,8 +52,8 @@ type sessions struct {
 	scratch []byte
 	fresh   []*slot  // the session records to write at the next flush
 	dead    []uint64 // the log indexes of the session records to delete at the next flush
-	// floorChanged tells the next flush to store sessions.floor. That is a cutoff time: writes first sent at or
-	// before it are no longer applied.
+	// floorChanged tells the next flush to store the cutoff time sessions.floor. The shard applies a write only if
+	// the client first sent it after that time.
 	floorChanged bool
 }
 
@@ -58,9 +61,9 @@ type sessions struct {
 // different limits would diverge. Changing a limit therefore needs a new feature level.
 type sessionLimits struct {
 	outcomes, bytes, clients int
-	// retention is how long the outcome of a write is kept for retries at most, in ms of the shard's time. A later
-	// retry would look like a new write, and could run twice. To prevent that with a safety margin, an unknown write
-	// is refused once its first try is older than retention/2.
+	// retention is the longest time for which a write's outcome is kept for retries, in ms of the shard's time. After
+	// that, a retry would look like a new write, and could run twice. So the shard applies no write that was first
+	// sent more than retention/2 ago. The other half is a safety margin.
 	retention uint64
 }
 
@@ -79,8 +82,8 @@ type slot struct {
 	index uint64
 	time  uint64 // the shard's time when the log entry was applied
 	data  []byte // the slot's encoding, as it is stored in the engine
-	// refs is the session record's reference count. Each unacknowledged outcome in the record holds one reference. So
-	// does each client whose sessionClient.latest points to the record.
+	// refs counts the reasons to keep this record of write outcomes. Each outcome counts until its client
+	// acknowledges it. Each client counts while this record stores its latest acknowledgement (sessionClient.latest).
 	refs int
 	// The field "bytes" is the total size of this slot's outcomes, except those whose receipt the clients have
 	// acknowledged.
@@ -149,8 +152,9 @@ func (s *sessions) encode(c *command.Command, out *effect.Outcome) []byte {
 	return s.scratch
 }
 
-// keeps reports whether an outcome can be stored for retries. The first result says that the outcome is within its
-// own size limit. The second says that it also fits beside the other outcomes of the current log entry.
+// keeps reports whether an outcome can be stored for retries. Both results must be true for that. "small" means that
+// the outcome is within MaxOutcomeBytes. "room" means that all outcomes of the current log entry together stay within
+// maxSlotBytes.
 func (s *sessions) keeps(c *command.Command, out *effect.Outcome) (small, room bool) {
 	bytes := len(s.encode(c, out))
 	return bytes > 0, s.current == nil || len(s.current.data)+maxEntryHeadBytes+bytes <= maxSlotBytes
@@ -300,11 +304,11 @@ func (s *sessions) stripOne(at *slot) {
 	}
 }
 
-// evict removes a slot (the stored outcomes of one log entry), even if clients may still retry its writes. It also
-// forgets each client whose latest write is in that slot.
+// evict removes a slot, which holds the outcomes of one log entry's writes. If a client has written nothing since
+// that entry, the client is removed from the table too.
 //
-// A retry of a forgotten write must not be applied again. So evict raises the cutoff time s.floor. The shard refuses
-// unknown writes that were first sent at or before that time.
+// The shard can then no longer recognize retries of those writes. To keep them from running twice, evict raises the
+// cutoff time s.floor. A write is applied only if it was first sent after that time.
 func (s *sessions) evict(at *slot) {
 	for _, m := range at.writes {
 		c := s.clients[m.client]

@@ -28,7 +28,7 @@ func (c Cut) childOfHash(hash partition.Hash) int {
 }
 
 // recipientsOf decides which child shards get a record during a split. The argument is the record's engine key.
-//   - A user key's data goes to the child that owns the key's hash.
+//   - A user key's data, or a transaction's decision, goes to the child that owns its hash.
 //   - The history of recent writes goes to both children, so that a watch on the parent can continue in each (S21).
 //   - Other records go to neither.
 func (c Cut) recipientsOf(key []byte) (recipients [Children]bool) {
@@ -61,11 +61,10 @@ type Copy struct {
 	// Keys counts the user keys that were read.
 	Keys  uint64
 	begun bool
-	// While it copies, the split counts the keys and bytes of each namespace. "tallies" holds these counts for each
-	// child shard.
+	// The field "tallies" counts the keys and bytes that each child shard has received, per namespace.
 	//
-	// The parent may still be building its own counters with a scan, and "cursor" is the position of that scan. Keys
-	// that the scan has not reached are left out, because the children will continue the scan.
+	// The parent may still be scanning its old data to build such counts. "cursor" is the position of that scan. Keys
+	// beyond it are copied but not counted, because the children will continue the scan.
 	cursor  keys.Cursor
 	tallies [Children]tally
 	excess  excessNamespaces
@@ -152,8 +151,8 @@ func (s *CopySummary) add(key, value []byte) {
 	}
 }
 
-// Complete finishes the copy for one child shard of a split. During the copy, the child's expiring records were
-// counted, as were the keys and bytes of each namespace. Complete writes these totals into the batch.
+// Complete finishes the copy for one child shard of a split. It writes the totals that were gathered while copying
+// into the batch: the number of expiring keys, and the size of each namespace.
 func (c *Copy) Complete(b engine.Batch, child int, space engine.Space) {
 	putExpiryCount(b, space, c.Summaries[child].Expiries)
 	c.tallies[child].put(b, space)

@@ -35,10 +35,11 @@ func (t *tally) of(key []byte) *keys.Counters {
 	return c
 }
 
-// contributionOf returns how much one engine record adds to the size of its namespace, and to which counter.
+// contributionOf returns the namespace counter to which an engine record belongs, and the amount that the record
+// adds.
 //
-// The shard may still be building its counters with a scan, and "cursor" is the position of that scan. A user key
-// that the scan has not reached adds nothing, because the scan will count it later.
+// The shard may still be scanning its old data to build the counters. "cursor" is the position of that scan. The
+// amount is zero for a user key beyond the cursor, because the scan will count it later.
 func contributionOf(key, value []byte, cursor keys.Cursor) (keys.Counter, keys.Amount, error) {
 	if node, inTree := keys.ParseTreeKey(key); inTree && node.IsNodeSum() {
 		_, data, err := keys.ParseNode(value)
@@ -90,9 +91,9 @@ func (c *counterChange) appendTo(b []byte) []byte {
 	return keys.AppendCounters(binary.LittleEndian.AppendUint32(b, uint32(c.hash)), &added)
 }
 
-// During a split, writes keep changing the parent's counts of keys and bytes per namespace. replayCount credits one
-// such change to the child shard that owns the written key. "value" holds the hash of that key, followed by the
-// encoded change. The result is false if the value is malformed.
+// replayCount passes a change in a namespace's size from a splitting shard on to one of its children. "key"
+// identifies the namespace's counters. "value" holds the hash of the written user key, followed by the encoded
+// change. The hash selects the child. The result is false if "value" is malformed.
 func replayCount(key, value []byte, cut Cut, tallies *[Children]tally) bool {
 	if len(value) < 4 {
 		return false

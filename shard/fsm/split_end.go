@@ -15,8 +15,9 @@ import (
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
-// End describes the log entry at which a splitting shard hands over to its children (S12). The children begin with
-// the shard's state at that entry, so no later entry may change anything but the applied position.
+// End describes the log entry at which a splitting shard hands over to its children (S12). The children start from
+// the parent's state at that entry, and would miss any later change. So the parent executes no later entries, and
+// only advances its applied position.
 type End struct {
 	At raftlog.Position
 	// Split is the encoded description of the split, from the EndShard command that completed it. The state machine
@@ -53,8 +54,8 @@ func (m *Machine) applySplit(c *command.Command, e *raftpb.Entry, run *Run) {
 	run.Changes = append(run.Changes, Reconfiguration{Conf: m.conf})
 }
 
-// A shard ends when a split hands its keys over to its children. Later entries in its log are not executed.
-// refuseAfterEnd refuses the proposals that wait for such an entry.
+// refuseAfterEnd refuses proposals that entered the log too late, after the entry that completed a split. From that
+// entry on, the child shards own the keys, and this shard executes no commands.
 func refuseAfterEnd(proposals []*Proposal) {
 	for _, p := range proposals {
 		p.Outcome = effect.Outcome{Refusal: effect.ShardEnded}

@@ -6,13 +6,13 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// A split counts the keys and bytes of each namespace while it copies them to the children (R56). It has memory for
-// only maxTalliedNamespaces namespaces. excessNamespaces counts the remaining namespaces in a second pass.
+// excessNamespaces lets a split count the keys and bytes of very many namespaces (R56). The first
+// maxTalliedNamespaces namespaces are counted in memory while their keys are copied. The rest are counted in a second
+// pass over the keys.
 //
-// The children's records must be written in key order, and the counters sort after the user keys. So when the
-// counters are due to be written, the copy rereads the keys of the remaining namespaces. It counts one namespace at a
-// time, and writes the result immediately. This works because the keys of a namespace are adjacent, and namespaces
-// sort in the same order as their counters.
+// The second pass counts one namespace at a time, and writes its counters to the child shards immediately. This meets
+// the requirement that a child's records are written in key order. Counters sort after all user keys, and in the same
+// order as their namespaces.
 type excessNamespaces struct {
 	// A split counts the size of each namespace while it copies keys, but has memory for only maxTalliedNamespaces
 	// namespaces. "met" is the number of namespaces seen so far. "first" is the key prefix of the first namespace
@@ -22,15 +22,16 @@ type excessNamespaces struct {
 	// counting is set during a split's second pass over the keys. That pass handles the namespaces whose key and byte
 	// counters did not fit in memory during the first pass.
 	counting bool
-	// current is the key prefix of the namespace that the split is reading. If that namespace is being counted in a
-	// second pass, "counters" holds its running totals for each child shard.
+	// current is the key prefix of the namespace that the split is reading. If a shard has very many namespaces, the
+	// split counts some of them one at a time. "counters" then holds the current namespace's keys and bytes so far,
+	// for each child shard.
 	current  []byte
 	counters [Children]keys.Counters
 }
 
-// A split counts the size of each namespace while it copies keys, but has memory for only maxTalliedNamespaces
-// namespaces. meet is called with the namespace of each copied key, and notes the first namespace that does not fit.
-// A second pass over the keys later starts there, and counts the rest.
+// A split can count the sizes of only maxTalliedNamespaces namespaces in memory. The method "meet" finds the first
+// namespace beyond that limit, and saves it in e.first. A second pass over the keys later counts from there. Call the
+// method with the namespace of each copied key.
 func (e *excessNamespaces) meet(namespace []byte) {
 	if e.first != nil || bytes.Equal(namespace, e.current) {
 		return
@@ -83,9 +84,8 @@ func (c *Copy) countExcess(key, value []byte) error {
 	return err
 }
 
-// passKey moves the iterator c.Export past the given user key. A large collection keeps its elements in separate
-// B+tree nodes, which count towards the size of its namespace. For such a key, passKey also returns the total size of
-// those nodes.
+// passKey moves the iterator c.Export past the given user key. If the key holds a large collection, passKey returns
+// the total size of its B+tree nodes, and otherwise zero. The caller adds the result to the namespace's size.
 func (c *Copy) passKey(key, value []byte) (keys.Amount, error) {
 	record, err := keys.ParseRecord(value)
 	if err != nil || !hadNodes(&record) {

@@ -25,9 +25,9 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 	state := State{
 		Generation: m.state.Generation + 1, Applied: m.state.Applied,
 		Sequence: m.state.Sequence, Time: m.state.Time, Level: m.state.Level,
-		// The child's versions must continue exactly where the parent's stopped (S5). So compute VersionBase instead
-		// of copying it. The parent's field may be zero, which means "derive the base from the generation". The child
-		// has a higher generation, so a copied zero would make its versions jump.
+		// The child must continue the parent's version numbers without a jump (S5). So compute the offset VersionBase
+		// instead of copying it. The parent's field may be zero, which means that the offset depends on the
+		// generation. The child has a higher generation, and would get a different offset.
 		VersionBase: m.state.Version() - m.state.Sequence,
 		Mode:        m.state.Mode,
 	}
@@ -109,9 +109,9 @@ func parseRetry(stored []byte, retry *command.Command, l level.Level) effect.Out
 	switch {
 	case len(writes) <= len(retry.Writes):
 		return parseOutcome(stored, retry)
-	// The shard has split since the batch first ran, so the retry holds only some of the original writes. Their
-	// results are found by key hash. If no hashes were stored, as at feature levels below level.Split, report the
-	// outcome as unknown.
+	// Here the retry has fewer writes than the original batch, because the shard has split. Picking their results
+	// requires the stored key hashes, which are missing below level.Split. Without the hashes, report the outcome as
+	// unknown.
 	case stored[0]&outcomeHashes == 0:
 		return effect.Outcome{Refusal: effect.SessionExpired}
 	}

@@ -11,13 +11,12 @@ import (
 
 // Track is a durable queue of the writes that a splitting shard has yet to pass on to its children (S7, S10).
 //
-// The children are copied from the parent's state at the log entry that begins the split, while the parent keeps
-// serving. Each later batch that writes the parent's data or change history also appends those writes to the queue.
-// Replay applies them to the children, and removes them from the queue in the same batch. So after any crash, the
-// children plus the queue equal the parent.
+// The children begin as copies of the parent's state at the start of the split. The parent keeps serving, and appends
+// each later write of its data or change history to the queue, in the same batch. Replay atomically moves writes from
+// the queue to the children. So a crash neither loses nor repeats a write.
 //
-// The queue's records are numbered and read one by one, because an iterator would sort the memtable and step over the
-// tombstones of all earlier records. They have a space of their own, which is not part of the replicated state:
+// The queue's records are read by number, because an iterator would sort the memtable and step over many tombstones.
+// The queue has its own engine space, which is not replicated. Its keys and values are:
 //
 //	'p'            the fields first, next and backlog, each as u64
 //	'w' + number   writes: kind (u8), length and key, and except for a delete, length and value
@@ -33,8 +32,8 @@ type Track struct {
 var trackPositionKey = []byte{'p'}
 
 const (
-	// During a split, the parent shard queues its new writes for the child shards (see Track). The queue packs writes
-	// into engine records. A record is full once it reaches trackRecordBytes.
+	// During a split, the parent shard saves a copy of each new write, to replay it in the child shards (see Track).
+	// Several writes share one engine record. A record is full once it reaches trackRecordBytes.
 	trackRecordBytes = 256 << 10
 
 	trackedPut    = 1
@@ -137,12 +136,11 @@ func (t *Track) putPosition(b engine.Batch) {
 	b.Put(t.space, trackPositionKey, position)
 }
 
-// Replay brings the children of a split up to date. The parent keeps serving while its data is copied, and queues its
-// new writes. Replay applies the oldest of these to the children, in the batch b. It stops after about "limit" bytes,
-// or when the queue is empty.
+// Replay brings the children of a split up to date. It applies the writes that the parent has made since the split
+// began, oldest first, using the batch b. It stops after about "limit" bytes, or when no writes remain.
 //
-// "own" is a view of the space that stores the queue. A child whose view is nil is skipped. All earlier batches must
-// be committed.
+// "own" is a view of the space in which the Track stores those writes. A child whose view is nil is skipped. Commit
+// all earlier batches before calling Replay.
 func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Children]engine.View, limit int) error {
 	var expiries [Children]int64 // the change in each child's number of expiring records
 	var tallies [Children]tally
@@ -182,11 +180,11 @@ func (t *Track) Replay(b engine.Batch, own engine.View, cut Cut, children [Child
 	return nil
 }
 
-// During a split, the parent shard queues its new writes in records. replayRecord applies the writes of one record to
-// the child shards. It returns false if the record is malformed.
+// replayRecord repeats writes of a splitting shard in its children. "record" holds the encoded writes. The result is
+// false if the record is malformed.
 //
-// It also updates each child's count of expiring keys. A put in the expiry index adds one, and a delete subtracts
-// one. No lookup is needed, because the parent never overwrites an index entry or deletes a missing one.
+// The function also updates each child's count of expiring keys. A put in the expiry index adds one, and a delete
+// subtracts one. This is exact, because the parent never overwrites an index entry or deletes a missing one.
 func replayRecord(b engine.Batch, record []byte, cut Cut, children [Children]engine.View, expiries *[Children]int64, tallies *[Children]tally) bool {
 	r := parser{rest: record}
 	for len(r.rest) > 0 {

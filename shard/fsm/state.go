@@ -17,12 +17,12 @@ import (
 // These constants describe how State and Configuration are stored. If the stored format is too new for this build,
 // loading returns an error.
 const (
-	// StateFormat is the number of the newest encoding of State. That encoding holds this number (u8), Generation
-	// (u32), Applied.Index, Applied.Term, Sequence, Time, LastLeader.Term, LastLeader.Leader, VersionBase (each u64),
-	// Level (u16) and Mode. Older formats are shorter:
-	//   - Format 3 ends before Mode. It is still written if Mode has never been set.
-	//   - Format 2, used at the first feature level, ends before VersionBase.
-	//   - Format 1 ends before LastLeader.
+	// StateFormat is the newest format of an encoded State. Every encoding begins with its format (u8). Each format
+	// appends fields to the previous one:
+	//   - 1: Generation (u32), then Applied.Index, Applied.Term, Sequence and Time (each u64).
+	//   - 2: LastLeader.Term and LastLeader.Leader (each u64). This format is written at the first feature level.
+	//   - 3: VersionBase (u64) and Level (u16). This format is written if Mode has never been set.
+	//   - 4: Mode.
 	StateFormat = 4
 	// confFormat is the first byte of an encoded Configuration. These uvarints follow: Index, Fence.Term,
 	// Fence.Number, len(Departed), and each replica ID in Departed. The raftpb.ConfState comes last.
@@ -156,8 +156,8 @@ func parseConfiguration(b []byte) (Configuration, error) {
 // Bootstrap writes the state and Raft configuration with which a replica begins a generation. Existing data in the
 // space stays.
 //
-// A shard normally scans its data once, to count the keys and bytes of each namespace (R55). If the shard has never
-// had a write, Bootstrap marks that scan as done.
+// From level.Counters on, a shard scans its data once, to count the keys and bytes of each namespace (R55). If the
+// shard has that level and has never had a write, Bootstrap marks the scan as done.
 func Bootstrap(b engine.Batch, space engine.Space, s State, c Configuration) error {
 	conf, err := c.encode()
 	if err != nil {

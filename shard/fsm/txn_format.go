@@ -17,12 +17,15 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A prepared transaction is stored in the format of a log entry. That entry holds the TxnPrepare command without its
-// session, and the header has the shard's time and feature level. The bytes are divided into records of pieceBytes,
-// because each record must fit into one message of a snapshot.
+// A prepared transaction is stored as an encoded log entry. The entry holds the shard's time and feature level, and
+// the TxnPrepare command without its session. It is cut into pieces of at most pieceBytes bytes, so that each fits
+// into one message of a snapshot.
 //
-// A decision to commit or abort is stored as: format u8, flags u8 (1 committed, 2 the else branch ran), the attempt's
-// deadline and the shard's time (uvarints), and one key hash (u32) for each other shard that takes part.
+// A decision to commit or abort is stored as:
+//   - the format (u8)
+//   - flags (u8): 1 if committed, 2 if the "else" branch ran
+//   - the attempt's deadline and the shard's time (uvarints)
+//   - one key hash (u32) for each of the transaction's other shards
 const (
 	pieceBytes = 1 << 20
 
@@ -201,8 +204,8 @@ func (m *Machine) readTxns() (parts [][]byte, err error) {
 func appendAttempt(outcome []byte, c *command.Command, out *effect.Outcome) []byte {
 	others := c.Step.OthersOf(out.Else).Results
 	switch {
-	// If the transaction was refused because its results are too large, leave the results out. The refusal itself is
-	// still stored, so that a retry gets the same answer.
+	// If the transaction was refused because its results are too large to store, omit the other shards' results.
+	// Store just the refusal, so that a retry gets the same answer.
 	case out.Refusal == effect.ResultNotKept:
 		others = nil
 	case len(others) == 0:
@@ -212,11 +215,10 @@ func appendAttempt(outcome []byte, c *command.Command, out *effect.Outcome) []by
 	return append(append(outcome, c.Step.ID[:]...), others...)
 }
 
-// parseStepRetry answers the retry of a transaction over several shards. It decodes the outcome that this shard
-// stored for the first try (X10).
+// parseStepRetry decodes a stored outcome, to answer the retry of a multi-shard transaction (X10).
 //
-// The first try may have run in a single shard that has since split. The retry then has fewer operations in this
-// shard, but parseStepRetry still returns all stored results.
+// A split can turn a single-shard transaction into a multi-shard one between two tries. The stored outcome then
+// includes results for keys that this shard does not own. parseStepRetry returns those too.
 func parseStepRetry(stored []byte) effect.Outcome {
 	if len(stored) == 0 {
 		return effect.Outcome{Refusal: effect.SessionExpired}

@@ -11,8 +11,8 @@ import (
 // hasParts reports whether any transaction is prepared on this shard. If none is, no lock can block a command.
 func (m *Machine) hasParts() bool { return len(m.txns.table.prepared) > 0 }
 
-// conflict returns a lock that blocks a command, or nil. It checks the keys of both the then and the else branch, so
-// that a command runs either wholly or not at all (X6).
+// conflict returns a lock that blocks a command, or nil. For a transaction, it checks the keys of both branches in
+// advance. A command thus never meets a lock when it is half done (X6).
 func (m *Machine) conflict(c *command.Command) *lock {
 	if !m.hasParts() {
 		return nil
@@ -73,16 +73,16 @@ func (m *Machine) findLocks(p *Part, c *command.Command) error {
 		if l.exclusive {
 			continue
 		}
-		// For a shared lock, look up when the record expires. From then on, the lock must block readers. They would
-		// otherwise see the key as absent, while the transaction still treats it as present. A locked record cannot
-		// change, so this lookup gives the same time after a restart.
+		// For a shared lock, look up when the key expires. From then on, the lock must block readers, or they would
+		// see the key vanish while the transaction relies on it. The lookup is repeated when locks are rebuilt after
+		// a restart. It gives the same time, because a locked key cannot change.
 		r, err := m.read(a.key)
 		if err != nil {
 			return err
 		}
 		if r != nil && !r.Expired(p.PreparedMs) {
-			// Make the lock block readers as soon as the record, or any of its hash fields, expires. Fields matter
-			// because a read removes expired fields, which would change the locked record.
+			// Block readers from the first expiry on, whether of the key or of a field in a Redis hash. Reading a
+			// hash triggers the removal of its expired fields, and a locked key must not change.
 			l.expiry = r.Due()
 		}
 	}

@@ -8,14 +8,13 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// rangeSum summarises a range of keys that a script has read. The script's commit uses it to check that the range is
-// unchanged (X30). It holds the number of unexpired records, and the sum of their versions.
+// rangeSum is a fingerprint of a key range: the number of unexpired records, and the sum of their versions. When a
+// script commits, the fingerprint shows whether a range that it has read is unchanged (X30).
 //
-// These two numbers are enough. If a change leaves the count the same, new records have replaced old ones. New
-// records have higher versions, so the sum has grown.
+// Two numbers are enough. A change either alters the count, or replaces old records with new ones. New records have
+// higher versions, so a replacement raises the sum.
 //
-// The check misses only a key that was created and then deleted again. The version check for a single key misses that
-// case too.
+// Only a key that was created and then deleted goes unnoticed, as it does in the version check for a single key.
 type rangeSum struct {
 	records  int64
 	versions uint64 // the sum of the records' versions, modulo 2^64
@@ -51,9 +50,9 @@ func (m *Machine) rangesHold(compares []command.Command) (bool, error) {
 	return true, nil
 }
 
-// A CompareRange command detects changes in a key range from two numbers: the count of records, and the sum of their
-// versions. sumStored computes both for the records in the engine. It skips keys with buffered writes, which the
-// caller must account for. It stops early once the count exceeds the expected count, c.Number.
+// sumStored counts the engine's records in the range of a CompareRange command, and adds up their versions. The two
+// numbers show whether the range has changed. Keys with buffered writes are skipped, so the caller must add those.
+// The scan stops early once the count exceeds the expected count, c.Number.
 func (m *Machine) sumStored(c *command.Command) (sum rangeSum, err error) {
 	it, err := m.view.Iterate(keys.DataBounds(c.Key, endOfRange(c)))
 	if err != nil {

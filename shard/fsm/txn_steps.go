@@ -14,26 +14,26 @@ import (
 // txns is a shard's state for transactions over several shards (docs/internals/transactions.md). The shard can have
 // one of two roles in such a transaction.
 //
-// As a participant, it stores its own operations at TxnPrepare, and locks their keys until TxnFinish. As the deciding
-// shard (the home), it commits or aborts an attempt in one log entry: a TxnDecide can do either, and a TxnAbort
-// aborts. The first decision is final, and later commands for that attempt get the same answer.
+// A participant stores its part of the transaction at TxnPrepare, and locks the keys until TxnFinish. The home shard
+// decides whether an attempt commits or aborts, when it applies a TxnDecide or TxnAbort. The first decision is final,
+// and later commands for that attempt get the same answer.
 //
 // Invariants:
 //
-//   - No command changes a locked key, and prepared operations run with the time and feature level of their
-//     TxnPrepare. They therefore have the results that TxnPrepare reported.
-//   - An attempt that was reported as aborted never commits. Until the attempt's deadline, a stored decision prevents
-//     the commit. After that, the deadline itself prevents it.
-//   - A decision to commit is deleted only by TxnForget.
-//   - A command that a lock blocks leaves no trace, not even in its session.
+//   - A prepared transaction has the results that TxnPrepare reported. Its keys cannot change, and it runs with the
+//     time and feature level of the TxnPrepare.
+//   - An attempt that was reported as aborted never commits. A stored decision prevents the commit until the
+//     attempt's deadline has passed.
+//   - Only TxnForget deletes a decision to commit.
+//   - If a lock blocks a command, the command changes no key, and its session stores no outcome.
 type txns struct {
 	table  *Txns
 	limits txnLimits
 	// The slice "aborts" holds the stored decisions of aborted transaction attempts. Each is deleted at its attempt's
 	// deadline (Attempt.Limit), so the slice is sorted by deadline, earliest first.
 	aborts []*Decision
-	// firstSkipped is the earliest expiry time of any key that could not be removed because it was locked, or zero.
-	// When locks are released, the scan for expired keys starts again from this time.
+	// firstSkipped is the earliest expiry time among the keys that could not be removed because they were locked. It
+	// is zero if there are no such keys. When locks are released, the scan for expired keys restarts from this time.
 	firstSkipped uint64
 
 	// These three fields hold work for the next Flush:
@@ -48,12 +48,12 @@ type txns struct {
 }
 
 // txnLimits holds three limits for a shard: the number of prepared transactions, their total size, and the number of
-// stored commit decisions (X3). The limits affect outcomes, so changing one needs a new feature level.
+// stored commit decisions (X3). The limits affect outcomes, so changing a limit needs a new feature level.
 //
-// Stored abort decisions have no limit. An abort must never be refused, and its record expires within seconds.
-//
-// Aborts do not count towards the limit on commits either. A transaction that is refused at that limit gets aborted.
-// If those aborts counted, they could keep the shard at the limit.
+// Abort decisions count towards no limit, for three reasons:
+//   - An abort must never be refused.
+//   - Its record expires within seconds.
+//   - Refused transactions are aborted, so counting aborts could keep a full shard full.
 type txnLimits struct{ parts, partBytes, commits int }
 
 var defaultTxnLimits = txnLimits{parts: 4096, partBytes: 64 << 20, commits: 65536}
@@ -131,13 +131,12 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 }
 
 // try computes the results of a newly prepared transaction in a dry run. Only the replica that answers the router
-// needs the results, so other replicas skip the dry run if they can.
+// needs the results.
 //
-// A dry run normally counts towards the log entry's limit on work. All replicas must reach that limit at the same
-// command. Skipping is therefore safe in only two cases:
-//   - No further command follows in the entry.
-//   - The transaction has only simple writes, whose work is bounded by their own size. No replica counts such a dry
-//     run towards the limit.
+// The other replicas usually need the dry run's cost. It counts towards the log entry's limit on work, and so decides
+// whether later commands are refused. They can skip the dry run in two cases:
+//   - The command is the last in its entry.
+//   - The transaction has only simple writes, whose cost is bounded by their size. No replica counts that cost.
 func (m *Machine) try(c *command.Command) (effect.Outcome, error) {
 	counts := c.PartMayAmplify()
 	if m.outcomeUnused && (m.lastCommand || !counts) {
@@ -215,11 +214,11 @@ func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 }
 
 // recall looks up whether the transaction attempt in a TxnDecide or TxnAbort has already committed or aborted. It
-// checks the shard's stored decisions. It also checks the client's session, because TxnForget may already have
-// deleted the decision (X10).
+// checks the shard's stored decisions. TxnForget may have deleted the decision, so recall also checks the outcomes
+// stored for the client's retries (X10).
 //
-// "known" is true if the attempt must not run. That is so if it is already decided, if the session holds an outcome
-// for the request, or if the session has expired.
+// "known" is true if a decision or an outcome was found, or if the client's session has expired. The attempt must
+// then not run.
 func (m *Machine) recall(c *command.Command) (decided *effect.StepOutcome, known bool) {
 	stored, known := m.lookupStep(c)
 	decided = stored.Step
@@ -243,9 +242,11 @@ func (m *Machine) lookupStep(c *command.Command) (stored effect.Outcome, known b
 	return m.sessions.lookup(c, m.state.Time)
 }
 
-// abortUnlessCommitted aborts a transaction attempt unless it has committed, and returns the outcome for the
-// TxnDecide or TxnAbort. It stores the decision to abort, so that the attempt cannot commit later. That is
-// unnecessary if a decision is already stored, or if the attempt's deadline has passed.
+// abortUnlessCommitted aborts a transaction attempt unless it has committed. It returns the outcome for the TxnDecide
+// or TxnAbort command.
+//
+// It stores the abort, so that the attempt cannot commit later. It stores nothing if an earlier decision or a missed
+// deadline already prevents the commit.
 func (m *Machine) abortUnlessCommitted(c *command.Command, decided *effect.StepOutcome) effect.Outcome {
 	if !decided.Committed && c.Step.Limit > m.state.Time && m.txns.table.decision(c.Step.ID) == nil {
 		m.addDecision(&Decision{Attempt: c.Step.Attempt, DecidedMs: m.state.Time})

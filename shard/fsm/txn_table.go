@@ -16,19 +16,17 @@ import (
 )
 
 // Txns is the table of a shard's open transactions. It holds the prepared transactions with their locks, and the
-// shard's decisions to commit or abort. It is the only piece of a Machine that other goroutines may use.
+// decisions to commit or abort. It is the only piece of a Machine that other goroutines may use.
 //
-// A transaction commits on another shard some time before its writes reach this shard's engine. In between, reads
-// must not return the old values. Reads therefore check the locks, which are held for all of that time (X6):
+// A transaction commits on another shard before its writes reach this shard's engine. In between, reads must not
+// return the old values, so they check the locks (X6). A lock goes through three stages:
+//   - Machine.Apply creates it, before the TxnPrepare is answered.
+//   - After TxnFinish, it blocks only readers. If it still blocked commands in the log, their outcomes would depend
+//     on when each replica commits its batch (R38).
+//   - Machine.Committed removes it, once the engine has the transaction's writes.
 //
-//   - A lock appears during Machine.Apply, before its batch is committed and its TxnPrepare answered.
-//   - A lock disappears in Machine.Committed, when the engine has the transaction's writes.
-//
-// Between its TxnFinish and Machine.Committed, a transaction is called finished. Its locks still block readers. They
-// no longer block commands from the log, because the outcome of a command would otherwise depend on when a replica
-// commits its batch (R38).
-//
-// Only the applier changes the table. It holds mu to do so, but reads without mu.
+// Only the goroutine that applies entries changes the table. That goroutine holds mu for writing, but reads without
+// mu.
 type Txns struct {
 	loaded   atomic.Bool
 	locked   atomic.Bool // set while any transaction holds locks in this shard
@@ -69,17 +67,17 @@ type lock struct {
 	part      *Part
 	next      *lock // next links the locks on one key, from oldest to newest. It is guarded by Txns.mu.
 	exclusive bool
-	// expiry is the time at which the record under a shared lock expires. From then on, the lock blocks readers too.
-	// They would otherwise see the key as absent, while the transaction still treats it as present.
+	// expiry is the time from which a shared lock blocks readers too. That is when the key, or one of its Redis hash
+	// fields, expires. Readers would otherwise see data vanish while the transaction still relies on it.
 	//
-	// The field is zero for an exclusive lock. It is also zero if the record never expires, or had expired before the
-	// transaction was prepared.
+	// The time is zero for an exclusive lock. It is also zero if nothing expires, or if the key had expired before
+	// the transaction was prepared.
 	expiry uint64
 }
 
-// excludesReaders reports whether the lock blocks reads at the given time. An exclusive lock always does. A shared
-// lock does once the locked key has expired (X3). Otherwise a reader could see the key vanish, and the transaction
-// could commit afterwards as if the key still existed.
+// excludesReaders reports whether the lock blocks reads at the given time. An exclusive lock always blocks them. A
+// shared lock blocks them only after the locked key has expired (X3). Without that rule, a reader could see the key
+// vanish, although the transaction later commits as if it existed.
 func (l *lock) excludesReaders(nowMs uint64) bool {
 	return l.exclusive || l.expiry != 0 && l.expiry <= nowMs
 }
@@ -140,9 +138,9 @@ func (t *Txns) Loaded() bool { return t.loaded.Load() }
 // Locked reports whether any key is locked. It costs one atomic load.
 func (t *Txns) Locked() bool { return t.locked.Load() }
 
-// LastRemoval returns an upper bound on the version at which a key was last removed. An absent key has no version of
-// its own, so readers use this one to tell whether it has changed. Call LastRemoval after reading the key from the
-// engine (X12).
+// LastRemoval returns an upper bound on the version of a key's latest deletion. A reader that finds the key absent
+// uses it to detect a recent deletion (X12). Call it after reading the key from the engine, or a deletion between the
+// two calls would be missed.
 func (t *Txns) LastRemoval(key []byte) uint64 { return t.removals.last(key) }
 
 // LastWrite returns the version of the shard's newest write, which may not be readable yet. No readable write has a

@@ -9,15 +9,15 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// ReadDigest hashes a key range in parts, which should each take about the same time. Hashing a record has a fixed
-// cost, however small the record is. So when ReadDigest measures a part, it adds digestRecordBytes for each record.
+// ReadDigest divides a key range into parts of similar size, which should take a similar time to hash. Even a tiny
+// record takes time, so digestRecordBytes is added to the size of each record.
 //
 // Replicas compare the hashes, so changing this constant or the hash function needs a new feature level.
 const digestRecordBytes = 64
 
-// Digest holds checksums of a key range, which are used to compare replicas (R49). The range is divided into parts,
-// each with its own checksum. Replicas with equal records divide it at the same keys, so their parts are equal up to
-// the first record in which they differ.
+// Digest holds checksums of a key range, for comparing replicas (R49). The range is divided into parts, each with its
+// own checksum. The boundaries of the parts depend only on the data. If two replicas differ in a record, all parts
+// before that record still match.
 type Digest struct {
 	Parts []DigestPart
 	// Next is the first key after the range, or nil at the end of the space.

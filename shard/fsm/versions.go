@@ -7,14 +7,13 @@ import "github.com/miruvor/miruvor/internal/level"
 // new shard therefore takes its VersionBase from the clock, in microseconds. No older shard can have reached that
 // number, because no shard sustains one write per microsecond.
 const (
-	// A new shard's write versions start at versionOrigin plus the Unix time in microseconds. The constant meets two
-	// needs:
-	//   - It is high enough to stay above the versions of shards created at feature level 1. Their versions jump with
-	//     each generation, but remain lower for the first 22 generations.
-	//   - It is low enough to keep versions below 2^53 until the year 2112, so JSON numbers represent them exactly.
+	// versionOrigin plus the Unix time in microseconds is the first version number of a new shard. The constant meets
+	// two needs:
+	//   - It is above the versions of shards created at feature level 1, for their first 22 generations.
+	//   - It keeps versions below 2^53 until the year 2112, so JSON numbers represent them exactly.
 	versionOrigin = 1 << 52
-	// minGenerationGap is how far a shard's write versions jump ahead, at least, when a recovery starts a new
-	// generation. The versions of lost writes are thus not reused, unless more than this many writes were lost.
+	// minGenerationGap is the minimum number of versions that a shard skips when a recovery starts a new generation.
+	// If the recovery has lost no more writes than this, their versions are not reused.
 	minGenerationGap = 1 << 26
 )
 
@@ -30,11 +29,11 @@ func NewState(generation uint32, l level.Level, atMs uint64) State {
 
 // InGeneration returns the state with which the shard starts the given generation after a recovery.
 //
-// The recovery may have lost writes, whose versions must not be reused. So the version counter jumps ahead by
-// minGenerationGap for each generation, and at least to versionAt(s.Time). No jump is needed if VersionBase is zero,
-// because versions are then derived from the generation.
+// The recovery may have lost writes, whose versions must not be reused. So the version counter jumps by
+// minGenerationGap for each generation. It also rises at least to where a new shard would start at s.Time. No jump is
+// needed if VersionBase is zero, because versions are then derived from the generation.
 //
-// Invariant: skipping generations gives the same result as going through them one by one. Otherwise two replicas
+// Invariant: going from generation 1 straight to 3 gives the same state as going through 2. Otherwise two replicas
 // could give different versions to the same write.
 func (s State) InGeneration(generation uint32) State {
 	for g := s.Generation; g < generation && s.VersionBase != 0; g++ {

@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// maxFetchedBytes limits the size of one response to FetchNodes. That request reads nodes of the tree in which a
-// large collection is stored. The requested node is always returned, and further nodes only within this limit.
+// A large collection is stored as a tree, and the request FetchNodes reads nodes of that tree. maxFetchedBytes limits
+// the size of one response. The first node is returned even if it exceeds the limit.
 const maxFetchedBytes = 4 << 20
 
 // fetchNodes returns nodes of the tree in which a large collection is stored. If a transaction has locked the key, it

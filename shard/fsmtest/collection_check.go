@@ -11,16 +11,16 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// CheckCollections tests that the collections in a replica's space are consistent, as they must be after every batch.
-// A large collection is a tree of nodes, whose root is the record under its user key (the head).
+// CheckCollections checks the invariants of all collections in a replica's space. It loads the whole space into
+// memory.
 //
-//   - No node is missing. Each is reachable from exactly one head, or from one list of nodes that await deletion
-//     (C8).
-//   - Every collection passes collection.Check: its counts, its order and the rules of its type.
+// A large collection is stored as a tree of nodes. The root is called the head, and is the record under the user key.
+// After every batch, the following must hold:
+//
+//   - No node is missing. Each node is reachable from exactly one head, or from one list of garbage (C8).
+//   - Every collection passes collection.Check.
 //   - No node has a higher version than its head (C7), and no two collections share an ID (C1).
 //   - If the space has any node, the flag keys.HadNodes is set (C9).
-//
-// CheckCollections loads the whole space into memory. The argument may also be an engine.View.
 func CheckCollections(space engine.Snapshot) error {
 	c, err := readCollections(space)
 	if err != nil {

@@ -16,11 +16,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// CheckCounters checks a replica's stored counts of keys and bytes for each namespace, by counting again (R54). If
-// the replica has not finished its initial count, only the keys counted so far are compared.
+// CheckCounters recounts the keys and bytes of each namespace, and compares the result with the replica's stored
+// counters (R54). If the replica is still building its counters, only the keys that it has counted so far are
+// compared.
 //
-// The size of a collection comes from the op collection.Size, which routers use too. Elements that were trimmed off a
-// collection still count, until they are deleted from the engine.
+// Elements that were trimmed off a collection count until they are deleted from the engine.
 func CheckCounters(space engine.Snapshot) error {
 	s, err := scanCounters(space)
 	if err != nil {
@@ -52,8 +52,8 @@ type counterScan struct {
 	*collections
 	cursor        keys.Cursor
 	stored, found map[string]keys.Counters
-	// The size of a large collection is stored in a separate record, a keys.NodeSum. hasSum holds the engine keys at
-	// which the scan expects such records.
+	// A large collection has an extra record for its size, a keys.NodeSum. hasSum holds the engine keys at which such
+	// a record should exist.
 	hasSum map[keys.TreeKey]bool
 }
 

@@ -35,8 +35,8 @@ func (s *Store) currentHistory() fsm.History {
 	return s.history
 }
 
-// ForgetHistory makes a gap in the shard's history of changes. It turns recording off until the next request from a
-// watch. If a write happens meanwhile, no watch can resume from before that write.
+// ForgetHistory stops the shard from recording its writes for watches. The next request from a watch restarts the
+// recording. A write in between leaves a gap in the history, and no watch can resume from before the gap.
 func (s *Store) ForgetHistory() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,8 +1,8 @@
 // Package fsmtest provides a shard without Raft, for the tests of other packages. It runs the real state machine on
-// the in-memory engine, and answers requests as a store would.
+// the in-memory engine, and answers requests as a store would. Fake routers and stores keep their data in a Store.
 //
-// A fake router or store keeps its data in a Store. A reference model that checks the state machine's results, such
-// as the simulator's model, must not use this package.
+// Do not use this package to compute the expected results for a test of the state machine. The test would compare the
+// state machine with itself.
 package fsmtest
 
 import (

@@ -19,9 +19,10 @@ type pin struct {
 	generation uint32
 }
 
-// Cut serves the requests that manage or read a consistent snapshot (a cut). The responses claim to come from the
-// store with the given ID. Cut returns nil for any other request. It does not pause writes, so the snapshot is
-// consistent only if the test writes nothing meanwhile.
+// Cut serves the requests that create, read or release a cut, which is a consistent snapshot of the cluster. It
+// returns nil for any other request. The argument "as" is the store ID to put into responses.
+//
+// This fake does not pause writes, so a test must not write while a cut is being created.
 func (s *Store) Cut(as ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	if step := r.GetCutStep(); step != nil {
 		response := s.takeStep(step, r.GetTarget().GetEpoch().GetGeneration())

@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Child simulates a split of s, and returns the new shard for a range of hashes. The new shard has the records and
-// transaction decisions in that range, and all sessions. Its versions and its time continue from those of s. The
-// original s does not change, and must have no prepared transaction (X11).
+// Child simulates a split, and returns the new shard that owns the given hashes. The child inherits the records and
+// commit decisions for those hashes. It also inherits the parent's client sessions, version counter and clock. The
+// parent s is not changed, and must have no prepared transaction (X11).
 func (s *Store) Child(id ident.ShardID, hashes partition.Range) *Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,11 +58,11 @@ func (s *Shard) child(id ident.ShardID, hashes partition.Range) *Shard {
 	return child
 }
 
-// do executes any request but a scan. The caller holds s.mu.
+// The method "do" executes any request but a scan. The caller holds s.mu.
 //
-// One case needs care: a shard applies a non-atomic batch and splits, and then the batch is retried. Each new shard
-// receives only its own keys, but has inherited the stored results of the whole batch. This method then looks up
-// those results by resubmitting the original batch. It returns only the results for the new shard's keys.
+// A non-atomic batch needs care if it is retried after a split. The retry contains only this shard's keys, but the
+// results were stored for the whole batch. So this method submits the whole batch again. The shard recognizes the
+// duplicate, and returns the stored results. The method then picks out the results for this shard's keys.
 func (s *Store) do(r *kvpb.Request) *kvpb.Response {
 	batch := r.GetBatchWrite()
 	if batch == nil || batch.Atomic || r.Session.GetClient() == 0 {

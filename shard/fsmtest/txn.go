@@ -72,8 +72,10 @@ func (s *Shard) record(key []byte) *keys.Record {
 	return &record
 }
 
-// check refuses the requests that a real leader refuses before they reach the log: a transaction outside the shard's
-// range (T5), a transaction whose deadline is far from the shard's clock (X1), and a scan over a locked key (X6).
+// check imitates the checks that a real leader makes before it runs a request. It refuses:
+//   - a transaction with a key outside the shard's range (T5)
+//   - a transaction whose deadline has passed, or is too far ahead (X1)
+//   - a scan over a locked key (X6)
 func (s *Store) check(r *kvpb.Request) *kvpb.ErrorDetail {
 	now := s.nowMs()
 	if page := r.GetScanPage(); page != nil {

@@ -8,14 +8,14 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// TreeKey is an engine key for the data of a large collection, which is stored as a tree (C1). It names either a tree
-// node, or a garbage record, which lists the nodes that one write has left unused. Integers are big endian.
+// TreeKey is an engine key for a large collection, which is stored as a tree (C1). The key names either a tree node
+// or a garbage record. A garbage record lists the nodes that one write has left unused. Integers are big endian.
 //
 //	'n' + hash (u32) + collection ID (u64) + number (u64)    a node
 //	'g' + version (u64) + hash (u32) + collection ID (u64)   a garbage record; the oldest sorts first
 //
-// The hash is that of the collection's user key. A collection's ID is the version of the write that created it. The
-// pair is unique, because writes to keys with the same hash never share a version (S5).
+// The hash comes from the collection's user key. The ID is the version of the write that created the collection. Hash
+// and ID together identify a collection, because writes with the same hash never share a version (S5).
 type TreeKey [TreeKeyBytes]byte
 
 // TreeKeyBytes is the length of a TreeKey.
@@ -62,14 +62,11 @@ func (k *TreeKey) Owner() (hash partition.Hash, id uint64) {
 // Number returns the node number in k. A large collection is stored as a tree of numbered nodes.
 func (k *TreeKey) Number() uint64 { return binary.BigEndian.Uint64(k[13:]) }
 
-// A large collection is stored as a tree, under engine keys of the type TreeKey. Their values begin with a format
-// byte and a u64 (little endian).
-//
-// For a tree node, the u64 is the version of the node's last write. The node's data follows, as package collection
-// encodes it.
-//
-// For a list of unused subtrees (GarbageList), the u64 is the shard's time when they became unused. The node numbers
-// of their roots follow, as unsigned varints.
+// A large collection is stored as a tree, in two kinds of records. Each record begins with the byte treeFormat and a
+// little-endian u64.
+//   - In a tree node, the u64 is the version of the node's last write. The node's data follows.
+//   - In a GarbageList, which lists removed subtrees, the u64 is the time of the removal on the shard's clock. The
+//     node numbers of the subtrees' roots follow, as unsigned varints.
 const (
 	treeFormat    = 1
 	treeHeadBytes = 1 + 8
@@ -97,8 +94,8 @@ func ParseNode(value []byte) (version uint64, data []byte, err error) {
 type GarbageList struct {
 	// SinceMs is when a write removed this data from its collection and made it garbage, in ms on the shard's clock.
 	SinceMs uint64
-	// Numbers lists the subtrees to delete, each by the number of its root node. (A large collection is stored as a
-	// tree of numbered nodes.) The last in the list is deleted first.
+	// Numbers identifies the subtrees that await deletion from a large collection's tree. It holds the node number of
+	// each subtree's root. Deletion starts at the end of the list.
 	Numbers []uint64
 }
 

@@ -10,12 +10,12 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A shard counts the keys and bytes of each namespace (R54). It keeps the counts in three kinds of records:
-//   - The engine key 'k' holds a Cursor. All engine keys below the cursor have been counted.
-//   - The key 'k' + a namespace's prefix holds Counters: the number and the Amount of each non-empty database.
-//   - Node 0 of a large collection holds a NodeSum: the collection's database, size in bytes and namespace prefix.
-//
-// Each value begins with the byte countersFormat. Numbers are unsigned varints.
+// countersFormat is the first byte of the records in which a shard counts each namespace's keys and bytes (R54).
+// Integers are unsigned varints. There are three kinds of records:
+//   - A Cursor, under the engine key 'k'. All engine keys below the cursor have been counted.
+//   - Counters, under 'k' + the namespace's prefix. They hold the index and the totals of each non-empty database.
+//   - A NodeSum for each large collection, under NodeSumKey. It holds the collection's database, size in bytes and
+//     namespace prefix.
 const countersFormat = 1
 
 // NoDatabase is the index in Counters for those keys of a namespace that belong to no database. Only gRPC and HTTP
@@ -52,8 +52,8 @@ type Amount struct {
 	Expiring, ExpirySum uint64
 }
 
-// AmountOf returns what one key adds to its namespace's totals of keys and bytes. For a large collection, which is
-// spread over several records, it counts only the record under the user key. The record may be nil.
+// AmountOf returns what one key adds to its namespace's totals of keys and bytes. The result is zero if r is nil. A
+// large collection has further records besides r, and AmountOf does not include their size.
 func AmountOf(key []byte, r *Record) (a Amount, err error) {
 	if r == nil {
 		return Amount{}, nil
@@ -154,8 +154,8 @@ type NodeSum struct {
 	Bytes uint64
 }
 
-// NodeSumKey returns the engine key of the record that holds a large collection's size. The collection is stored as a
-// tree of numbered nodes, and this record takes the unused number 0.
+// NodeSumKey returns the engine key of the record that holds a large collection's size. The key has the same form as
+// the keys of the collection's tree nodes. It uses node number 0, which no real node has.
 func NodeSumKey(hash partition.Hash, id uint64) TreeKey { return NodeKey(hash, id, 0) }
 
 // IsNodeSum reports whether k is the key of a NodeSum, the record that holds a large collection's size.
@@ -188,11 +188,9 @@ type Cursor string
 // namespace's counts of keys and bytes are complete.
 const CountedAll = Cursor(rune(Nodes + 1))
 
-// CounterOf returns the namespace and database whose counts include a user key. It reports false if the key is in no
-// namespace.
-//
-// A shard makes its initial count in key order, and the cursor marks its progress. CounterOf also reports false for a
-// key that the cursor has not passed yet.
+// CounterOf returns the namespace and database under which a user key is counted. It reports false if the key is in
+// no namespace, or has not been counted yet. A shard counts its existing keys in order, and c says how far it has
+// got.
 func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
 	if c == "" || Prefix(c[0]) == Data && Cursor(key) >= c[1:] {
 		return Counter{}, false
@@ -200,8 +198,8 @@ func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
 	return CounterOf(key)
 }
 
-// HasPassed reports whether a node of a large collection is already included in its namespace's byte count. A shard
-// makes its initial count in key order, and the cursor marks its progress.
+// HasPassed reports whether the shard has already counted the given tree node of a large collection. To learn the
+// size of each namespace, a shard scans its existing data once. c is the position of that scan.
 func (c Cursor) HasPassed(node TreeKey) bool { return Cursor(node[:]) < c }
 
 // Encode returns the value to store under the engine key CountCursor. That record says how far the shard has got in

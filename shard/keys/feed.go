@@ -11,9 +11,9 @@ import (
 // larger value is left out of the history. The router then has to read it from the shard before notifying a watch
 // (F1).
 const (
-	// MaxStoredValue is the size in bytes of the largest value that goes into the change history on disk. A larger
-	// write is recorded without its value. The limit is low because every replica writes the history: values of 100 B
-	// would make each put cost a fifth more (F13). Changing the limit needs a new feature level.
+	// MaxStoredValue limits the values in the history of writes that a shard keeps on disk for watches. A value with
+	// more bytes is left out. The limit is low, because every replica must write the history. Including values of 100
+	// B would make a put 20 % more expensive (F13). Changing the limit needs a new feature level.
 	MaxStoredValue = 32
 	// MaxChangeValue is a size limit in bytes. A leader keeps recent writes in memory to serve watches, but leaves
 	// out any value above this size.
@@ -32,14 +32,14 @@ type Change struct {
 	Cause       uint8
 	Deleted     bool
 	ExpiryGiven bool // the command specified an expiry
-	// Type and Op describe writes to collections, for which no value is recorded (C21):
-	//   - Type is the key's type, such as string or hash. If an op has deleted a collection, Type is the former type.
-	//   - Op is the op that changed the collection, such as HSET, or zero if there was none.
+	// Type is the key's type, such as string or hash. If an op has deleted a collection, Type is the type that the
+	// collection had. Op is the op that made the change, such as HSET. It is zero for other writes, such as a put
+	// (C21).
 	Type collection.Type
 	Op   collection.Code
-	// Edit says which elements of a large collection differ from an earlier version of the key (B10). EditAge
-	// identifies that version: if this change has version 100 and EditAge is 3, it is version 97. Without an Edit,
-	// EditAge is zero.
+	// Edit lets a backup copy only the changed elements of a large collection (B10). It lists the removals and
+	// insertions since an earlier version of the key. EditAge is this change's version minus that earlier version, or
+	// zero if there is no Edit.
 	Edit    []byte
 	EditAge uint64
 }
@@ -47,17 +47,18 @@ type Change struct {
 // LacksValue reports whether c describes the write of a string, but omits the written value.
 func (c *Change) LacksValue() bool { return len(c.Value) < c.Length }
 
-// A Change is encoded as follows. Integers are unsigned varints. The version is not included, because the record or
-// page that holds the change supplies it.
+// These flags are part of an encoded Change, which has the layout below. Integers are unsigned varints unless marked
+// u8. The change's version is stored separately.
 //
-//	Cause u8, and the flags below as u8
-//	if changeOfCollection: Type u8 and Op u8
+//	Cause (u8)
+//	the flags (u8)
+//	if changeOfCollection: Type (u8) and Op (u8)
 //	the key's length, and the key
 //	if changeExpires: Expiry
 //	if changeHasEdit: EditAge, the length of Edit, and Edit
 //	for a string that is not deleted: the value's length, and the value
 //
-// The value itself is omitted if it is longer than MaxChangeValue, or if changeLeavesOutValue is set.
+// If the value exceeds MaxChangeValue, or changeLeavesOutValue is set, only the value's length is stored.
 const (
 	changeDeleted = 1 << iota
 	changeExpires
@@ -174,8 +175,9 @@ func cutUvarint(b []byte) (v uint64, rest []byte, ok bool) {
 	return v, b[max(n, 0):], n > 0
 }
 
-// Page is a list of encoded Changes, which a store sends to a router for watches. Each change is preceded by an
-// unsigned varint: its version minus the version of the previous change.
+// Page is a list of encoded Changes, which a store sends to a router for watches. Each change is preceded by its
+// version, as a difference in an unsigned varint. For example, the versions 100, 101 and 105 are stored as 100, 1 and
+// 4.
 type Page struct {
 	Bytes []byte
 	// Version is the version of the last change that was appended with Page.Add, or read with Page.Next.

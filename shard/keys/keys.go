@@ -52,17 +52,17 @@ var (
 	SessionFloor = []byte{byte(Meta), 'f'}
 	// End describes the log entry at which a split handed the shard over to its children. It is absent until then.
 	End = []byte{byte(Meta), 'e'}
-	// ExpiryCount holds the number of entries in the expiry index (u64). A count of zero is stored by deleting the
-	// key, so that all replicas hold the same bytes.
+	// ExpiryCount holds the number of entries in the expiry index (u64).
 	//
-	// Suppose that the count goes from 0 to 1 and back. A replica that applies both changes in one batch never writes
-	// the key. So the other replicas must not be left with a stored zero.
+	// The key is deleted when the count reaches zero, because a stored zero could make replicas differ. Suppose that
+	// the count goes from 0 to 1 and back. A replica that applies both changes in one batch would write nothing,
+	// while another would store a zero.
 	ExpiryCount = []byte{byte(Meta), 'x'}
 	// HistoryBounds holds the metadata of the change history: whether recording is on, and where the stored history
 	// begins.
 	HistoryBounds = []byte{byte(Meta), 'h'}
-	// HadNodes is present, with the value 1, once the shard has held a collection so large that it was stored as a
-	// tree of nodes (C9). The shards that a split creates inherit this key.
+	// HadNodes is set to 1 when the shard first stores a large collection as a tree of nodes. From then on, a put
+	// must read the old record, in case it has nodes to free (C9). In a split, the new shards inherit this key.
 	HadNodes = []byte{byte(Meta), 'n'}
 )
 

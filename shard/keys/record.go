@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Record is what is stored under a user key at one version. It holds either a string, or the top-level data of a
-// collection, which is called its head (C1).
+// Record is what is stored under a user key at one version. For a collection, this record is called the head (C1). A
+// small collection fits into its head, and a large one has further records.
 type Record struct {
-	// Value is the key's value, if the key holds a string. For a collection, Value is the collection's top-level
-	// data, as package collection encodes it.
+	// Value is the key's string, or its encoded collection. A large collection is stored as a tree, and Value then
+	// holds only the root.
 	Value   []byte
 	Version uint64
 	// Expiry is when the record expires, in ms since 1970 by the shard's clock. Zero means never.

@@ -7,8 +7,8 @@ const expiryHeadBytes = 1 + 8
 
 // HashOf returns the hash of an engine key. In a split, this hash decides which new shard gets the key (S7).
 //
-// Keys that belong to the whole shard have no hash, and HashOf reports false for them. A split copies the change
-// history to both new shards (S21). It leaves all other keys without a hash to fsm.Machine.Inherit.
+// HashOf reports false for data that belongs to the shard as a whole. Of that data, a split copies the change history
+// to both new shards (S21). fsm.Machine.Inherit handles the rest.
 func HashOf(key []byte) (hash partition.Hash, hashed bool) {
 	switch {
 	case Data.Has(key):

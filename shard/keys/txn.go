@@ -6,13 +6,13 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// The engine keys for transactions over several shards are:
+// Transactions over several shards use two kinds of engine keys:
 //
 //	't' 'd' + hash (u32, big endian) + ID   a decision to commit or abort
-//	't' 'p' + ID + piece number (u8)        a piece of a prepared transaction
+//	't' 'p' + ID + piece number (u8)        a prepared transaction, stored in one or more pieces
 //
-// A decision is stored in the shard that owns its hash. In a split it follows that hash, like a user key (X11).
-// Prepared transactions need no hash, because a shard splits only when it has no prepared transaction.
+// In a split, the hash determines which new shard gets the decision (X11). The second kind needs no hash, because a
+// shard does not split while it has a prepared transaction.
 const (
 	decisionMark = 'd'
 	partMark     = 'p'

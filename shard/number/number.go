@@ -56,8 +56,8 @@ const (
 	floatDigits      = 17    // the most digits that a result has after the decimal point
 	maxFloatExponent = 16384 // a finite float is below 2 to this power
 	maxFloatPower    = 5000  // the largest N that is accepted in an input such as "1eN"
-	// maxFloatText is the length in bytes of the longest text that is parsed as a float. It exceeds the longest
-	// result of formatFloat, so every stored sum can be parsed again.
+	// maxFloatText is the longest text, in bytes, that is parsed as a float. Every result of formatFloat is shorter,
+	// so the result of one increment is always valid input for the next.
 	maxFloatText = 5 << 10
 )
 

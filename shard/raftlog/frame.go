@@ -13,8 +13,8 @@ const (
 	// Append adds entries, and overwrites the existing entries from the first new index on. It also replaces the hard
 	// state, unless the frame's hard state is empty.
 	Append Kind = iota + 1
-	// Image replaces the whole log: its start position, hard state and entries. Unlike Append, it can thus cut
-	// entries off the end of the log without writing others in their place.
+	// Image replaces the whole log: its start position, hard state and entries. It can record a plain truncation of
+	// the log's end, which Append cannot.
 	Image
 	// Reset drops all entries. The log continues after the installed snapshot.
 	Reset

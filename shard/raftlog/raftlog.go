@@ -125,9 +125,10 @@ func (l *Log) LastIndex() (uint64, error) { return l.Last().Index, nil }
 // FirstIndex returns the first index that has not been compacted. It implements raft.Storage.
 func (l *Log) FirstIndex() (uint64, error) { return l.base.Index + 1, nil }
 
-// Snapshot implements raft.Storage. It returns only metadata, because the data is sent outside Raft (R25). The
-// position and membership are always the latest applied ones, because an older membership could lack a follower that
-// has just joined (P-10).
+// Snapshot implements raft.Storage. It returns only metadata, because the data is sent outside Raft (R25).
+//
+// The metadata always describes the latest applied state. An older membership might not list a new follower, and that
+// follower would then ignore the snapshot (P-10).
 func (l *Log) Snapshot() (raftpb.Snapshot, error) {
 	if l.applied.Index == 0 {
 		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
@@ -217,8 +218,8 @@ func (l *Log) Compact(index uint64) {
 		l.dead += s
 	}
 	l.base, l.entries = base, l.entries[n:]
-	// If dropped entries take over a fifth of the log's memory, copy the remaining entries to a new array. The
-	// garbage collector cannot free dropped entries while the old array refers to them.
+	// The array still refers to the dropped entries, so the garbage collector cannot free them. Once they make up
+	// more than a fifth of the log's memory, copy the live entries to a new array.
 	if l.dead > max(l.bytes/4, 64<<10) {
 		l.entries = append([]raftpb.Entry(nil), l.entries...)
 		l.dead = 0
@@ -239,12 +240,12 @@ func (l *Log) CompactTo(keep int, floor uint64) {
 	l.Compact(index)
 }
 
-// CutOwn drops the entries after the given index, and reports whether there were any. A leader calls it after being
-// removed from its group. With the longest log, it would otherwise refuse to vote for any successor. CutOwn changes
-// only memory; to persist the change, write the result of Log.Image.
+// CutOwn truncates the log of a leader that was removed from its group. That replica could otherwise have the longest
+// log, and refuse to vote for any successor. CutOwn drops the entries after the given index, and reports whether it
+// dropped any. To persist the change, the caller must write the result of Log.Image.
 //
-// CutOwn does nothing unless the entries may be the replica's own. The replica must have voted for itself in its
-// current term, and its last entry must be of that term.
+// CutOwn acts only if the log looks like a leader's: the replica voted for itself in the current term, and its last
+// entry has that term.
 func (l *Log) CutOwn(index uint64) bool {
 	if l.hard.Vote != uint64(l.peer) || l.Last().Term != l.hard.Term || index >= l.Last().Index {
 		return false

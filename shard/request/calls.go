@@ -14,8 +14,8 @@ const (
 
 // Call gives the user-facing name of one type of request, and classifies it as a read, a write or internal work.
 type Call struct {
-	// Shown is the name that users see. For an internal step such as "scan_page", it is the name of the whole API
-	// call, "scan".
+	// Shown is the name under which users see this type of request. An internal step takes the name of its API call:
+	// "scan_page" is shown as "scan".
 	Shown  string
 	Access Access
 }

@@ -9,17 +9,17 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file has the functions for collections that the table in kinds.go uses. Some handle ops within gets and
-// writes. Others handle the kinds of request that only collections need.
+// The table in kinds.go lists the functions that handle each kind of request. This file defines those that deal with
+// collections.
 
 // A read of a collection, such as HGET, is sent as a get request that carries an op. Metrics and logs show such a
 // request under opReadName.
 const opReadName = "collection_read"
 
-// hasInternals reports whether a get, write, batch or Txn uses a feature that is reserved for routers:
-//   - It has an encoded op, or reads a collection's raw record. These encodings can change with the feature level, so
-//     clients must not depend on them (C23).
-//   - It has a read that skips the leadership check (X23).
+// hasInternals reports whether a get, write, batch or Txn contains anything that only routers may send:
+//   - An encoded op, or a read of a collection's raw record. Clients must not depend on these encodings, which can
+//     change with the feature level (C23).
+//   - An unconfirmed read, which the leader serves without asking its followers (X23).
 func hasInternals(r *kvpb.Request) bool {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_Get:

@@ -1,15 +1,15 @@
-// Package request defines each kind of kvpb.Request once, for routers and stores: its name, its
-// routing key, whether it writes, its limits and the size of its response. It has no state.
+// Package request describes each kind of kvpb.Request in one table, which routers and stores share. The table gives a
+// request's name, routing key, limits and response size, and says whether it writes. The package has no state.
 //
 // To add a kind:
 //
 //  1. Add its messages to the oneofs of Request and Response in proto/kvpb/kv.proto.
 //  2. Add a Kind, its cases in KindOf and kindOfResponse, and its row in kinds.go.
-//  3. Give it rights in router/internal/tenant/guard/rights.go.
+//  3. Define the rights that it needs in router/internal/tenant/guard/rights.go.
 //  4. Map it to a log command in write.CommandOf, or serve it in kvnode/store/reader.go.
 //
-// Tests fail until the first three agree. An operation on one key is not a new kind: see package
-// write.
+// Tests fail if one of steps 1 to 3 is missing. A new write of a single key needs no new kind; the package "write"
+// explains how to add one.
 package request
 
 import (
@@ -39,8 +39,8 @@ const (
 	DeletePage
 	// FeedPage reads the next changes of one shard, for watches.
 	FeedPage
-	// LargeTxn is a transaction within one shard. Unlike in a Txn, its keys may have different hashes, and its size
-	// limits are higher (X16).
+	// LargeTxn is a transaction on any keys of one shard, whereas the keys of a Txn must share one hash. LargeTxn
+	// also has higher size limits (X16).
 	LargeTxn
 	// TxnPrepare is the first step of a transaction over several shards. It locks the transaction's keys in one
 	// shard, and stores the operations that this shard is to run later (X3).
@@ -197,8 +197,8 @@ func kindOfResponse(r *kvpb.Response) Kind {
 }
 
 // row describes how one Kind of request is handled. Most fields are explained at the exported function of the same
-// name, such as Key for the field "key". Every row must set all its functions, so that a new kind gets no behaviour
-// by accident.
+// name, such as Key for the field "key". The function fields have no defaults, so the author of a new kind must
+// choose each one.
 type row struct {
 	name string
 	// public is true if clients may send this kind of request. The other kinds are internal steps, such as one page
@@ -306,8 +306,8 @@ var kinds = [NumKinds]row{
 		check: noCheck, key: noKey, writes: always, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
 		matches: alwaysMatches, valueBytes: decisionValueBytes, omitValues: omitDecisionValues,
 	},
-	// For TxnFinish, onlyDeletes is true, so that even an almost full store accepts it. The store has already
-	// accepted the transaction's data with the TxnPrepare.
+	// TxnFinish may write data, but is marked onlyDeletes so that even an almost full store accepts it. The store has
+	// already accepted that data with the TxnPrepare.
 	TxnFinish: {
 		name: "txn_finish", resolves: true, needsSync: true,
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,

@@ -40,11 +40,10 @@ func Check(r *kvpb.Request) *kvpb.ErrorDetail {
 	return CheckOwn(r)
 }
 
-// CheckOwn validates a request that comes from the router's own code, not directly from a client. Unlike Check, it
-// allows the features that are reserved for routers:
-//   - ops on collections,
-//   - reads of a collection's raw record, and
-//   - reads that skip the leadership check.
+// CheckOwn validates a request that the router has built itself. Unlike Check, it allows what clients may not send:
+//   - encoded ops on collections
+//   - reads of a collection's raw record
+//   - unconfirmed reads, which the leader serves without asking its followers
 func CheckOwn(r *kvpb.Request) *kvpb.ErrorDetail {
 	kind := &kinds[KindOf(r)]
 	switch {
@@ -67,12 +66,12 @@ func Key(r *kvpb.Request) []byte { return kinds[KindOf(r)].key(r) }
 // through the log (T4).
 func IsRead(r *kvpb.Request) bool { return kinds[KindOf(r)].isRead }
 
-// Writes reports whether a request is a write that must not be applied twice. Such a request is retried only in a
-// session, which lets the shard detect the duplicate.
+// Writes reports whether a request is a write that must not be applied twice. To be retried, such a request needs a
+// session: a client ID and sequence number by which the shard detects duplicates.
 func Writes(r *kvpb.Request) bool { return kinds[KindOf(r)].writes(r) }
 
-// OnlyDeletes reports whether a request adds no data, so that a store accepts it even if its disk is almost full. It
-// applies only to requests that go through the Raft log.
+// OnlyDeletes reports whether a request counts as adding no data. A store accepts such a request even when its disk
+// is almost full. The result is meaningful only for requests that go through the Raft log.
 func OnlyDeletes(r *kvpb.Request) bool { return kinds[KindOf(r)].onlyDeletes(r) }
 
 // Stale returns the maximum age of the data that a read accepts. Nil means that only the leader may answer.

@@ -25,8 +25,8 @@ func Hash(r *kvpb.Request) (hash partition.Hash, ok bool) {
 }
 
 // Resolves reports whether a request completes an open transaction. Such a request is exempt from the limits on
-// requests in flight, to avoid a deadlock. All slots could be taken by requests that are waiting for this very
-// transaction (X8).
+// requests in flight. Otherwise the requests that wait for the transaction could use up the limit, and cause a
+// deadlock (X8).
 func Resolves(r *kvpb.Request) bool { return kinds[KindOf(r)].resolves }
 
 // NeedsSync reports whether a store must delay its response until the request's log entry is durable (X22).
@@ -53,8 +53,8 @@ func TxnOf(r *kvpb.Request) *kvpb.TxnRequest {
 func checkLargeTxn(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckLargeTxn(r.GetLargeTxn()) }
 
 func largeTxnKey(r *kvpb.Request) []byte {
-	// If the transaction has conditions on key ranges, route it by the first range. Such a transaction might not
-	// contain any single key to route by.
+	// If the transaction has conditions on key ranges, route it by the start of the first range. It may consist only
+	// of such conditions, and then txnKey would find no key.
 	if ranges := r.GetLargeTxn().GetRanges(); len(ranges) > 0 {
 		return ranges[0].GetFirst()
 	}

@@ -16,9 +16,9 @@ import (
 //	fence 5.2 via 1
 //	transfer to 2 via 1
 //
-// The first form tells member 1 to remove member 3. The verbs promote and demote have the same form. 5.1 is the
-// instruction's fence: the driver's term and a number. The optional 7 is the log index of the expected Raft
-// configuration, which defaults to the applied configuration.
+// The first line tells member 1 to remove member 3; "promote" and "demote" have the same syntax. "5.1" is a fence:
+// number 1 in the driver's term 5. "on 7" means that the change was planned for the Raft configuration at log index
+// 7. The default is the member's applied configuration.
 func (g *Group) instruct(words []string) error {
 	n := len(words)
 	if n < 4 || words[n-2] != "via" {

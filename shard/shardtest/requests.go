@@ -13,7 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// post gives a request to a member. The line is one of
+// post runs a line of a test script that sends a request to a member. In the forms below, "via 1" selects member 1,
+// and "1|2" is a single version. "previous" asks for the key's old value.
 //
 //	put k=v [if absent|present|value=x|version=1|2] [previous] via 1
 //	delete k [if ...] [previous] via 1

@@ -215,9 +215,12 @@ func (g *Group) partition(words []string) error {
 	return nil
 }
 
-// holdOrRelease runs a test script's commands "hold" and "release", which pause and resume an activity. For example,
-// "hold messages 1->2" pauses the messages from member 1 to member 2. "hold applies 1 3" stops members 1 and 3 from
-// applying entries. "turns" and "votes" can be held like "applies".
+// holdOrRelease runs a test script's commands "hold" and "release", which pause and resume an activity. Examples:
+//
+//	hold messages 1->2   messages from member 1 to member 2 wait
+//	hold applies 1 3     members 1 and 3 apply no entries
+//	hold turns 1         member 1 does no Raft processing
+//	hold votes 1         member 1 does not sync its votes to disk
 func (g *Group) holdOrRelease(held bool, words []string) error {
 	if len(words) < 2 {
 		return fmt.Errorf("hold or release what of whom?")

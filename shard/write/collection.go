@@ -21,9 +21,11 @@ func OpRead(key, op []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, Op: op}}}
 }
 
-// OpWrite returns the request for an encoded op that may change a collection. The checksum is normally zero. A caller
-// that has already computed the op's reply passes the checksum of that reply. The shard then sends no reply back. It
-// only checks that its own reply is the same, and refuses the op if not (C15).
+// OpWrite builds the request for an op that writes to a collection, such as HSET.
+//
+// A caller that has computed the op's reply in advance passes that reply's checksum; other callers pass zero. Given a
+// checksum, the shard leaves the reply out of its response. It refuses the op if the actual reply does not match
+// (C15).
 func OpWrite(key, op []byte, checksum uint64) *kvpb.Request {
 	generic := &kvpb.GenericWrite{Op: uint32(command.Collection), Key: key, Value: op, Number: int64(checksum)}
 	return &kvpb.Request{Call: &kvpb.Request_Generic{Generic: generic}}
@@ -57,9 +59,9 @@ func WrongType() *kvpb.ErrorDetail {
 	return d
 }
 
-// ScanMetCollection returns the error for a scan that reaches a collection but cannot report it. A collection has no
-// value to return. Unless the scan sets with_types or keys_only, the client would mistake the collection for an empty
-// string (C23).
+// ScanMetCollection returns the error for a scan that expects only strings, but finds a collection. Without this
+// error, the client would mistake the collection for an empty string. Scans that set with_types or keys_only do not
+// get the error (C23).
 func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
 	d := WrongType()
 	d.Message = fmt.Sprintf("the scan has reached the key %.64q, which holds a %v and so has no value: "+
@@ -166,8 +168,9 @@ func PieceMessage(p *collection.Piece) *kvpb.Piece {
 	return m
 }
 
-// PieceOf converts a protobuf message to a collection.Piece, which holds consecutive elements of a collection. If the
-// message has an unknown type, the result has the type collection.String, which is invalid for a Piece.
+// PieceOf converts a protobuf message to a collection.Piece, which holds consecutive elements of a collection. It
+// does not validate the message. If the collection's type is unknown, Piece.Type stays zero, which makes the Piece
+// invalid.
 func PieceOf(m *kvpb.Piece) collection.Piece {
 	p := collection.Piece{Offset: m.GetOffset(), Last: m.GetLast(), Elements: make([]collection.Element, len(m.GetElements()))}
 	if _, known := kvpb.ValueType_name[int32(m.GetType())]; known {

@@ -14,7 +14,8 @@ const (
 	// AddsNothing is a write that removes data, or changes data in place.
 	AddsNothing Growth = iota
 	// AddsMetadata is a write that adds only bookkeeping: which consumer has received a stream entry, or when a hash
-	// field expires. Quotas treat such writes leniently, because clients need them to consume or expire data.
+	// field expires. Quotas are lenient with such writes. Otherwise a client at its limit could not drain a stream,
+	// or make fields expire.
 	AddsMetadata
 	// AddsBytes is a write that may enlarge an existing string.
 	AddsBytes

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Response converts the outcome of a log command into the response for the client. The shard ID appears only in
-// errors. Pass zero if no shard has executed the command.
+// Response converts the outcome of a log command into the response for the client. The argument "shard" is used only
+// to label errors, and is zero if no shard has executed the command.
 func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvpb.Response {
 	switch {
 	case out.Refusal == effect.Locked:

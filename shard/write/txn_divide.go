@@ -31,17 +31,17 @@ type Division struct {
 // Part is what a transaction does in one shard.
 type Part struct {
 	Shard ident.ShardID
-	// Hash is the hash of one of the transaction's keys in this shard. Requests are routed by it, so they find the
-	// right shard even after a split.
+	// Hash routes requests for this Part to the right shard, even after a split. It is the hash of one of the
+	// transaction's keys in the shard.
 	//
-	// One of the shards decides whether the transaction commits. Its Hash is sent to the others in
-	// command.Attempt.Home, as the address at which to ask for the decision.
+	// One shard, the home, decides whether the transaction commits. The other shards receive the home's Hash in
+	// command.Attempt.Home, so that the decision can be found later.
 	Hash    partition.Hash
 	Message *kvpb.TxnPart
 
-	// The caller stores the shard's responses to TxnPrepare and TxnFinish here. The shard that decides the commit
-	// gets neither request. For every other shard, Prepared must be set before Division.Decide is called. Finished is
-	// optional, and lets Division.Response include the versions of the writes.
+	// Prepared and Finished are this shard's responses to TxnPrepare and TxnFinish. The caller must set Prepared
+	// before it calls Division.Decide. If it also sets Finished, Division.Response includes the versions of the
+	// writes. Both stay nil in the first Part, whose shard gets a TxnDecide instead.
 	Prepared *kvpb.TxnPrepareResponse
 	Finished *kvpb.TxnFinishResponse
 
@@ -131,9 +131,9 @@ func (p *Part) Prepare(a *kvpb.TxnAttempt) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_TxnPrepare{TxnPrepare: &kvpb.TxnPrepareRequest{Attempt: a, Part: p.Message}}}
 }
 
-// Decide returns the TxnDecide request, which asks the deciding shard (d.Parts[0]) to commit the transaction. For all
-// other shards, the response to TxnPrepare must already be stored in Part.Prepared. The request's fields Target and
-// Session are left unset.
+// Decide builds the TxnDecide request that commits the transaction. The request is for the shard of d.Parts[0].
+// Before the call, every other Part must have its TxnPrepare response in Part.Prepared. Decide leaves the request's
+// Target and Session unset.
 func (d *Division) Decide(a *kvpb.TxnAttempt) *kvpb.Request {
 	d.attempt = AttemptOf(a).ID
 	m := &kvpb.TxnDecideRequest{Attempt: a, Part: d.Parts[0].Message}
@@ -150,11 +150,11 @@ func (d *Division) Decide(a *kvpb.TxnAttempt) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_TxnDecide{TxnDecide: m}}
 }
 
-// othersFormat is the first byte of kvpb.TxnOthers.Results. In a cross-shard transaction, one shard decides the
-// commit, and that field brings it the other shards' results.
+// othersFormat is the first byte of kvpb.TxnOthers.Results. In a cross-shard transaction, that field carries the
+// other shards' results to the shard that decides the commit.
 //
-// The deciding shard stores the outcome for retries only if the field is not empty. This byte ensures that, even if
-// there are no results.
+// The byte also keeps the field from ever being empty. With an empty field, the deciding shard would not store the
+// outcome for retries.
 const othersFormat = 1
 
 func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
@@ -182,9 +182,9 @@ func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
 
 func isOp(op *kvpb.TxnOp) bool { return Of(op.GetWrite()).Op == command.Collection }
 
-// others merges the results from all shards except the one that decides the commit. It takes the "then" branch if
-// "succeeded" is true, and otherwise the "else" branch. Each result gets the index that its operation has in the
-// original transaction.
+// The method "others" merges the results of all shards but the first, which is the shard that decides the commit. It
+// uses the "then" branch if "succeeded" is true, and otherwise the "else" branch. It sets each result's Position to
+// the operation's index in the whole transaction.
 func (d *Division) others(succeeded bool) *kvpb.TxnBranch {
 	all := &kvpb.TxnBranch{Applied: true, FailedOp: effect.FailedElsewhere}
 	for _, p := range d.Parts[1:] {
@@ -230,9 +230,9 @@ func Finish(a *kvpb.TxnAttempt, hash partition.Hash, got *kvpb.TxnDecision) *kvp
 	return &kvpb.Request{Call: &kvpb.Request_TxnFinish{TxnFinish: m}}
 }
 
-// Abort returns a request that aborts an attempt at a transaction, unless the attempt is already decided. Pass in s
-// the client ID and sequence number of the attempt's TxnDecide, or nil. The shard uses them to look up a stored
-// outcome.
+// Abort builds a request that aborts one attempt to commit a transaction. The request has no effect if the attempt is
+// already decided. s is optional, and is the session that was sent with the attempt's TxnDecide. It lets the shard
+// look up the stored outcome.
 func Abort(a *kvpb.TxnAttempt, s *kvpb.Session) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_TxnAbort{TxnAbort: &kvpb.TxnAbortRequest{Attempt: a, Session: s}}}
 }

@@ -8,12 +8,11 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Response builds the client's response from the decision to commit or abort the transaction. It returns nil if the
-// attempt was aborted without a result. The caller may then make another attempt.
+// Response builds the client's response, once an attempt to commit the transaction has been decided. It returns nil
+// if the attempt was aborted without a result. The caller may then try again.
 //
-// A retry may find that an earlier attempt has already completed the transaction (X10). The decision then contains
-// that attempt's results, and Response uses only those. Results of two attempts cannot be mixed, because the keys may
-// have been divided among the shards differently.
+// If an earlier attempt has already completed the transaction, "got" contains that attempt's results (X10). Response
+// then ignores all results of the current attempt, which may have divided the keys among the shards differently.
 func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 	outcome := got.GetOutcome()
 	switch {
@@ -90,11 +89,10 @@ func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 	return txn, true
 }
 
-// In a cross-shard transaction, one shard decides the commit. othersOf returns the results of the operations that ran
-// on the other shards.
+// In a cross-shard transaction, one shard decides the commit. othersOf returns the results from all the other shards.
 //
-// If the outcome belongs to the current attempt, the results come from those shards' responses. If it belongs to an
-// earlier attempt, they come from the copy that the deciding shard has stored in outcome.Others.
+// Normally it takes the results from those shards' responses. But a retry may find that the transaction has already
+// completed. othersOf then decodes the original results, which the deciding shard has saved in outcome.Others.
 func (d *Division) othersOf(outcome *kvpb.TxnOutcome) (others *kvpb.TxnBranch, ok bool) {
 	others = &kvpb.TxnBranch{}
 	switch {
@@ -108,18 +106,18 @@ func (d *Division) othersOf(outcome *kvpb.TxnOutcome) (others *kvpb.TxnBranch, o
 	return others, ok && others.UnmarshalVT(encoded) == nil
 }
 
-// failedAtHome finds the failed write of a rolled-back transaction. If the write ran on the home shard, which decides
-// the commit, the result is its index in the whole transaction. If it ran on another shard, the result is
-// effect.FailedElsewhere.
+// failedAtHome returns the index of the write that made the transaction roll back, counted over the whole
+// transaction. It looks only at the home shard, which is the shard that decides the commit. If no write failed there,
+// it returns effect.FailedElsewhere.
 func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32) uint32 {
 	failed := outcome.Home.GetFailedOp()
 	if len(outcome.Id) == 0 || failed == effect.FailedElsewhere {
 		return failed
 	}
 	if d.whole.Quiet {
-		// atHome must list all operations of the shard that decided the commit. But the caller has listed only those
-		// with a result, and with the option Quiet, writes have none. So take the full list from the current attempt.
-		// An earlier attempt had the same list, unless that shard has split since.
+		// In a Quiet transaction, writes return no results, so the caller has left them out of atHome. But "failed"
+		// counts writes too. So use the full list of this shard's operations. The list also fits the stored outcome
+		// that a retry gets, unless the shard has split in between.
 		atHome = d.Parts[0].positions(outcome.Succeeded)
 	}
 	if int(failed) >= len(atHome) {

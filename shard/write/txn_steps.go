@@ -105,12 +105,12 @@ func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 // message. The limit covers the transaction's "then" and "else" branches together.
 const maxPreparedBytes = 15 << 20
 
-// prepareMessage builds the response to a TxnPrepare. The shard does not know yet which branch of the transaction
-// will run. So it always returns the results of the "else" branch. If the comparisons in this shard held, it returns
-// the results of the "then" branch too.
+// prepareMessage builds the response to a TxnPrepare. It includes the results of the "then" branch if this shard's
+// comparisons held. It always includes the results of the "else" branch, because a comparison may fail on another
+// shard.
 //
-// All results together must fit into maxPreparedBytes, and the "then" branch has priority. A branch that does not fit
-// is marked as too large. If that branch is later chosen, the transaction is refused.
+// The two branches together must fit into maxPreparedBytes, and "then" has priority. A branch that does not fit is
+// marked as too large. If that branch is later chosen, the transaction is refused.
 func prepareMessage(out *effect.Outcome) *kvpb.TxnPrepareResponse {
 	then := limitBranch(branchMessage(out.Step.Then), maxPreparedBytes)
 	otherwise := limitBranch(branchMessage(out.Step.Otherwise), maxPreparedBytes-then.SizeVT())
@@ -206,8 +206,9 @@ func lockMessage(l *effect.Lock, nowMs uint64) *kvpb.TxnLock {
 	return &kvpb.TxnLock{Attempt: AttemptMessage(l.Attempt), AgeMs: nowMs - min(nowMs, l.PreparedMs), Hash: uint32(l.Hash)}
 }
 
-// LockedError returns the error for a request that a lock has blocked. The error holds all that a router needs to
-// resolve the lock (X7). Its text may reach a client, and so names neither the transaction nor the locked key (X21).
+// LockedError returns the error for a request that is blocked by a transaction's lock. The error's field Lock lets a
+// router complete or abort that transaction (X7). The error's text leaves out the transaction's ID and key, which
+// clients must not see (X21).
 func LockedError(l *effect.Lock, nowMs uint64, shard ident.ShardID) *kvpb.ErrorDetail {
 	d := refused(effect.Locked, shard)
 	d.Lock = lockMessage(l, nowMs)
@@ -234,8 +235,8 @@ func CheckLargeTxn(r *kvpb.LargeTxnRequest) *kvpb.ErrorDetail {
 	return nil
 }
 
-// CheckWideTxn refuses a wide transaction that is incomplete or too large. In a wide transaction, all keys have the
-// same hash. Such a transaction may be larger than CheckLargeTxn would allow (X30).
+// CheckWideTxn checks the size of a wide transaction, and validates its comparisons and operations. A wide
+// transaction may have more operations than CheckLargeTxn allows, but all its keys must share one hash (X30).
 func CheckWideTxn(txn *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	if err := command.CheckTxn(countParts(txn), command.MaxWideOps, txn.SizeVT()); err != nil {
 		return Refusal(err)

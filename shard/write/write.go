@@ -39,8 +39,8 @@ type Write struct {
 	// Op is the kind of write, and defines the meaning of the fields Value and Number. Zero means no write.
 	Op             command.Kind
 	ReturnPrevious bool
-	// Despite its name, a Write can also describe a get. The field "heads" then says what the get returns if the key
-	// holds a collection.
+	// "heads" is used only if this Write stands for a get. It says what happens if the key holds a collection. The
+	// get can fail, return only the type, or return the collection's root record (its head).
 	heads     command.Heads
 	When      kvpb.ExpireWhen // for an Expire, the condition on the key's current expiry
 	Key       []byte
@@ -105,9 +105,8 @@ func commandOfCall(r *kvpb.Request) (c command.Command, ok bool) {
 	return c, w.known()
 }
 
-// The method "known" reports whether this build understands the write's operation, condition and expiry. A new kind
-// of condition or expiry from a later release decodes as empty. Without this check, the write would run as if it had
-// none.
+// The method "known" reports whether this build understands the write's operation, condition and expiry. A kind of
+// condition or expiry from a later release decodes as empty. Without this check, it would be silently ignored.
 func (w *Write) known() bool {
 	switch {
 	case w.Condition != nil && w.Condition.Is == nil && hasUnknownFields(w.Condition):

@@ -6,8 +6,9 @@ import "errors"
 var ErrFull = errors.New("the disk is full")
 
 // Reserve is how many bytes a store keeps free on its disk. Deletions need this space, and so do the compactions that
-// reclaim the deleted data. Each method below returns a threshold of free space, from the highest threshold to the
-// lowest.
+// reclaim the deleted data.
+//
+// The methods derive thresholds of free space from it. They are listed in descending order.
 type Reserve uint64
 
 // ReserveOf returns the least free space that a store keeps on a disk: 1% of the capacity, clamped to between 128 MiB
@@ -29,8 +30,9 @@ func (r Reserve) Low() uint64 { return uint64(r) }
 // start refusing earlier, at the threshold Low.
 func (r Reserve) Scarce() uint64 { return uint64(r) / 4 * 3 }
 
-// Breached returns the threshold of free bytes at which half of the disk's reserve is used up. Below it, a compaction
-// may not have room for its output. The store then frees space, for example by deleting archived write-ahead logs.
+// Breached returns a threshold of free disk space: half of what the store tries to keep free. Below the threshold, a
+// compaction may not have room for its output. The store then frees space, for example by deleting archived
+// write-ahead logs.
 func (r Reserve) Breached() uint64 { return uint64(r) / 2 }
 
 // Floor returns the number of free bytes below which a store cancels its compactions and its imports of table files.

@@ -21,9 +21,11 @@ func MkdirAll(path string, perm fs.FileMode) error {
 	return SyncParents(path)
 }
 
-// SyncParents syncs the directories above the given path, up to the root of its file system, so that the path
-// survives a power cut. It skips directories that this process may not read or that cannot be synced, as in a
-// sandbox. Skipping them is acceptable, because the administrator created them, not this process.
+// SyncParents makes a path survive a power cut. It syncs each parent directory, up to the root of the path's file
+// system.
+//
+// It skips directories that it cannot read or sync, for example in a sandbox. That is acceptable, because this
+// process did not create such directories.
 func SyncParents(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {

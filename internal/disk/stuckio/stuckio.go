@@ -1,12 +1,12 @@
-// Package stuckio finds the threads of this process that wait for a file without making progress.
+// Package stuckio finds the threads of this process that are stuck in file I/O.
 //
-// A timeout cannot detect this, because background work may also be slow when it is large, rate-limited or short of
-// CPU. RocksDB's threads cannot report their progress either. So the package asks the kernel. A thread is stuck if it
-// is blocked in one read, write or sync and never wakes up. A long but healthy sync does not look stuck, because the
-// kernel wakes the thread as pages reach the disk.
+// A timeout cannot find them, because healthy background work can take long too. RocksDB's threads cannot report
+// their progress either. So the package asks the kernel. A thread is stuck if it is blocked in one read, write or
+// sync and never wakes up. During a long but healthy sync, the kernel keeps waking the thread as pages reach the
+// disk.
 //
-// The package reads only /proc, and so never waits for the disk itself. Where /proc does not show the system calls of
-// threads, it finds nothing. A Detector belongs to one goroutine.
+// The package reads only /proc, and so never waits for the disk. It finds nothing if /proc does not show the threads'
+// system calls. A Detector belongs to one goroutine.
 package stuckio
 
 import (
@@ -76,8 +76,8 @@ func (d *Detector) Scan() {
 
 // Check returns the longest ongoing wait of a thread for file I/O, or the zero Wait if there is none.
 //
-// It looks only at the threads that an earlier Scan found blocked, so it usually costs nothing. It stops tracking the
-// threads that have woken up since.
+// It examines only the threads that Detector.Scan has found blocked, and forgets those that have woken up since.
+// Usually no thread is blocked, so Check is cheap.
 func (d *Detector) Check() (longest Wait) {
 	for thread, w := range d.waits {
 		if now, ok := d.waitOf(thread); !ok || now.sleeps != w.sleeps {

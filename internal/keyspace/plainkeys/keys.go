@@ -24,8 +24,8 @@ type Keyspace struct {
 
 // New returns a Keyspace that adds and removes the key prefix of the given database.
 //
-// prefixesReserved is true if the cluster has reserved prefixes such as "__db:" for databases and namespaces. If it
-// is false, those prefixes mean nothing special, and all keys belong to database 0 of the root namespace.
+// prefixesReserved says whether the cluster sets aside prefixes such as "__db:" for databases and namespaces. If it
+// does not, all keys belong to database 0 of the root namespace, whatever their prefix.
 func New(k keyspace.Keyspace, prefixesReserved bool) *Keyspace {
 	return &Keyspace{prefix: k.Prefix(), hidesReserved: prefixesReserved && k == keyspace.Keyspace{}}
 }

@@ -40,9 +40,9 @@ func (k *Keyspace) Scan(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error
 // DeleteFunc runs a range deletion.
 type DeleteFunc func(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error
 
-// DeleteRange deletes a range of keys in the client's database. It adds the database's key prefix to the bounds of
-// the range, and may modify the request to do so. The function "remove" does the actual deletion, and "report"
-// receives its progress.
+// DeleteRange deletes a range of keys in the client's database. It adds the database's key prefix to the range's
+// bounds, and passes the request to the given DeleteFunc. The other callback receives progress reports. DeleteRange
+// may modify the request.
 func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error, remove DeleteFunc) error {
 	if k == nil {
 		return remove(r, report)
@@ -54,11 +54,11 @@ func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.Del
 	return remove(r, report)
 }
 
-// fullBounds adds the database's key prefix to a range that a client has requested. An open bound becomes the start
+// fullBounds converts a client's key range to stored keys, by prepending k.prefix. A missing bound becomes the start
 // or end of the database.
 //
-// A client specifies a range either by a prefix or by bounds. A request that mixes the two forms is invalid. The
-// result then mixes them too, so that validation still refuses it.
+// A valid range uses either the argument "prefix", or "start" and "end". If a client sets both forms, the result has
+// both too, so that validation later refuses it.
 func (k *Keyspace) fullBounds(prefix, start, end []byte) (fullPrefix, fullStart, fullEnd []byte) {
 	switch {
 	case len(prefix) > 0:
@@ -191,9 +191,11 @@ func splitToken(token []byte, parts int) (part int, partToken []byte, err error)
 	return int(token[0]), token[1:], nil
 }
 
-// joinToken builds the page token for a key range that Divide has split into parts. The result is the index of the
-// current part, followed by the token within that part. An empty partToken means that the part is finished, so the
-// result points to the next part, if any.
+// joinToken builds the page token for a key range that is processed in several parts. The token is one byte with the
+// current part's index, followed by partToken, the position within that part.
+//
+// An empty partToken means that the part is finished. The result is then the next part's index, or nil after the last
+// part.
 func joinToken(part int, partToken []byte, parts int) []byte {
 	switch {
 	case len(partToken) > 0:

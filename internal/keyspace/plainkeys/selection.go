@@ -32,9 +32,11 @@ const (
 	PrefixHeader = "miruvor-prefix"
 )
 
-// Service is a second name for the KV service, used by calls that select a namespace or database in their metadata.
-// The name protects these calls from routers of release 0.4, which refuse it as an unknown service. Under the usual
-// name, those routers would ignore the metadata and run the call in the root namespace.
+// Service is an alias of the gRPC service KV. Clients use it when they select a namespace or database in a call's
+// metadata.
+//
+// Routers of release 0.4 ignore that metadata, and would run the call in the root namespace. They do not know the
+// alias, so they refuse the call instead.
 const Service = "miruvor.kv.v1.PlainKV"
 
 const kvPath, plainPath = "/miruvor.kv.v1.KV/", "/" + Service + "/"
@@ -59,8 +61,8 @@ func KVMethod(fullMethod string) string {
 
 // Selection names the namespace and database that a gRPC or HTTP client wants to use.
 type Selection struct {
-	// Namespace is the name of the selected namespace. If it is empty, the caller gets the namespace to which its
-	// user or token is restricted. A caller without such a restriction gets the root namespace.
+	// Namespace is the name of the selected namespace. An empty name selects the client's own namespace, as set for
+	// its user or token. If neither has one, it selects the root namespace.
 	Namespace string
 	Database  int
 	// Confirmed is the key prefix that the client expects its database to have, as a quoted string. The client has

@@ -1,12 +1,14 @@
-// Package backoff has the formula for the wait before a retry. It holds no state, and takes its random
-// numbers from the caller, so that the simulator can repeat them.
+// Package backoff computes how long to wait before a retry. It holds no state. The caller supplies the random
+// numbers, so that simulations are reproducible.
 package backoff
 
 import "time"
 
-// Delay returns the wait before the next retry, given the number of earlier waits. The mean wait starts at "first",
-// and doubles with each retry up to "longest". The actual wait varies randomly by up to half of the mean, so that
-// callers that failed together do not retry together.
+// Delay returns how long to wait before the next retry. The arguments are the initial mean wait, the maximum mean
+// wait, the number of waits so far, and a random number.
+//
+// The mean doubles with each retry. The result lies between 0.5 and 1.5 times the mean, so that callers that failed
+// together do not retry together.
 func Delay(first, longest time.Duration, earlier int, random uint64) time.Duration {
 	mean := min(longest, first<<min(earlier, 16))
 	return mean/2 + time.Duration(random%uint64(mean))

@@ -18,9 +18,9 @@ func Probe(ctx context.Context, alive func(context.Context) error) error {
 	return alive(ctx)
 }
 
-// WatchHealth detects an unresponsive server. It runs the health check "alive" whenever calls are waiting and the
-// server has sent nothing for probeAfter. It returns ErrStill when a check fails, or the context's error when ctx
-// ends.
+// WatchHealth detects an unresponsive server. If calls are waiting and the server stays silent for the duration
+// probeAfter, WatchHealth runs the given health check. It returns ErrStill when a check fails, or the context's error
+// when ctx ends.
 func WatchHealth(ctx context.Context, alive func(context.Context) error, received *atomic.Bool, waits func() bool) error {
 	tick := time.NewTicker(probeAfter / probeTicks)
 	defer tick.Stop()

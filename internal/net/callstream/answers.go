@@ -33,15 +33,15 @@ type Answers struct {
 	// Only the goroutine that writes the answers uses the fields below.
 	sender   []answer
 	stopping <-chan struct{} // closed when the server stops; set to nil once the shutdown notice is queued
-	// quiet is a timer for a graceful shutdown. Each time it fires, the server closes the stream if the stream is
-	// idle. It is nil until the server announces its shutdown to the client.
+	// quiet is nil until the server announces its shutdown to the client. From then on it fires at intervals. Each
+	// time, the server checks whether the stream is idle, and if so closes it.
 	quiet <-chan time.Time
 }
 
 type answer struct {
 	response *kvpb.Response
-	// Each call in flight occupies one slot of the stream's limit. slots is how many this response frees: normally 1,
-	// but 0 for an unsolicited message such as a shutdown notice.
+	// slots is how many calls in flight this response completes. It is 1 for the response to a call, and 0 for an
+	// unsolicited message such as a shutdown notice.
 	slots   int
 	bytes   int     // the size of the call plus that of the answer
 	account Account // notified once the response has been sent or dropped; may be nil
@@ -65,8 +65,8 @@ func newAnswers(ctx context.Context, s *Serving) *Answers {
 	return a
 }
 
-// reserve admits as many of the given calls as the stream's limits on calls in flight allow, in order. If not even
-// the first call fits, reserve waits. It returns the number of admitted calls, or 0 if the stream has ended.
+// reserve admits the given calls in order, until the stream reaches one of its limits. It waits if not even the first
+// call fits. It returns the number of admitted calls, or 0 if the stream has ended.
 func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -88,8 +88,8 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	return n
 }
 
-// Respond queues a response, and never blocks. The response must carry the ID of its call. The argument callBytes is
-// the size that the call had when it was started.
+// Respond queues a response, and never blocks. The response must carry the ID of its call. callBytes must be the
+// request's size on arrival, because the stream has reserved that amount and must release it.
 func (a *Answers) Respond(callBytes int, response *kvpb.Response) {
 	a.RespondFor(nil, callBytes, response)
 }

@@ -3,8 +3,8 @@ package callstream
 import "github.com/miruvor/miruvor/internal/budget"
 
 const (
-	// A stream reserves memory for its unanswered calls in blocks of backlogStep calls. The first block is free.
-	// Further blocks count against the memory budget Serving.Backlog.
+	// A stream reserves memory for its unanswered calls in blocks, and backlogStep is the number of calls per block.
+	// The first block needs no reservation. Further blocks count against the memory limit Serving.Backlog.
 	backlogStep = 64
 	// slotBytes is the memory that is reserved for one unanswered call. It covers the call itself, and a small
 	// response. Large responses are counted separately, in Serving.Budget.
@@ -18,9 +18,8 @@ type backlog struct {
 	paid   int
 }
 
-// grow tries to reserve memory for the stream's unanswered calls, and reports whether it succeeded. The argument is
-// the new number of such calls. Use grow for every added call, because it reserves memory for at most backlogStep
-// more calls at a time.
+// grow reserves memory for one more unanswered call on the stream, and reports whether it succeeded. The argument is
+// the number of unanswered calls, including the new one. Invoke grow separately for each new call.
 func (b *backlog) grow(slots int) bool {
 	if b.budget == nil || slots <= backlogStep+b.paid {
 		return true
@@ -39,8 +38,8 @@ func (b *backlog) shrink(slots int) {
 	b.paid = needed
 }
 
-// close releases all memory, and detaches the backlog from its budget. Detaching matters because the stream's reading
-// goroutine may still be running. It could otherwise acquire memory that would never be released.
+// close releases the memory that is reserved for the stream's calls, and disables further reservations. The stream's
+// reading goroutine may still be running, and anything that it reserved now would never be released.
 func (b *backlog) close() {
 	b.shrink(0)
 	b.budget = nil

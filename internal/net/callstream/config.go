@@ -110,8 +110,7 @@ const (
 )
 
 // DialOptions returns the gRPC options for clients of a router. They select the fast codec of package vtcodec, quick
-// reconnects, and keepalive pings every 10 s. The server must tolerate these pings: ServerOptions permits one every 5
-// s.
+// reconnects, and a keepalive ping every 10 s. The server must use ServerOptions, which permits such frequent pings.
 func DialOptions(creds credentials.TransportCredentials) []grpc.DialOption {
 	return []grpc.DialOption{
 		vtcodec.DialOption(),
@@ -144,8 +143,8 @@ const (
 	// If calls are waiting and the server stays silent for the duration probeAfter, the client checks the server's
 	// health.
 	probeAfter = time.Second
-	// WatchHealth polls to find out whether the server has been silent for the duration probeAfter. probeTicks is the
-	// number of polls within that duration. Silence is noticed at most one polling interval late.
+	// probeTicks is how many times per probeAfter the client looks whether the server has sent anything. With 4, a
+	// silent server is noticed at most a quarter of probeAfter late.
 	probeTicks = 4
 	// aliveTimeout is the timeout of a health check. It is long because, on a slow link, the reply may have to queue
 	// behind a large response.

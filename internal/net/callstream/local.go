@@ -11,8 +11,8 @@ import (
 )
 
 // localWire replaces the RPC stream if the client and the server are in the same process. It has no goroutine of its
-// own. Send starts the calls and Recv fetches the answers, both on the client's goroutines. The server's workers only
-// queue their answers, as they do for a socket.
+// own. Send starts the calls directly, and Recv takes the answers from the server's usual queue. Both run on the
+// client's goroutines.
 //
 // Send copies each request, because the server may still use the request after the client has timed out. Recv copies
 // each response, because the server may cache the response and the client may modify it.
@@ -68,9 +68,8 @@ func (w *localWire) Recv() (*kvpb.Responses, error) {
 	return copied, err
 }
 
-// nextMessage takes answers from the queue, and puts their responses into m until that message is full. It returns
-// the taken answers, so that the caller can release their memory. The returned slice is valid until nextMessage runs
-// again.
+// nextMessage moves queued responses into m, until m is full or the queue is empty. It returns the removed queue
+// entries, so that the caller can release their memory. The returned slice is valid until nextMessage runs again.
 func (a *Answers) nextMessage(m *kvpb.Responses) []answer {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -63,8 +63,8 @@ func (s *Stream) connect(ctx context.Context, first bool) (received bool, err er
 	var others sync.WaitGroup
 	others.Go(func() {
 		if err := s.write(ctx, wire); !errors.Is(err, io.EOF) {
-			// End the stream, with the write error as the cause. The error io.EOF is skipped, because it says only
-			// that the stream has already ended. s.read then learns the real cause from Recv.
+			// End the stream, with the write error as the cause. Do not do so for io.EOF, which only means that the
+			// stream has already ended. It would hide the real cause, which s.read gets from Recv.
 			cancel(err)
 		}
 	})
@@ -115,8 +115,9 @@ func (s *Stream) read(ctx context.Context, wire Wire) (received bool, err error)
 		received = true
 		s.received.Store(true)
 		calls = s.match(message, calls[:0])
-		// Deliver the server's unsolicited messages (notices) before notifying the owners of the calls. The opposite
-		// order would be a data race: passNotices reads every response, and a notified owner may modify its response.
+		// Deliver the server's unsolicited messages first, and only then hand the responses to the callers.
+		// passNotices reads every response, and a caller may modify its response. The opposite order would be a data
+		// race.
 		s.passNotices(message)
 		notifyOwners(calls)
 		clear(calls)

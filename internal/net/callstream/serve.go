@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Serving is the server side of a Stream. It reads calls, and writes their answers in any order. The answers that are
-// ready at the same time share a message.
+// Serving configures and runs the server side of a Stream. The server may answer calls in any order. Answers that are
+// ready at the same time are sent in one message.
 type Serving struct {
 	// Name, such as "store 3", identifies the server in its shutdown notice (GoAway).
 	Name string
@@ -32,12 +32,11 @@ type Serving struct {
 	// Abort may be nil. Closing this channel ends the stream with an error, and the unanswered calls get the outcome
 	// Lost.
 	Abort <-chan struct{}
-	// Start is the server's handler for a batch of calls. It must not block. The server must answer each call exactly
-	// once, with Answers.Respond.
+	// Start begins to process a batch of calls, and must not block. The server must answer each call exactly once
+	// with Answers.Respond. It may do so after Start has returned.
 	Start func(ctx context.Context, calls []*kvpb.Request, answers *Answers)
-	// Opened, if not nil, is invoked for each new stream before any call is read. The server may save the argument,
-	// and later send unsolicited messages through Answers.Notify. The returned function is invoked when the stream
-	// ends.
+	// Opened, if not nil, is invoked for each new stream before any call is read. The server may keep the *Answers,
+	// and use its Notify method to send unsolicited messages. The returned function is invoked when the stream ends.
 	Opened func(answers *Answers) (closed func())
 }
 

@@ -10,13 +10,15 @@ import (
 
 // Stream sends calls to one server. It is safe for concurrent use.
 //
-// A call passes through three stages. Send queues the call. The writer moves the queued calls into one message, and
-// from then on they count as sent, even if the write fails. The call completes when its response arrives, its
-// deadline passes or the connection ends.
+// A call passes through three stages:
 //
-// The stage decides the Fate of a call without a response: Unsent if the call was still queued, Lost otherwise.
-// Stages change only under the lock, so each call completes once, and an Unsent call has certainly not left. Owners
-// are notified outside the lock, because they may call Send.
+//  1. Queued: Send has accepted the call.
+//  2. Sent: the writing goroutine has put the call into a message. This counts even if the write then fails.
+//  3. Completed: the response has arrived, the deadline has passed, or the connection has ended.
+//
+// A call that completes without a response is reported as Unsent if it was still queued, and otherwise as Lost.
+// Stages change only under the lock. So each call completes once, and an Unsent call has certainly not reached the
+// server. Call.Owner is notified outside the lock, because it may call Send.
 type Stream struct {
 	config Config
 	cancel context.CancelFunc
@@ -31,17 +33,18 @@ type Stream struct {
 	received atomic.Bool
 
 	mu sync.Mutex
-	// refusal is why calls are refused: a *DownError, ErrStopping or ErrClosed. It is nil while the stream is
-	// connected. It is also nil during the first attempt to connect, in which calls wait in the queue.
+	// refusal is the error with which new calls are refused: a *DownError, ErrStopping or ErrClosed. It is nil while
+	// the stream accepts calls. That includes the first attempt to connect, when calls are queued.
 	refusal error
 	// connected says that the underlying RPC stream is open.
 	connected bool
-	// queue holds the calls that wait for the next message, oldest first. It may also hold calls that have already
-	// completed, which the writer skips. Invariant: the field deadBytes is the memory of those completed calls.
+	// queue holds the calls that wait to be sent, oldest first. A call that expires or is abandoned stays in the
+	// queue for a while, but is never sent. deadBytes is the memory of those dead calls.
 	queue     []*Call
 	deadBytes int
-	// pending holds every incomplete call by ID. Invariant: "bytes" is the total size of these calls, and "parked"
-	// counts the long polls among them (see Call.Parked).
+	// pending holds every incomplete call, by ID. The next two fields summarize it:
+	//   - bytes: the total size of the calls.
+	//   - parked: how many of them are long polls (Call.Parked).
 	pending map[uint64]*Call
 	bytes   int
 	parked  int
@@ -214,8 +217,8 @@ func (s *Stream) drop(c *Call, cause error) {
 	c.fail(cause)
 }
 
-// compactQueue removes expired and abandoned calls from the send queue if they hold much memory. Otherwise such calls
-// could pile up without bound while the writing goroutine is blocked. The caller holds the lock.
+// compactQueue removes expired and abandoned calls from the send queue once they hold much memory. The writing
+// goroutine normally removes them, but they pile up while it is blocked. The caller holds the lock.
 func (s *Stream) compactQueue() {
 	if s.deadBytes > s.config.MaxInflightBytes/4 {
 		s.queue = slices.DeleteFunc(s.queue, func(c *Call) bool { return c.stage != queued })
@@ -249,11 +252,10 @@ func notifyOwners(calls []*Call) {
 	}
 }
 
-// sweepBy sets the timer that fails expired calls, so that it fires at the given deadline or slightly later. If the
-// timer is already due earlier, nothing changes. The caller holds the lock.
+// sweepBy schedules a sweep, which times out all calls that are past their deadline. The sweep runs at the given time
+// or slightly later. If an earlier sweep is already scheduled, nothing changes. The caller holds the lock.
 //
-// All calls share this timer. A timer per call would be wasteful, because almost every call is answered long before
-// its deadline.
+// Sweeps need only one timer. A timer per call would be wasteful, because almost every call is answered in time.
 func (s *Stream) sweepBy(deadline time.Time) {
 	if !s.sweepAt.IsZero() && !deadline.Before(s.sweepAt) {
 		return

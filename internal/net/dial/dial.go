@@ -11,11 +11,11 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
-// Timeout bounds one attempt to connect, TLS included. It allows for a slow link, and for all clients reconnecting to
-// a server at once.
+// Timeout bounds one attempt to connect, including the TLS handshake. It is long enough for a slow link, or for a
+// server to which all clients reconnect at once.
 //
-// If another server is available, a caller should switch to it well before this timeout. The first attempt should
-// then continue in the background.
+// A caller that has another server to try should not wait this long. It should switch early, and let the slow attempt
+// continue in the background.
 const Timeout = 10 * time.Second
 
 // Func opens a connection. It lets a simulated network take the place of TCP. A nil Func means real TCP.

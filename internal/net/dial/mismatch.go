@@ -43,8 +43,8 @@ var mismatches = []struct {
 	},
 }
 
-// Explain adds the likely cause to the message of a failed connection, and names the flags that fix it. If
-// ExplainOptions has already added a hint, Explain replaces that hint.
+// Explain appends a hint to a connection error that looks like a mismatch of TLS settings. The hint names the
+// command-line flags to check. It replaces any earlier hint about options of the Go client.
 func Explain(message string) string {
 	if strings.Contains(message, "--tls-") { // the message already has a hint about the TLS flags
 		return message

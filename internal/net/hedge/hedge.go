@@ -34,9 +34,10 @@ const (
 
 // Conn is a gRPC connection that replaces its channel (a grpc.ClientConn) when the channel does not work.
 //
-// New calls use the current channel. While that channel is not ready, the Conn opens spare channels, and uses
-// whichever channel is ready first. Earlier attempts continue meanwhile, so a slow server is still reached. A call is
-// sent on one channel only. A replaced channel stays open until its calls have ended.
+// While the current channel is not ready, the Conn opens spare channels. All of them keep trying to connect, so even
+// a slow server is reached. The first channel to become ready is used for new calls.
+//
+// Each call is sent on one channel only. A replaced channel stays open until its calls have ended.
 type Conn struct {
 	open     func() (*grpc.ClientConn, error)
 	searches sync.WaitGroup
@@ -79,9 +80,8 @@ func (c *Conn) Acquire(ctx context.Context) (*grpc.ClientConn, error) {
 	return c.acquire(ctx, waiting)
 }
 
-// acquire waits until connecting has succeeded or failed, and returns the gRPC connection. The context "waiting"
-// limits only this wait: if it ends first, acquire returns an error. The returned connection stays open until the
-// other context, ctx, ends.
+// acquire waits until connecting has succeeded or failed, and returns the gRPC connection. The connection stays open
+// until ctx ends. The second context limits only the wait: if it ends too soon, acquire returns an error.
 func (c *Conn) acquire(ctx, waiting context.Context) (*grpc.ClientConn, error) {
 	for {
 		ch := c.use()
@@ -148,9 +148,8 @@ func (c *Conn) WaitForStateChange(ctx context.Context, from connectivity.State) 
 	defer c.release(ch)
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// End the wait below early if the connection is replaced or closed. The exception is a caller that has already
-	// seen the state Shutdown. It knows that the connection is closed, so waking it would report a change that has
-	// not happened.
+	// End the wait below when the connection is replaced or closed. Skip this if the caller already knows that the
+	// connection is closed (Shutdown). The wait would then end at once, although nothing has changed.
 	if from != connectivity.Shutdown {
 		stop := context.AfterFunc(ch.isCurrent, cancel)
 		defer stop()
@@ -165,8 +164,8 @@ func (c *Conn) Connect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ch := c.current
-	// Always start connecting here, although the background goroutine c.search does so too. An earlier c.search may
-	// be just about to exit. In that case no new goroutine starts below, and nothing else would start connecting.
+	// Start connecting even if ch.searching says that a background goroutine is already doing so. That goroutine may
+	// be about to exit, and the code below would not start a new one.
 	ch.Connect()
 	if c.closed || ch.searching {
 		return
@@ -190,11 +189,10 @@ func (c *Conn) Close() error {
 	return errors.Join(errs...)
 }
 
-// search opens extra gRPC connections in parallel while the connection ch is not ready. It stops when ch is ready or
-// has been replaced, or after dial.Timeout.
+// search looks for a working replacement while ch is still connecting, by opening extra gRPC connections in parallel.
+// It stops when ch is ready or has been replaced, or after dial.Timeout.
 //
-// A failure of ch does not stop the search. gRPC retries ch by itself, but that retry may hang unnoticed, so the
-// extra connections are still needed.
+// The search continues if ch fails to connect. gRPC then retries ch, but that retry may hang.
 func (c *Conn) search(ch *channel) {
 	ctx, cancel := context.WithTimeout(ch.isCurrent, dial.Timeout)
 	defer cancel()

@@ -63,9 +63,9 @@ func sendHeartbeats(s drpc.Stream) {
 
 // watchedConn is a connection whose Read fails if the server's heartbeats stop.
 //
-// It measures the silence by counting the ticks of a time.Ticker, not by the clock. A ticker drops ticks while this
-// process is paused, so a pause does not look like a silent server. After a pause, Read has time to receive the
-// heartbeats that have arrived.
+// A pause of this process must not look like a silent server. So the silence is measured in ticks of a time.Ticker,
+// not by the clock. A ticker drops its ticks during a pause, which leaves Read time to receive the buffered
+// heartbeats afterwards.
 type watchedConn struct {
 	net.Conn
 

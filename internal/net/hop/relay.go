@@ -12,12 +12,13 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// A store relays a connection for a caller that cannot reach another store. The relay only copies bytes, and holds no
-// messages. TLS, the check of the cluster ID and heartbeats therefore work end to end.
+// If a caller cannot reach a store (the target), another store can act as a relay between them. The relay only copies
+// bytes. So TLS, heartbeats and the check of the cluster ID work end to end.
 //
 // After its TLS handshake with the relay, the caller sends 24 bytes: relayHeader, the cluster ID and the target's
-// store ID. The relay connects to the target and answers with relayHeader, or closes the connection. A store of
-// release 0.2 cannot relay. It treats the 24 bytes as invalid HTTP/2, and closes the connection.
+// store ID. The relay connects to the target and answers with relayHeader. On failure it closes the connection.
+//
+// A store of release 0.2 cannot relay. It treats the 24 bytes as invalid HTTP/2, and closes the connection.
 const (
 	// relayHeader starts a relay request. It is as long as DRPC's header, because a server reads that many bytes to
 	// tell the protocols apart.
@@ -83,8 +84,8 @@ func (s *Server) relay(caller net.Conn) {
 	default:
 		return
 	}
-	// Limit the wait for the relay request with a timer. A read deadline would not work, because the gRPC server that
-	// accepted the connection clears the deadline after handing the connection over.
+	// Start a timer that closes the connection if the caller does not name its target store in time. A read deadline
+	// would not work. The gRPC server has accepted this connection, and clears the deadline after handing it over.
 	late := time.AfterFunc(idleTimeout, cancel)
 	address := s.readTarget(caller)
 	late.Stop()
@@ -108,8 +109,9 @@ func (s *Server) relay(caller net.Conn) {
 	_, _ = io.Copy(caller, target)
 }
 
-// readTarget reads a relay request, and returns the address of the requested store, or "" to refuse the request. A
-// request names a store ID and never an address, so a relay cannot lead outside the cluster.
+// readTarget reads which store the caller wants to be connected to, and returns that store's address. It returns ""
+// to refuse. The caller sends a store ID instead of an address, so it cannot use the relay to reach hosts outside the
+// cluster.
 func (s *Server) readTarget(caller net.Conn) string {
 	var request struct{ Cluster, Store uint64 }
 	if err := binary.Read(caller, binary.BigEndian, &request); err != nil {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Limited is a listener with a connection limit. It accepts a few connections beyond the limit for a short time, so
-// that the server can send them an error (see Surplus). These surplus connections do not count against the limit. Any
+// Limited is a listener with a connection limit. When it is full, it still accepts a few surplus connections, so that
+// the server can send them an error. They do not count against the limit, and are closed after a short time. Any
 // further connections are closed at once.
 type Limited struct {
 	net.Listener
@@ -91,8 +91,9 @@ func (g *countedConn) CloseWrite() error {
 	return nil
 }
 
-// RemoteAddr returns an address that also carries the connection's Slot, which SlotOf extracts. The address is used
-// for this because it is the only property of a connection that every server passes on, even through TLS.
+// RemoteAddr returns the client's address, with the connection's Slot attached. The Slot is the connection's place in
+// the port's connection limit, and handlers retrieve it with SlotOf. The address is the only property of a connection
+// that every server passes to its handlers, even through TLS.
 func (g *countedConn) RemoteAddr() net.Addr { return g.remote }
 
 type remoteAddr struct {

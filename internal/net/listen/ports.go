@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// candidates is the queue of ports that FreePorts tries. Each tried port goes to the back of the queue. This avoids
-// handing out a port twice, because a port can look free until its server starts to listen.
+// candidates is the queue of ports that FreePorts tries. A port that was just handed out may still look free, because
+// its server has not started yet. So each tried port goes to the back of the queue, and is not offered again soon.
 var candidates struct {
 	sync.Mutex
 

@@ -13,12 +13,14 @@ var reservations struct {
 	sockets []net.PacketConn
 }
 
-// Reserve reserves all the given loopback ports, or none if one is in use. Other callers of Reserve cannot get these
-// ports, even in other processes. A server that starts late or restarts therefore finds its port free. A program that
-// does not call Reserve may still take a port, which the server then reports when it tries to listen.
+// Reserve reserves all the given loopback ports, or none if one is in use. A server that starts late or restarts then
+// finds its port free.
 //
-// A reservation is a UDP socket with the port's number, which is never read and leaves the TCP port free. It lasts
-// until the process ends, or has made maxReservations further reservations.
+// A reservation excludes all other callers of Reserve, even in other processes. An unrelated program can still take
+// the port. The server then fails to listen.
+//
+// Reserve holds the UDP port with the same number as a lock, so the TCP port stays usable. The reservation ends when
+// the process exits, or after maxReservations newer reservations.
 func Reserve(ports ...int) bool {
 	var sockets []net.PacketConn
 	for _, port := range ports {
@@ -38,10 +40,10 @@ func Reserve(ports ...int) bool {
 	return true
 }
 
-// reserveOne reserves a port number by binding it for UDP. It then listens briefly on the TCP port, to check that the
-// port is free.
+// reserveOne reserves a TCP port. It first binds the UDP port with the same number, which all callers use as a lock.
+// It then listens briefly on the TCP port, to check that it is free.
 //
-// The order matters. If another caller has reserved the port, even a brief listener could keep that caller's server
+// The lock must come first. If another caller has reserved the port, the brief check could keep that caller's server
 // from starting.
 func reserveOne(port int) (net.PacketConn, error) {
 	addr := fmt.Sprintf("127.0.0.1:%d", port)

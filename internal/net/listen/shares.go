@@ -18,20 +18,20 @@ import (
 //
 //   - A few slots are reserved for administrators. When those are taken, an administrator's connection counts towards
 //     its tenant's share.
-//   - If no other tenant may connect, a tenant may take all remaining slots. Otherwise it gets seven eighths of what
-//     the other tenants leave. This rule needs no list of tenants, and never takes a connection away.
-//   - Connections whose tenant is still unknown reduce no tenant's share. Instead, if MayEvict allows it, a full port
-//     closes the oldest of them to admit a new connection.
-//   - If the port counts against the process's memory limit (see Join), it is also full when no memory is left for
-//     another connection. A tenant must leave an eighth of the available memory to the other tenants too.
+//   - A tenant may take seven eighths of the slots that other tenants do not hold. If no other tenant may connect, it
+//     may take them all. This rule needs no list of tenants, and never closes a connection.
+//   - Connections that have not logged in reduce no tenant's share. If MayEvict allows it, a full port closes the
+//     oldest of them to admit a new connection.
+//   - After a call of Join, connections also count against the process's memory limit. A tenant may then take only
+//     seven eighths of the available memory.
 type Shares struct {
 	// Max is the connection limit. None of the exported fields may change once the Shares is in use.
 	Max int
 	// Flag is the name of the flag that sets Max, for error messages.
 	Flag string
-	// MayEvict keeps clients without credentials from filling the port. It reports whether a full port may make room
-	// by closing connections that have not logged in yet. It should return true if clients are expected to log in. A
-	// nil function means false.
+	// MayEvict reports whether a full port may make room by closing a connection that has not logged in. Such
+	// eviction keeps clients without credentials from filling the port. Allow it whenever clients are expected to log
+	// in. If MayEvict is nil, no connection is evicted.
 	MayEvict func() bool
 	// OnEvict is called for each evicted connection. It is required if MayEvict is set.
 	OnEvict func()
@@ -68,8 +68,8 @@ const (
 type Tenant struct {
 	ID            uint64
 	Administrator bool
-	// HasNeighbours says that clients of other namespaces may connect. This namespace must then leave some of the
-	// port's connections free for them, even if none of them is connected now.
+	// HasNeighbours is true if clients of other namespaces may connect to the port. This namespace must then leave
+	// room for them in the connection limit, even while no such client is connected.
 	HasNeighbours bool
 }
 
@@ -84,11 +84,12 @@ type Slot struct {
 	// waiting is this connection's entry in Shares.unclaimed, the list of connections whose clients are not
 	// identified yet.
 	waiting *list.Element
-	// claimant says whose share of the port this connection uses: a namespace's, the administrators', or the other
-	// routers'. It is valid while Claimed returns true.
+	// claimant is the group that this connection is counted for: one namespace's clients, the administrators, or the
+	// other routers. Each group has a share of the port's connection limit. The field is valid while Claimed returns
+	// true.
 	claimant claimant
-	// tenant is the ID of the client's namespace. The field "claimant" is not enough, because it names no namespace
-	// if the connection uses the administrators' share. The ID is valid while Claimed returns true.
+	// tenant is the ID of the client's namespace. Unlike claimant.tenant, it is set even if the connection uses a
+	// slot that is reserved for administrators. It is valid while Claimed returns true.
 	tenant   uint64
 	released bool
 }

@@ -178,8 +178,8 @@ func (c *call) expire() {
 	switch {
 	case !c.idle.Load():
 		c.abort(c.refusal(kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the rest of the request did not come within %v: send it again", timeout)))
-	// The stream is idle, and its caller was not identified. Try once more to identify the caller before ending the
-	// stream. The earlier attempt may have failed only because the router was still starting.
+	// End an idle stream if its caller still cannot be identified. Identification has already failed once, but
+	// perhaps only because the router was still starting.
 	case c.gate.config.Trust(c.ctx) == Unknown:
 		c.abort(status.Errorf(codes.Unauthenticated, "a stream without valid credentials was idle for %v: authenticate", timeout))
 	}
@@ -202,9 +202,11 @@ func (c *call) busy(cause string) error {
 	return c.refusal(d)
 }
 
-// refusal builds the gRPC error for a refused call. The error normally carries d, which tells the client that the
-// call had no effect. On a client stream that could be false, because earlier messages may have taken effect. There,
-// the error carries only a status code and a message.
+// refusal builds the gRPC error for a refused call. The error normally includes d, which promises the client that the
+// call had no effect.
+//
+// If the client streams many messages, earlier ones may have taken effect. The error then has only a status code and
+// a text.
 func (c *call) refusal(d *kvpb.ErrorDetail) error {
 	err := kvpb.Error(d)
 	if c.manyMessages {

@@ -64,8 +64,8 @@ type Gate struct {
 	unaryCalls     sync.Pool // a pool of *call, so that the Gate allocates nothing for a unary call
 }
 
-// budgets holds one memory budget for open calls, and one for their messages. They are separate so that large
-// messages cannot use up the memory that is needed to open a small call.
+// budgets holds two memory limits: one for the fixed overhead of each running call, and one for incoming messages.
+// They are separate so that large messages cannot keep a small call from starting.
 type budgets struct{ calls, messages budget.Budget }
 
 // NewGate returns a Gate for one server.
@@ -80,10 +80,11 @@ func NewGate(c Config) *Gate {
 	return g
 }
 
-// Join connects the Gate to the process's memory limit. It must run before the first gRPC call arrives.
+// Join makes the Gate's memory count against the process's overall limit. It must run before the first gRPC call
+// arrives.
 //
-// Users and unidentified callers are counted separately, and "trust" selects one of these groups. The first account
-// tracks the memory of the group's open calls. The second tracks its incoming messages.
+// "trust" selects whose memory is meant: that of users, or that of unidentified callers. The two accounts count the
+// memory of their open calls and of their incoming messages.
 func (g *Gate) Join(trust Trust, calls, messages *budget.Account) {
 	g.budgetsOf(trust).calls.Join(calls)
 	g.budgetsOf(trust).messages.Join(messages)

@@ -2,24 +2,24 @@ package untrusted
 
 // The sizes that bound the memory of open calls (gate.go).
 const (
-	// MaxHeaderBytes bounds the metadata of a call. gRPC's default of 16 MiB is too high, because a client can
-	// compress that much metadata into a few KiB.
+	// MaxHeaderBytes bounds the metadata of a call. Headers are compressed. With gRPC's default limit, a client could
+	// send a few KiB and make the server allocate 16 MiB.
 	MaxHeaderBytes = 128 << 10
 	// CallBytes estimates the memory of an open call: its goroutines, contexts and headers.
 	CallBytes = 16 << 10
-	// These bound the memory that all unidentified callers together may use for open calls and for messages. There is
-	// room for one message with a value of the maximum size.
+	// All unidentified callers share these two memory limits, one for their open calls and one for their messages.
+	// The second limit is enough for one message with the largest allowed value.
 	unknownCallBytes    = 512 * CallBytes
 	unknownMessageBytes = 16 << 20
 )
 
 // The estimates and limits for the memory that a protobuf request takes once it is decoded (measure.go).
 const (
-	// maxOverhead is how much more memory a decoded request may take than its encoding. It is enough for a request
-	// that carries the largest access policy (the cluster's users, roles and namespaces).
+	// maxOverhead limits how many bytes a request may grow by when it is decoded. It is enough for a request that
+	// carries the largest access policy (the cluster's users, roles and namespaces).
 	maxOverhead = 12 << 20
-	// partOverhead limits the extra memory for decoding a message that holds many requests. Such a message is decoded
-	// in parts. A part ends once its decoded size exceeds its encoded size by this many bytes.
+	// partOverhead limits the memory for decoding a batch of requests. Requests grow when they are decoded, so a
+	// large batch is decoded in parts. A part ends once its requests have grown by this many bytes in total.
 	partOverhead = 1 << 20
 	// These are the estimated bytes that decoding adds for a nested message, a list element and a packed number.
 	messageOverhead = 128
@@ -35,12 +35,12 @@ const (
 	// Each HTTP/2 frame of a message occupies a buffer of its own, which wastes memory if the frames are small. So if
 	// one read returns more than maxPartFrames frames, the frames are copied into a single buffer.
 	maxPartFrames = 8
-	// Before decoding a message, the server normally estimates how much memory the result will need. That would slow
-	// down small requests. So the server skips the estimate if an identified user's message has at most
-	// unmeasuredBytes.
+	// unmeasuredBytes is the size up to which an authenticated user's message is decoded at once. For any other
+	// message, the server first estimates how much memory decoding will take. Skipping the estimate keeps small
+	// requests fast.
 	unmeasuredBytes = 256 << 10
-	// A caller can fill gRPC's receive buffer for a stream, by sending requests and never reading the responses. The
-	// buffer holds up to one flow-control window. The server reserves memory for this buffer as soon as an
-	// unidentified caller has sent more than quietBytes on the stream.
+	// quietBytes is how much an unidentified caller may send on a stream before the server reserves memory for gRPC's
+	// receive buffer. A caller can fill that buffer by sending requests and never reading the responses. The buffer
+	// holds up to one flow-control window.
 	quietBytes = 4 << 10
 )

@@ -8,11 +8,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// measure decides how many bytes of an encoded message to decode next. That length is normally the whole message. But
-// a batch of independent requests (kvpb.Requests) may be too large, and then only its first requests are selected.
+// measure returns how many bytes of an encoded message to decode next. That is normally the whole message. For a
+// large batch (kvpb.Requests), it is only the leading requests.
 //
-// The result "overhead" estimates by how much the selected bytes grow when they are decoded. If they are malformed,
-// the overhead exceeds maxOverhead.
+// The second result estimates how much extra memory those bytes will take once decoded. For malformed input, it
+// exceeds maxOverhead.
 func measure(wire []byte, into proto.Message) (length, overhead int) {
 	of := into.ProtoReflect().Descriptor()
 	if _, divisible := into.(*kvpb.Requests); !divisible {

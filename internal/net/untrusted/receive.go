@@ -20,9 +20,11 @@ import (
 
 const noRoom = "the gRPC requests that are being received leave no room for this one"
 
-// receive decodes the call's next message into "request". A large batch of requests is delivered in parts, one part
-// each time. Like gRPC's RecvMsg, receive ends the call on an error. On a stream, a message's memory stays reserved
-// until the handler asks for the next message.
+// receive decodes the next message of the gRPC call into its argument. A large batch of requests is split, and looks
+// like several messages to the handler.
+//
+// An error ends the gRPC call, as with RecvMsg. On a stream, a message's memory stays reserved until the handler asks
+// for the next message.
 func (c *call) receive(request any) (err error) {
 	if c.message == nil {
 		err = c.nextMessage()
@@ -76,9 +78,9 @@ func (c *call) nextOfMany() error {
 	}
 	c.startTimer()
 	c.idle.Store(false)
-	// If the caller is still unidentified, try again to identify it. On success, move the call to the memory budgets
-	// of users. The call stays there even if its credentials are revoked later. In that case, the handler refuses its
-	// requests.
+	// If the caller is still unidentified, check its credentials again. On success, count the call against the memory
+	// limits for authenticated users from now on. This is never undone. If the credentials are revoked later, the
+	// handler refuses the requests.
 	if c.trust == Unknown && c.gate.config.Trust(c.ctx) != Unknown {
 		if err := c.chargeAs(User); err != nil {
 			return err
@@ -192,8 +194,11 @@ func (c *call) decompress(frames mem.BufferSlice) error {
 	return nil
 }
 
-// decode decodes the message, or its next part. If the message is large or the caller is unidentified, decode first
-// reserves the additional memory that the decoded form will take.
+// decode unmarshals the received message. If the message is a large batch, each invocation unmarshals only the next
+// part.
+//
+// A message grows when it is decoded. If it is large or the caller is unidentified, decode first reserves that extra
+// memory.
 func (c *call) decode(request proto.Message) error {
 	wire, size := c.rest, c.message.Len()
 	if c.trust == Unknown || size > unmeasuredBytes {

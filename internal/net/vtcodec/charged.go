@@ -39,13 +39,11 @@ func (c *Charged) marshal() (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(b, pool)}, nil
 }
 
-// releasingPool returns a message's bytes to the memory budget when gRPC frees the message's buffer.
+// releasingPool releases the memory reservation of one message when gRPC frees the message's buffer.
 //
-// If a connection breaks, gRPC never frees its queued buffers. Their bytes return to the budget only when the buffers
-// are garbage collected.
-//
-// That can take a long time, because all connections share a pool of buffers. An idle connection still points to the
-// last buffer that it read into. That stale pointer keeps the buffer from being collected.
+// If a connection breaks, gRPC never frees its queued buffers. The reservation is then released only when the buffer
+// is garbage collected. That can take long: buffers are reused across connections, and an idle connection may still
+// have a stale pointer to this one.
 type releasingPool struct {
 	mem.BufferPool
 
@@ -57,8 +55,8 @@ func (p *releasingPool) Put(b *[]byte) {
 	p.charge.release()
 }
 
-// charge records how many bytes were acquired from a memory budget for one message. It must not refer to the message,
-// because the reference would keep the message from being garbage collected.
+// charge is the memory reservation of one message. If gRPC drops the message, a garbage collector cleanup releases
+// the charge. So a charge must not refer to the message, or the cleanup would never run.
 type charge struct {
 	budget *budget.Budget
 	bytes  atomic.Int64

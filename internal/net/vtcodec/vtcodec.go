@@ -80,9 +80,8 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(pooled, Buffers)}, nil
 }
 
-// fill encodes m into a buffer whose length is an earlier result of m.SizeVT. It fails if the size of m has changed
-// since then. Without this check, a message that has shrunk would be sent with garbage in front, because the encoder
-// fills the buffer from the end.
+// fill encodes m into a buffer that the caller has sized with m.SizeVT. It fails if m no longer has that size. The
+// encoder fills the buffer from the end, so a message that has shrunk would start with garbage.
 func fill(m Message, to []byte) error {
 	n, err := m.MarshalToSizedBufferVT(to)
 	if err != nil {

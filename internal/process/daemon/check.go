@@ -64,8 +64,8 @@ func (o *instance) check() error {
 
 // dryRun implements --print-config: it checks and prints the configuration. An invalid value is an error.
 //
-// If a file is missing or a required flag is not set, dryRun only warns. The real daemon may well have both: it may
-// run on another machine, as another user, or with more flags from systemd.
+// A missing file or a missing required flag causes only a warning, because it may not be missing in the real run. The
+// daemon may run on another machine, as another user, or with more flags from systemd.
 func (o *instance) dryRun(out io.Writer) error {
 	var text bytes.Buffer
 	// Format the configuration before o.check runs. o.check stores computed memory limits in the flags, and those

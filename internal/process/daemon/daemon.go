@@ -49,8 +49,11 @@ type Daemon struct {
 	Linked string
 	// Flags adds the daemon's own flags.
 	Flags func(*pflag.FlagSet)
-	// Essential names the flags that most operators set. The output of --help lists them first, in this order.
-	// Obsolete names the flags that are accepted and ignored. All other flags are listed as tuning flags.
+	// Essential and Obsolete sort the flags into groups for --help:
+	//   - Essential: the flags that most operators set. They are listed first, in this order.
+	//   - Obsolete: the flags that are accepted but ignored.
+	//
+	// All other flags are listed as tuning flags.
 	Essential, Obsolete []string
 	// Addresses names the flags that hold addresses. Their values are checked before Start is called.
 	Addresses Addresses
@@ -78,8 +81,8 @@ type Common struct {
 	Insecure bool
 	// MetricsReach says which clients, local or remote, can read the daemon's metrics and profiles.
 	MetricsReach telemetry.Reach
-	// HostHeap is set for a daemon that is embedded in another daemon's process. It is the part of Go's memory limit
-	// that the other daemon has planned for itself.
+	// HostHeap is set if this daemon runs inside the process of another daemon, its host. The two share Go's memory
+	// limit, and HostHeap is the host's part.
 	HostHeap memory.Size
 }
 

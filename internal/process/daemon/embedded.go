@@ -24,8 +24,9 @@ import (
 type Embedded struct {
 	Daemon
 
-	// ConfigFlag names a flag of the process's main daemon. That flag gives the path of the embedded daemon's
-	// configuration file. If the path is empty, the main daemon runs alone.
+	// ConfigFlag is the name of the flag that enables the embedded daemon, such as "router-config". The flag belongs
+	// to the process's main daemon. Its value is the path of the embedded daemon's configuration file, or empty to
+	// run the main daemon alone.
 	ConfigFlag string
 }
 
@@ -75,8 +76,8 @@ func (o *instance) loadEmbedded() error {
 	return e.attribute(e.config.Locate(errors.Join(e.checkHostPorts(), e.checkHostTLS())))
 }
 
-// attribute prefixes an error of an embedded daemon with that daemon's name. Both daemons of the process have flags
-// with the same names, so the error would otherwise be ambiguous.
+// attribute adds the daemon's name to an error, if the daemon runs inside another daemon's process. The two daemons
+// have flags with the same names, so the user must be told which daemon is meant.
 func (o *instance) attribute(err error) error {
 	if err == nil || o.host == nil {
 		return err
@@ -127,15 +128,15 @@ func (o *instance) shareMemory() error {
 	return nil
 }
 
-// partOfMemory returns how much memory an embedded daemon gets, such as a router inside a store's process. If the
-// process has less memory than minTotal, the calculation uses minTotal instead.
+// partOfMemory returns an embedded daemon's part of the process's memory. An example of such a daemon is a router
+// that runs inside a store. The process is assumed to have at least minTotal.
 func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
 	available, _ := memory.Available()
 	total := max(cmp.Or(o.host.memory.Of(available), available), minTotal)
 	part := o.memory.Of(available)
-	// Ignore the embedded daemon's --memory if it equals that of the main daemon (the host), and use the default
-	// instead. Both have probably read the value from the top level of one configuration file, where it means the
-	// memory of the whole process.
+	// This daemon runs inside the process of another daemon, the host. If the two have the same --memory, use the
+	// default instead. The value probably comes from the top level of a shared configuration file, and is meant for
+	// the whole process.
 	if part != 0 && o.memory == o.host.memory {
 		o.config.Warn("memory", "it is the memory of the whole process, which both daemons share")
 		part = 0

@@ -15,8 +15,8 @@ import (
 // Memory says how a daemon uses --memory.
 type Memory struct {
 	Min memory.Size
-	// Divide distributes the total memory among the daemon's caches and buffers, and keeps any sizes that flags have
-	// set. If Divide is nil, the daemon has no memory limit.
+	// Divide distributes the total memory among the daemon's caches and buffers. It does not change a size that the
+	// user has set with a flag. If Divide is nil, the daemon has no memory limit.
 	Divide func(total memory.Size) memory.Plan
 }
 
@@ -30,9 +30,9 @@ func (m Memory) check(given memory.Size) error {
 // apply divides the daemon's memory among its caches and buffers, sets Go's memory limit, and logs the plan. It
 // returns the total that it has divided.
 //
-// If the plan needs more memory than there is, apply only warns, because the buffers may never fill up. It also warns
-// if other daemons may compete for the memory. For that check, "configured" lists the other daemons in the
-// configuration file.
+// It warns in two cases:
+//   - The plan needs more memory than there is. This is no error, because the buffers may never fill up.
+//   - Other daemons may compete for the memory. The second argument names those that the configuration file mentions.
 func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger) memory.Size {
 	if m.Divide == nil {
 		return 0
@@ -67,8 +67,9 @@ func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger)
 }
 
 // warnOfSharing warns if this daemon plans to use all available memory although other daemons may need some of it.
-// The daemon only warns, because it cannot be sure which daemons will run on this machine. A configuration file may
-// describe several machines, and the first daemon to start sees no other process.
+//
+// This is not an error, because the evidence is unreliable. Daemons in the configuration file may run on other
+// machines. The list of running daemons misses those that start later.
 func warnOfSharing(source string, configured, running []string, log *slog.Logger) {
 	if len(running) > 0 || len(configured) > 0 && source == memory.Machine {
 		log.Warn("this process plans all the memory, but other daemons may share it", "from", source, "running", running, "configured", configured,

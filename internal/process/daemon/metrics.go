@@ -19,11 +19,10 @@ func (a Addresses) placeMetrics(flags *pflag.FlagSet) (alsoLoopback bool) {
 	}
 	host, _, _ := net.SplitHostPort(cmp.Or(flags.Lookup("addr").Value.String(), "127.0.0.1:0"))
 	if metrics.DefValue == "" {
-		// This daemon is the placement driver, the only one without a default for --metrics-addr. It computes the
-		// address itself, so leave the flag alone.
+		// If the flag has no default, this daemon is the placement driver, which computes the address itself.
 		//
-		// Return true to serve metrics on 127.0.0.1 as well. But if the host is a loopback address such as 127.0.0.2,
-		// return false: another placement driver may be using 127.0.0.1.
+		// It should serve metrics on 127.0.0.1 too, unless it already listens on a loopback address such as
+		// 127.0.0.2. In that case, 127.0.0.1 may belong to another placement driver on the same machine.
 		return !net.ParseIP(host).IsLoopback()
 	}
 	_, port, _ := net.SplitHostPort(metrics.DefValue)

@@ -17,8 +17,8 @@ type Addresses struct {
 	// Listen and Optional hold the names of the flags that give addresses to listen on. The flags in Optional also
 	// accept "off".
 	Listen, Optional []string
-	// Dial lists the flags with addresses that this daemon or other processes connect to. It maps each flag's name to
-	// the function that checks its syntax.
+	// Dial covers the flags that hold an address to connect to, including addresses that this daemon advertises to
+	// others. It maps each flag's name to a function that checks the address's syntax.
 	Dial map[string]address.Form
 }
 

@@ -9,9 +9,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// These lists say which flag values the HTTP page /flags may show. That page must reveal no secret, because it needs
-// no authentication and is included in bug reports. Flags that take a path are not listed, because a user may
-// mistakenly pass a secret instead of the name of its file.
+// The HTTP page /flags shows a flag's value only if one of these lists allows it. The page must reveal no secret,
+// because it needs no authentication and is included in bug reports.
+//
+// Paths are not shown. A user might mistakenly pass a password where the path of a password file is expected.
 var (
 	// publicTypes lists the flag types whose values are safe to show. These types hold no free text, so they cannot
 	// contain a secret.

@@ -9,19 +9,20 @@ import (
 	"github.com/miruvor/miruvor/internal/process/sched"
 )
 
-// During startup, a daemon executes its own program again (see reexec). reexecuted names the environment variable
-// that keeps this from repeating forever. The first run sets the variable to its pid. The second run finds its own
-// pid there, and continues normally.
+// reexecuted names an environment variable that prevents an endless loop at startup. A daemon executes its own
+// program a second time, so that all threads inherit a kernel timer setting. The first run stores its pid in the
+// variable. The second run finds its own pid there, and continues normally.
 const reexecuted = "MIRUVOR_REEXECUTED"
 
-// reexec saves CPU by raising the timer slack, which is how late the kernel may wake a sleeping thread. The slack
-// slows down Go's sysmon thread, which would otherwise poll every 20 us whenever an idle process gets work.
+// reexec saves CPU by raising the timer slack, which is how late the kernel may wake a sleeping thread. The aim is to
+// slow down sysmon, the Go runtime's monitoring thread. By default, sysmon polls every 20 us whenever an idle process
+// gets work.
 //
-// The slack is set per thread. So reexec sets it and then executes the program again under the same pid, and all new
-// threads inherit it. If that fails, the program continues with its old slack.
+// The slack is set per thread. So reexec sets it and then executes the program again, and all new threads inherit it.
+// The pid stays the same. If the exec fails, the program continues with its old slack.
 //
-// The price is that any sleep can end late by up to the slack. When a thread waits for the disk, sysmon also takes
-// that much longer to give the thread's Go processor to another thread.
+// The price is that any sleep can end late by up to the slack. Also, sysmon notices later when a thread blocks on the
+// disk, which delays the goroutines queued behind that thread.
 func reexec(slack time.Duration) {
 	self := strconv.Itoa(os.Getpid())
 	if os.Getenv(reexecuted) == self {

@@ -74,11 +74,10 @@ func (l *Loader) apply(e input.Entry) error {
 	return l.checkUnitDir(f, e.Where(), strings.Join(values, ","))
 }
 
-// arguments converts an entry of the configuration file to command-line values for the flag f. If the flag can be
-// repeated, the entry may be a YAML list.
-//
-// Some flags take pairs, and show an argument such as `name=value` in their help text. For these flags, the entry may
-// be a list or a mapping.
+// arguments converts an entry of the configuration file to command-line values for the flag f.
+//   - If the flag can be repeated, the entry may be a YAML list.
+//   - If the flag takes name=value pairs, the entry may be a list or a mapping. Such a flag is recognized by the "="
+//     in the placeholder of its help text.
 func arguments(f *pflag.Flag, e input.Entry) (values []string, err error) {
 	placeholder, _ := pflag.UnquoteUsage(f)
 	pairs := strings.Contains(placeholder, "=")

@@ -53,8 +53,8 @@ type Loader struct {
 	others []string
 	// unitDir is the data directory that systemd provides. It is empty unless the daemon runs as a systemd unit.
 	unitDir string
-	// host is nil unless this daemon runs inside the process of another daemon. It is then the Loader of that other
-	// daemon, and "inherited" lists the flags that take their defaults from there.
+	// host is the Loader of the process's main daemon, if this daemon runs embedded in that process. Otherwise it is
+	// nil. The flags named in "inherited" default to the main daemon's values.
 	host      *Loader
 	inherited []string
 }
@@ -74,9 +74,9 @@ func New(section string, flags *pflag.FlagSet) *Loader {
 	return l
 }
 
-// Embed prepares the loader of a daemon that runs inside another daemon (its host), and so has no command line. Call
-// Embed before Load, which then reads the given file. The last argument lists the flags that take the host's values
-// unless the file or the environment sets them.
+// Embed prepares the Loader of a daemon that runs inside another daemon, its host. Such a daemon has no command line,
+// so Embed supplies the path of its configuration file. The flags named in the last argument default to the host's
+// values. Call Embed before Load.
 func (l *Loader) Embed(file string, host *Loader, inherited []string) {
 	l.file, l.host, l.inherited = file, host, inherited
 	// Mark --config as set, so that no environment variable can select another file.

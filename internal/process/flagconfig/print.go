@@ -17,9 +17,10 @@ var (
 	urlUserinfo = regexp.MustCompile(`://[^/]*@`)
 )
 
-// Print writes the configuration in the format of a --config file, with the source of each value. Default values are
-// commented out, because some defaults are computed from other flags. If the file set those values, they would no
-// longer adapt when the other flags change.
+// Print writes the configuration in the format of a --config file, with the source of each value.
+//
+// Default values are commented out, so that using the output as a configuration file does not freeze them. Some
+// defaults must follow other flags.
 func (l *Loader) Print(w io.Writer) error {
 	var set, defaults strings.Builder
 	for _, f := range l.keys() {

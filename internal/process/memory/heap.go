@@ -15,8 +15,8 @@ func Live() Size {
 // NextCollection returns a channel that is closed after the next garbage collection.
 func NextCollection() <-chan struct{} {
 	collected := make(chan struct{})
-	// Allocate an unreachable object whose cleanup closes the channel. The object holds a pointer, because the
-	// runtime packs tiny pointer-free objects into one allocation, where a live neighbour could delay the cleanup.
+	// Allocate an unreachable object whose cleanup closes the channel. The object must contain a pointer. Go packs
+	// tiny objects without pointers into one block, and frees the block only when all of them are unreachable.
 	runtime.AddCleanup(new(*byte), func(c chan struct{}) { close(c) }, collected)
 	return collected
 }

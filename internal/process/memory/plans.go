@@ -18,8 +18,8 @@ type Plan struct {
 	Go Size
 	// Outside lists the memory that the Go runtime does not manage.
 	Outside []Part
-	// Within lists the limits of the buffers and caches on the Go heap. In a router, their sum can exceed Go's memory
-	// limit. That is safe, because the router also limits what they use together.
+	// Within holds the size limit of each buffer and cache on the Go heap. In a router, these limits can add up to
+	// more than Go's memory limit. That is safe, because the router also limits their combined usage.
 	Within []Part
 }
 
@@ -39,7 +39,8 @@ func (p Plan) Total() Size {
 }
 
 // Plus returns the combined memory plan of two daemons that share a process. The arguments are the second daemon's
-// name, total memory and plan. That daemon's parts get its name as a prefix, as in "router_requests".
+// name, total memory and plan. The entries of the second plan are renamed: for example, "requests" becomes
+// "router_requests".
 func (p Plan) Plus(name string, size Size, other Plan) Plan {
 	named := func(parts ...Part) (renamed []Part) {
 		for _, part := range parts {
@@ -85,9 +86,10 @@ func (s *Store) Divide(total Size) Plan {
 	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 1024)) // the total for all of the store's workers
 	s.Recency = cmp.Or(s.Recency, fraction(total, 128, 4, 256))
 	p := Plan{
-		// Go's memory limit must cover the buffers on the heap. s.Log counts three times, because the Raft log may
-		// exceed its limit during a snapshot, and the garbage collector needs headroom. s.Requests counts twice: once
-		// for requests, and once for replies.
+		// Go's memory limit must cover the buffers on the heap:
+		//   - Three times the limit on Raft log entries. The log may exceed its limit during a snapshot, and the
+		//     garbage collector needs headroom.
+		//   - Twice the limit on requests, because replies have a limit of the same size.
 		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests+s.Collections),
 		Outside: []Part{
 			{"program", program},
@@ -103,9 +105,9 @@ func (s *Store) Divide(total Size) Plan {
 		},
 	}
 	pageCache := total / 16
-	// Choose the size of the memtables from the memory that is left. Large memtables make writes cheaper, but slow
-	// down recovery after a crash, so the size has a cap. The plan sets aside twice the chosen size, because indexes
-	// and memtables that await a flush need memory too.
+	// Size the memtables from the memory that is left. Large memtables make writes cheaper but crash recovery slower,
+	// so the size is capped. The plan sets aside twice that size, to allow for memtables that await a flush, and for
+	// indexes.
 	spare := total - p.Total() - pageCache - cmp.Or(s.BlockCache, total/4)
 	s.Memtables = cmp.Or(s.Memtables, fraction(min(spare, total/4), 2, 32, 1024))
 	p.Outside = append(p.Outside, Part{"memtables", 2 * s.Memtables})

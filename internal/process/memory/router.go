@@ -6,13 +6,15 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// Router holds a router's budgets, each of which limits the memory for one purpose. The budgets add up to several
-// times the router's memory, so that any one kind of load can use much of that memory. A shared limit, the ceiling,
-// bounds what they use together:
+// Router holds a router's budgets. Each budget limits the memory for one purpose. The budgets add up to several times
+// the router's memory, so that any one kind of load can use much of it. A shared limit, the ceiling, bounds their
+// combined usage.
 //
-//	--memory   = a tenth unused + program + Go's limit
-//	Go's limit = an eighth for the runtime and its collector + caches + ceiling
-//	ceiling    = a guaranteed reserve for each budget + memory for the budgets that ask first
+// The memory is divided in three steps:
+//   - A tenth of --memory stays unused, and some holds the program. The rest is Go's memory limit.
+//   - An eighth of Go's limit is for the runtime and its garbage collector, and some is for caches. The rest is the
+//     ceiling.
+//   - Within the ceiling, each budget has a guaranteed minimum. The rest is first come, first served.
 type Router struct {
 	Requests, Responses, Redis, HTTP, ScanWindow, WatchRing Size
 	// These fields limit the number of concurrent clients, watches and scans. The caller must set Scans. For the
@@ -52,10 +54,11 @@ func (r *Router) Divide(total Size) Plan {
 	r.total, r.goLimit = total, p.Go
 	caches := RedisCachesOf(int64(r.Redis)).total()
 	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing)
-	// Set the ceiling, which limits the memory of all the router's budgets together. It is normally the available
-	// room. But it must be large enough for all budgets' guaranteed minimums, plus the full size of the largest
-	// budget. If a flag makes that budget very large, the ceiling exceeds the room. The plan then lists the excess as
-	// "overcommitted".
+	// Set the ceiling, which limits all the router's memory budgets together. It is normally "room", the heap that is
+	// left after the runtime and the caches.
+	//
+	// But the ceiling must cover the largest budget, plus every budget's guaranteed minimum. If flags make that sum
+	// exceed "room", the plan shows the difference as "overcommitted".
 	r.ceiling = max(room, r.reserved()+largest)
 	if r.ceiling > room {
 		p.Outside = append(p.Outside, Part{"overcommitted", r.ceiling - room})
@@ -75,10 +78,10 @@ func (r *Router) Divide(total Size) Plan {
 }
 
 // MaxLive returns the live heap size at which the router is about to run out of memory: 80% of Go's memory limit.
-// Above that size, no memory budget may grow beyond its guaranteed minimum.
+// Above that size, the router stops granting more memory to its budgets.
 //
-// The other 20% is a margin. Budgets can still grow up to their minimums, and the heap is measured only at each
-// garbage collection.
+// The margin of 20% is needed for two reasons. Each budget can still fill its guaranteed minimum, and the heap is
+// measured only at each garbage collection.
 func (r *Router) MaxLive() Size { return wholeMiB((r.goLimit + r.StoreHeap) / 5 * 4) }
 
 // Accounts tracks a router's memory by purpose. Each field counts one kind of use, such as scans, against the
@@ -92,8 +95,9 @@ type Accounts struct {
 	HTTPConnections, HTTPRequests, HTTP                                  *budget.Account
 }
 
-// NewCeiling creates the ceiling, the limit on all the router's memory budgets together. It also returns one account
-// per budget, through which that budget counts against the ceiling. Call it after Divide.
+// NewCeiling creates the ceiling, the router's overall memory limit. It also returns one account for each use of
+// memory, such as scans. Components count their usage against the ceiling through these accounts. Call r.Divide
+// first, which computes the ceiling's size.
 func (r *Router) NewCeiling() (*budget.Ceiling, Accounts) {
 	ceiling := budget.NewCeiling(int64(r.ceiling))
 	var accounts Accounts
@@ -109,9 +113,9 @@ type accountRow struct {
 	reserve, unit Size
 }
 
-// table has one row for each of the router's memory budgets. The row configures the budget's account, which counts
-// the budget's usage against the router's overall memory limit. The tests of package router fail if a budget is
-// missing here.
+// table has one row for each of the router's uses of memory, such as scans. A row holds the field of Accounts to
+// fill, a name, the guaranteed minimum of memory, and the bytes per counted item. The tests of package router fail if
+// a row is missing.
 func (r *Router) table(a *Accounts) []accountRow {
 	// Each row below gives one budget a guaranteed minimum of memory, in one of these four sizes. If the router has
 	// at least 512 MiB, "large" is enough for the largest batch, and "medium" for the largest value.

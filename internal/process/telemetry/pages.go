@@ -28,8 +28,8 @@ type Pages struct {
 }
 
 func newPages(o Options, metricsAddr string) *Pages {
-	// The HTTP handler normally serves pprof profiles only to clients on loopback. Lift that restriction for pages
-	// that are read over gRPC. This is safe, because gRPC callers are authorized first.
+	// Pages offers the diagnostic HTTP pages over gRPC. Over HTTP, pprof profiles are normally served only on
+	// loopback. Lift that restriction here, because Pages authorizes its callers.
 	o.Reach.RemoteProfiles = true
 	p := &Pages{handler: newMux(o), tls: o.TLS, metricsAddr: metricsAddr, reads: map[diagpb.Page]*semaphore.Weighted{}}
 	for page := range diagpb.Page_name {

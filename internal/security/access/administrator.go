@@ -6,9 +6,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ResetAdministrator restores access to the user "admin" (FirstAdministrator), and creates that user if needed. It
-// enables the user, gives it the admin role, and replaces its passwords with the given one. An existing user keeps
-// its other roles and its tokens.
+// ResetAdministrator makes it possible to log in as "admin" (FirstAdministrator) with the given password. It creates
+// or enables that user, gives it the admin role, and lifts any restriction to a namespace. The user loses its old
+// passwords, but keeps its tokens and other roles.
 func ResetAdministrator(p *pdpb.AccessPolicy, password *pdpb.Secret) {
 	u := Find(p.Users, FirstAdministrator)
 	if u == nil {

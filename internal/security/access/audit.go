@@ -55,9 +55,10 @@ func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 	return a, nil
 }
 
-// Record writes an event to the audit log, regardless of the log level. It limits the rate of lines for refused
-// requests and for frequently repeated actions, such as the steps of a backup. A later line says how many events were
-// omitted.
+// Record writes an event to the audit log, regardless of the log level.
+//
+// Two kinds of events are rate-limited: refused requests, and routine actions such as those of a continuous backup.
+// Events over the limit are only counted, and the count is added to a later line.
 func (a *Audit) Record(e Event) {
 	repeated, ok := a.repeats.admit(e, time.Now())
 	if !ok {

@@ -9,9 +9,10 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// routineActions are the actions whose lines in the audit log are rate-limited. Continuous backups, standby clusters
-// and miructl's polling repeat them often. None of them changes keys, users or settings. The names mix snake case and
-// camel case, because some come from routers and some from placement drivers.
+// routineActions are the actions that are rate-limited in the audit log. They are repeated often by continuous
+// backups, by standby clusters, or by miructl when it polls. None of them changes keys, users or settings.
+//
+// Routers and placement drivers name their actions differently, hence the mix of snake case and camel case.
 var routineActions = map[string]bool{
 	"create_cut": true, "release_cut": true, "export_access": true, "report_backup": true, "ExportAccess": true,
 	// miructl repeats these calls until the requested work is done, so logging each one would flood the audit log.
@@ -21,9 +22,10 @@ var routineActions = map[string]bool{
 // remotePort matches the ports in "HOST:PORT" and "HOST:PORT via HOST:PORT", which change with each connection.
 var remotePort = regexp.MustCompile(`:\d+( |$)`)
 
-// repeats keeps routine actions, such as those of a continuous backup, from flooding the audit log. Events that are
-// equal except for the client's port form a series, and each series has its own rate limit. One user or machine
-// therefore cannot suppress the lines of another.
+// repeats is the audit log's rate limiter for routine actions, such as those of a continuous backup.
+//
+// Identical events form a series; only the client's port may differ. Each series has its own limit. So a flood from
+// one user or machine cannot hide the events of another.
 type repeats struct {
 	mu     sync.Mutex
 	series map[Event]*series
@@ -51,11 +53,11 @@ func (r *repeats) admit(e Event, now time.Time) (omitted uint64, ok bool) {
 	return omitted, true
 }
 
-// seriesOf returns the series for an event. A series is the rate limiter that all identical events share in the audit
-// log.
+// seriesOf returns the series that an event belongs to. A series stands for all identical events, and limits how
+// often they are written to the audit log.
 //
-// At most maxSeries series are stored. If there is no room for another, seriesOf returns a new series without storing
-// it. The event is then not rate-limited at all.
+// At most maxSeries series are stored. If there is no room for another, the event gets a temporary series, and so is
+// not rate-limited.
 func (r *repeats) seriesOf(e Event, now time.Time) *series {
 	if s := r.series[e]; s != nil {
 		return s

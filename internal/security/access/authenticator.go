@@ -14,9 +14,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Authenticator checks credentials. It caches correct passwords, so each is hashed only once. Hashing uses at most a
-// quarter of the cores, but at least one core. The same Authenticator stays in use when the access policy changes,
-// and is safe for concurrent use.
+// Authenticator checks credentials. It is safe for concurrent use, and need not be replaced when the access policy
+// changes.
+//
+// Hashing a password is expensive, so correct passwords are cached. Hashing may use a quarter of the cores, or one
+// core on a small machine.
 type Authenticator struct {
 	slots   chan struct{}
 	waiting atomic.Int32
@@ -48,12 +50,12 @@ func (a *Authenticator) Authenticate(ctx context.Context, p *Policy, c Credentia
 		return Identity{}, ErrBadCredentials
 	}
 	name := cmp.Or(c.User, DefaultUser)
-	// Try the secret as a token first. Any user's token is accepted under the name DefaultUser, because Redis clients
-	// send that name if they are given only a secret.
+	// Try the secret as a token first. A Redis client that has only a secret sends the user name DefaultUser. So with
+	// that name, the token may belong to any user.
 	id, ok := p.token(c.Secret)
 	if !ok && name == DefaultUser && strings.HasPrefix(c.Secret, tokenPrefix) && len(Find(p.record.Users, name).GetPasswords()) == 0 {
-		// The secret looks like a token, but matches none. Normally it would now be tried as the default user's
-		// password. That user has no password, so skip the slow check and refuse the login at once.
+		// Refuse an unknown token at once if it cannot be a password either, because the default user has no
+		// password. This saves the slow password check below.
 		return Identity{}, ErrBadCredentials
 	}
 	if !ok || name != id.User && name != DefaultUser {

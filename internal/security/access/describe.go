@@ -87,8 +87,8 @@ func describeQuota(q *pdpb.Quota) string {
 func DescribeGrants(grants []*pdpb.Grant) []string {
 	lines := []string{}
 	for _, g := range grants {
-		// A grant that gives no rights is not a real permission. ACL SETUSER uses its Prefix field to store the
-		// original text of the ACL rules. Print that text as a note.
+		// If a grant gives no rights, print it as a note. ACL SETUSER creates such grants to keep the original text
+		// of its rules, in g.Prefix.
 		if RightsOf(g) == 0 {
 			lines = append(lines, fmt.Sprintf("note %q", g.Prefix))
 			continue

@@ -30,8 +30,9 @@ func ReadSecretFile(path string) (string, error) {
 	return ReadSecret(f, path)
 }
 
-// ReadSecret reads one line, without its byte order mark and line ends. Spaces and quotes are part of a password;
-// spaces around a token are dropped. Errors name the source but never include its content.
+// ReadSecret reads a password or token from r, which must hold a single line. It strips a byte order mark and line
+// ends. It also strips spaces around a token, whereas a password keeps all its spaces and quotes. Errors name the
+// source, but never quote its content.
 func ReadSecret(r io.Reader, source string) (string, error) {
 	text, err := io.ReadAll(io.LimitReader(r, 2*MaxPasswordBytes))
 	if err != nil {

@@ -14,9 +14,9 @@ const (
 
 // The limits on repeated events in the audit log (audit_repeats.go).
 const (
-	// Identical events, such as the steps of a backup, form a series. The audit log records up to repeatBurst events
-	// of a series in a row, and then one per repeatInterval. That is enough to log every manual or hourly backup. At
-	// most maxSeries series are tracked.
+	// These constants limit how often the audit log records the same routine event. Each series of identical events
+	// gets an initial burst of repeatBurst lines, and then one line per repeatInterval. That is enough to log every
+	// manual or hourly backup. maxSeries bounds how many different series are tracked.
 	repeatBurst    = 10
 	repeatInterval = time.Hour
 	maxSeries      = 1024

@@ -41,8 +41,9 @@ func Members(record *pdpb.AccessPolicy, namespace string) (users, tokens []strin
 	return users, tokens
 }
 
-// KeepNamespaces copies the stored namespaces, and the namespace of each user and token, into a new policy. Use it
-// for a policy from a client that is too old to know these fields, and may have dropped them.
+// KeepNamespaces repairs a new access policy from a client that is too old to know namespaces. Such a client may drop
+// their fields. KeepNamespaces copies them back from the stored policy: the list of namespaces, and the namespace of
+// each user and token.
 func KeepNamespaces(next, stored *pdpb.AccessPolicy) {
 	next.Namespaces = stored.Namespaces
 	for _, u := range next.Users {

@@ -44,9 +44,9 @@ type Identity struct {
 	// ExpiresAtMs is the Unix time from which Policy.Resolve rejects the identity. Zero means never.
 	ExpiresAtMs int64
 
-	// proof records which of the user's credentials the caller presented. If that credential is later removed, the
-	// Identity stops working. The value is the stored hash of a password or token, or a name from the user's list of
-	// certificates.
+	// proof identifies the credential that the caller presented, so that removing the credential invalidates the
+	// Identity. For a password or token, it is the stored hash. For a certificate, it is the matching name in the
+	// user's list of certificates.
 	proof string
 }
 

@@ -20,9 +20,8 @@ func (u *User) Namespace() *pdpb.Namespace { return u.namespace }
 // such restriction. The same user would have more rights with other credentials.
 func (u *User) ConfinedByToken() bool { return u.confined && u.record.Namespace == "" }
 
-// In lets a user of the root namespace work in another namespace. It returns a copy of u. The copy's permissions on
-// keys and channels apply in the given namespace. Its rights to view or administer the cluster are unchanged. Do not
-// call In for users of other namespaces.
+// In returns a copy of u whose permissions on keys and channels apply in the given namespace. The rights to view or
+// administer the cluster are unchanged. u must be a user of the root namespace.
 func (u *User) In(namespace *pdpb.Namespace) *User {
 	moved := *u
 	moved.namespace = namespace
@@ -40,8 +39,8 @@ func (u *User) confinedTo(namespace *pdpb.Namespace) *User {
 	return moved
 }
 
-// Databases returns how many Redis databases the user can have permissions in. Until the cluster has reserved key
-// prefixes for databases, only database 0 exists, and the result is 1.
+// Databases returns the number of Redis databases in which the user can have permissions. Databases other than 0 are
+// stored under special key prefixes. Until the cluster has set those prefixes aside, the result is 1.
 func (u *User) Databases() int {
 	if u.hasKeyspaces {
 		return keyspace.Databases
@@ -86,9 +85,9 @@ func (u *User) onKeys(need Right, full []byte, covers func(*pdpb.Grant, []byte) 
 	})
 }
 
-// onChannels reports whether the user has the needed rights on "full", which is the name of a pub/sub channel or a
-// prefix of such names. "full" begins with the namespace's prefix. Unlike a key, it has no database number, because
-// all databases of a namespace share their channels.
+// onChannels reports whether the user has the needed rights on a pub/sub channel, or on a prefix of channel names.
+// The given name must start with the namespace's prefix. It has no database number, because all databases of a
+// namespace share their channels.
 func (u *User) onChannels(need Right, full []byte, covers func(*pdpb.Grant, []byte) bool) bool {
 	channel := full
 	if u.namespace != nil {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// Iterations is the number of PBKDF2 iterations for hashing a new password. The project uses PBKDF2 rather than
-	// Argon2 because it needs almost no memory, so logins need no memory budget.
+	// Iterations is the number of PBKDF2 iterations for hashing a new password. Unlike Argon2, PBKDF2 uses almost no
+	// memory, so logins need no memory limit.
 	Iterations = 600_000
 	// MaxPasswordBytes bounds passwords and tokens.
 	MaxPasswordBytes = 1024

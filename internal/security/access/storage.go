@@ -17,8 +17,8 @@ func StorageQuotas(record *pdpb.AccessPolicy) map[string]uint64 {
 	return limits
 }
 
-// KeepStorageQuotas copies storage limits from the stored access policy into the new policy, wherever the new policy
-// sets none. Use it if the new policy comes from an older release, which drops those limits.
+// KeepStorageQuotas repairs a new access policy from a release that is too old to know storage limits. Wherever the
+// new policy lacks such a limit, KeepStorageQuotas copies it from the stored policy.
 func KeepStorageQuotas(next, stored *pdpb.AccessPolicy) {
 	limits := StorageQuotas(stored)
 	keep := func(name string, q *pdpb.Quota) *pdpb.Quota {

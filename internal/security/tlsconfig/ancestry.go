@@ -13,12 +13,12 @@ import (
 type Ancestry struct {
 	// Authority is the CA whose expiry will invalidate the certificate, or nil if that CA is unknown.
 	//
-	// A chain of issuers is valid until its first CA expires. A certificate can have several chains, and needs only
-	// one, so Authority is taken from the longest-lasting chain. Chains are followed past a trusted intermediate CA,
-	// because some clients may trust only the root CA.
+	// It is the CA that expires soonest in the certificate's chain of issuers. If there are several chains, the
+	// longest-lasting one counts. The chain includes the root CA even if this process trusts an intermediate CA,
+	// because some clients may trust only the root.
 	Authority *x509.Certificate
-	// ChainIDs identify the certificate and its issuers. A peer accepts the certificate only if it trusts one of
-	// them. TrustedIDs identify the certificates in this process's own CA file.
+	// ChainIDs identify the certificate and its issuers. TrustedIDs identify the certificates in this process's CA
+	// file. A peer accepts the certificate only if the peer's TrustedIDs include one of these ChainIDs.
 	ChainIDs, TrustedIDs []uint64
 }
 

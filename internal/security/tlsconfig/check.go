@@ -14,8 +14,8 @@ type Severity int
 const (
 	// Expiring means that peers accept the certificate, but not for long.
 	Expiring Severity = iota + 1
-	// Doubtful means that peers with the same TLS settings as this process refuse the certificate. Other peers may
-	// accept it, so a daemon still starts.
+	// Doubtful means that some peers may refuse the certificate. A peer will do so if it has the same TLS settings as
+	// this process. Other peers may accept the certificate, so a daemon still starts.
 	Doubtful
 	// Unusable means that no peer accepts the certificate.
 	Unusable
@@ -29,8 +29,8 @@ type Issue struct {
 
 func (i Issue) String() string { return i.What + ": " + i.Todo }
 
-// Use describes the intended use of a certificate, for Files.Check. If Server is true, the certificate must be valid
-// for a server. It must also cover all Hosts. The checks for a client certificate do not depend on these fields.
+// Use tells Files.Check what a certificate is needed for. If Server is true, the certificate must permit server
+// authentication. In any case, it must be valid for all Hosts.
 type Use struct {
 	Server bool
 	Hosts  []string // the host names or IP addresses that peers connect to
@@ -65,12 +65,13 @@ func (r Report) Worst() Issue {
 	return r.Issues[0]
 }
 
-// worseThan returns an error if a new certificate, described by r, is worse than the previous one. It is worse if it
-// has an issue that meets three conditions:
-//   - The issue makes peers refuse the certificate.
-//   - The issue is at least as severe as every previous issue.
-//   - The issue is new. Issues are matched by their remedy (Todo), because their description may contain the current
-//     time.
+// worseThan compares the report r on a new certificate with the report on the previous one. It considers only issues
+// that make peers refuse a certificate. It returns an error if such an issue is:
+//   - more severe than all previous issues, or
+//   - new, and as severe as the worst previous issue.
+//
+// Two issues count as the same if they have the same remedy (Todo). Their descriptions may differ, because they can
+// contain the current time.
 func (r Report) worseThan(previous Report) error {
 	known := map[string]int{}
 	for _, i := range previous.Issues {
@@ -117,8 +118,8 @@ func (f Files) check(c *contents, use Use, now time.Time) Report {
 		add(Doubtful, "check the clocks of this machine and of the issuer", "is not valid before %s", date(cert.NotBefore))
 	case c.roots != nil:
 		switch err := c.verify(now); {
-		// In this case a CA has expired, but verification still passes. The reason is that this process directly
-		// trusts an intermediate CA below the expired one. Warn anyway, because clients may rely on the expired CA.
+		// Verification can pass although a CA has expired. That happens if this process directly trusts an
+		// intermediate CA that the expired CA has issued. Warn anyway, because clients may rely on the expired CA.
 		case authorityExpired && err == nil:
 			add(Expiring, rotate, "has an authority that expired on %s", date(r.Authority.NotAfter))
 		case authorityExpired:

@@ -86,10 +86,11 @@ func (f Files) load() (*contents, error) {
 
 var errEncoding = errors.New("has a byte order mark or is UTF-16: save it as ASCII, or as UTF-8 without the mark")
 
-// ReadPEM reads a PEM file. If the file has a byte order mark or is UTF-16, it returns an error along with the text.
-// Package encoding/pem would silently skip blocks of such a file.
+// ReadPEM reads a PEM file. If the file has a byte order mark or is UTF-16, ReadPEM returns both its contents and an
+// error. Package encoding/pem would silently skip blocks of such a file.
 //
-// Converting the text here would not be enough. etcd reads the same file directly, and would still skip those blocks.
+// ReadPEM does not convert the contents to plain UTF-8. That would only hide the problem, because etcd reads the same
+// file directly.
 func ReadPEM(path string) ([]byte, error) {
 	file, err := os.Open(path)
 	if err != nil {

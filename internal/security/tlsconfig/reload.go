@@ -22,8 +22,8 @@ type reloader struct {
 	report  atomic.Pointer[Report] // the latest check of the files, stored by Files.Open and Files.Watch
 }
 
-// reloader returns the object that holds the current contents of the TLS files. It reuses the one that Files.Open has
-// created, if any, and otherwise reads the files into a new one.
+// reloader returns the object that holds the current contents of the TLS files. If f came from Files.Open, that
+// object already exists. Otherwise the files are read now.
 func (f Files) reloader() (*reloader, error) {
 	if f.shared != nil {
 		return f.shared, nil

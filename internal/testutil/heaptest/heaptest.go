@@ -1,6 +1,7 @@
 // Package heaptest checks that a server accounts for the memory that it uses. It compares the live heap with the
-// bytes that the server has counted against its memory limits. Only tests import it, and they must not run in
-// parallel with others.
+// bytes that the server has counted against its memory limits.
+//
+// Only tests import the package. Such a test must not use t.Parallel, because all tests share the heap.
 package heaptest
 
 import (
@@ -61,8 +62,9 @@ func (p *Probe) Check(t testing.TB, allowance int64) {
 	}
 }
 
-// excess returns how much more heap a server uses than its own count, "charged", can explain. Each counted byte
-// explains 1.5 bytes of heap, because slices have spare capacity and the allocator rounds sizes up.
+// excess returns how many bytes of heap a server has failed to account for. The arguments are the heap in use, and
+// the bytes that the server has counted. The heap may be 1.5 times that count, because slices have spare capacity and
+// the allocator rounds sizes up.
 func excess(used, charged int64) int64 { return used - charged*3/2 }
 
 func live() int64 {

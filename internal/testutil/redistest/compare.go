@@ -74,9 +74,11 @@ func integer(answer string) (int64, bool) {
 	return n, err == nil
 }
 
-// endOfTime is a threshold for comparing expiry times. Miruvor supports times only up to 2^62 ms, so very distant
-// times can differ from Redis's. Two replies therefore count as equal if both are at least endOfTime. The same
-// threshold serves for replies in seconds and in milliseconds.
+// endOfTime is the value from which all expiry times count as equal. Miruvor supports times only up to 2^62 ms, so
+// very distant times can differ from Redis's.
+//
+// The value is just below that limit, in seconds. Such distant times thus reach it whether a reply uses seconds or
+// milliseconds.
 const endOfTime = (1<<62 - 1<<42) / 1000
 
 // near compares two replies that hold times. It returns "" if they are within the given tolerance, and otherwise

@@ -78,8 +78,8 @@ func transaction(r *rand.Rand) (steps []Step) {
 			s = words(one(r, []string{"unwatch", "select 0", "client getname"}))
 		case 2:
 			s = Step{Args: []string{"script", "load", runAll}}
-			// Also load the script before MULTI. Otherwise a failed EXEC could leave the script loaded in Miruvor but
-			// not in Redis, and later replies would differ.
+			// If EXEC fails, a queued SCRIPT LOAD can take effect in Miruvor but not in Redis. Later replies would
+			// then differ. To avoid this, load the script on both servers before MULTI.
 			steps = append([]Step{s}, steps...)
 		case 3, 4:
 			s = eval(r)
@@ -134,9 +134,9 @@ func renaming(r *rand.Rand) Step {
 	return words(fmt.Sprintf(form, tagged(r), tagged(r)))
 }
 
-// repeatable reports whether Redis and Miruvor can be expected to give the same reply to a command. It rejects
-// numbers that Lua cannot hold. It also rejects EXPIRE and PEXPIRE with GT or LT, whose result can depend on whether
-// a millisecond has passed.
+// repeatable reports whether Redis and Miruvor should give the same reply to a command. It returns false if an
+// argument is a number too large for Lua. It also returns false for EXPIRE and PEXPIRE with GT or LT, whose replies
+// depend on exact timing.
 func repeatable(args []string) bool {
 	relative := args[0] == "expire" || args[0] == "pexpire"
 	return !slices.ContainsFunc(args, func(arg string) bool {

@@ -17,9 +17,10 @@ var (
 	placeholder = regexp.MustCompile(`^~\w*|\$[A-Za-z_]\w*|\$\{[^}]*\}|\$\([^)]*\)|\{\{[^}]*\}\}`)
 )
 
-// Path expands ${NAME} anywhere in a path, and ~ or $NAME at its start. But if a file or directory exists under the
-// literal name, such as a directory called "~", the path is not expanded: a daemon may have stored its data there.
-// The path of a new file in such a directory is not expanded either.
+// Path expands ${NAME} anywhere in a path, and ~ or $NAME at its start.
+//
+// A daemon may already have data in a directory that is literally named "~" or "$NAME". So Path expands nothing if
+// the unexpanded path exists, or if it names a new file in such a directory.
 func Path(text string, warn func(string)) (string, error) {
 	expanded, err := expand(text)
 	if literal := literalPart(text); literal == text && text != "" || literal != "" && !exists(expanded) {
@@ -57,9 +58,9 @@ func expand(text string) (string, error) {
 	return expanded, nil
 }
 
-// literalPart checks whether a ~ or a variable in the path is really the name of an existing file or directory. It
-// returns the longest such prefix of the path, or "". For example, it returns "~" for "~/data" if an empty directory
-// is literally named "~".
+// literalPart detects a file or directory whose real name looks like ~ or a variable. It returns the longest existing
+// prefix of the path that contains such a name, or "" if there is none. For example, "~/new" gives "~" if a directory
+// is literally named "~" and has no entry "new".
 func literalPart(path string) string {
 	for ; expandable.MatchString(path); path = filepath.Dir(path) {
 		if exists(path) {

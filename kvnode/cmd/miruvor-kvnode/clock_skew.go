@@ -13,8 +13,8 @@ import (
 // clockFlags adds two flags for the fault-injection tool miruchaos. One shifts the store's wall clock. The other
 // replaces the OS boot ID, to simulate a power failure.
 //
-// The store must shift its clock itself: Go bypasses the C library to read the time, and Linux time namespaces do not
-// affect the wall clock.
+// The tool cannot shift the clock from outside the process. Intercepting the C library has no effect on Go's clock,
+// and Linux time namespaces do not cover the wall clock.
 func (o *options) clockFlags(f *pflag.FlagSet) {
 	var c shiftedClock
 	f.StringVar(&c.file, "clock-offset-file", "", "`file` with a duration that is added to the wall clock")

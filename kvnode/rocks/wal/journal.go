@@ -7,9 +7,9 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A journal record is added to a write batch with PutLogData. RocksDB writes such a blob to the write-ahead log, and
-// otherwise ignores it. Most bytes of a record are values that the same batch has just put. Writing these values
-// twice would double the log, so the blob is a series of pieces that refer to them:
+// A journal record is stored as a blob in a write batch (PutLogData). RocksDB writes the blob only to the write-ahead
+// log. A record consists mostly of values that the batch already holds, so a plain copy would double the log's size.
+// The blob therefore replaces those values with references into the batch:
 //
 //	blob   u8 format; uvarints for shard, generation, first and last Raft index; pieces
 //	piece  uvarint length and literal bytes; uvarint distance and length of bytes to copy from the batch
@@ -50,8 +50,9 @@ func AppendJournal(blob []byte, key engine.JournalKey, record, operations []byte
 	for _, v := range [...]uint64{key.Shard, uint64(key.Generation), key.First, key.Last} {
 		blob = binary.AppendUvarint(blob, v)
 	}
-	// The loop searches the record for each value of the batch. A failed search reads all the rest of the record, so
-	// "budget" limits the total bytes that failed searches may read.
+	// The loop looks for each of the batch's values in the journal record, and replaces a match with a reference to
+	// the batch. A search without a match is expensive, because it reads to the end of the record. "budget" limits
+	// the total bytes of such searches.
 	budget := 4 * len(record)
 	for d := (decoder{rest: operations}); len(d.rest) > 0 && len(record) >= probeBytes && budget > 0; {
 		tag, value := d.operation()

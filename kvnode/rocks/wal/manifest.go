@@ -15,21 +15,20 @@ import (
 type manifest struct {
 	minLog     uint64            // write-ahead logs with a lower number are obsolete
 	familyLogs map[uint64]uint64 // the oldest write-ahead log that each column family needs
-	// RocksDB starts a new write-ahead log when it flushes a memtable. flushedAt holds the numbers of these logs, for
-	// completed flushes only. All logs before such a log are synced, because RocksDB syncs them before it records the
-	// flush.
+	// Each flush of a memtable starts a new write-ahead log. flushedAt holds the new log's number for every completed
+	// flush. If it holds n, all logs with numbers below n are synced.
 	flushedAt map[uint64]bool
 	// flushedUpTo is the highest sequence number that a flush has written. All commits up to this number were synced.
 	flushedUpTo uint64
 	// ingested holds the sequence numbers that RocksDB may have given to ingested table files. Ingestion bypasses the
-	// write-ahead logs, so these numbers are missing there although no commit was lost.
+	// write-ahead logs, so the logs lack these numbers although no commit was lost. A table counts as ingested if all
+	// its entries have the same sequence number.
 	//
-	// A table is assumed to be ingested if all its entries have the same sequence number. Releases up to 0.2 cause
-	// such gaps, when they ingest a table that overlaps deleted keys.
+	// Only Miruvor 0.2 and older let an ingestion use a sequence number.
 	ingested map[uint64]bool
-	// A MANIFEST begins with a summary of the table files that existed when it was created. summarized is the highest
-	// sequence number in those tables. The summary does not say which tables were ingested, so m.ingested may be
-	// incomplete up to this number.
+	// summarized is the last sequence number from before this MANIFEST file was created. The file has only a summary
+	// of that period, which does not say which table files were ingested. So m.ingested may be incomplete up to this
+	// number.
 	summarized uint64
 }
 
@@ -55,8 +54,8 @@ func (m *manifest) firstLive() uint64 {
 	return max(m.minLog, slices.Min(slices.Collect(maps.Values(m.familyLogs))))
 }
 
-// flushedAfter reports whether a completed flush proves that the given write-ahead log is fully synced. Each flush
-// starts a new log and syncs all earlier logs, so any flush that started a newer log is such proof.
+// flushedAfter reports whether RocksDB has completed a flush since it stopped writing to the given write-ahead log.
+// If so, that log is fully synced, because a flush syncs all earlier logs.
 func (m *manifest) flushedAfter(log uint64) bool {
 	for at := range m.flushedAt {
 		if at > log {
@@ -75,12 +74,11 @@ func (m *manifest) skipIngested(next uint64) uint64 {
 	return next
 }
 
-// mayBeIngested reports whether a gap in the sequence numbers between two write-ahead logs is harmless. Ingesting a
-// table file can cause such a gap, because it uses one number without writing to the log.
+// mayBeIngested reports whether a gap in the sequence numbers between two write-ahead logs can be ignored. Ingesting
+// a table file can leave a harmless gap of exactly one number.
 //
-// The gap must be exactly one number, and must be older than the current MANIFEST file. For such an old gap, the
-// MANIFEST cannot confirm the ingestion. Accepting the gap is still safe, because a power failure cannot have lost a
-// commit that old.
+// The MANIFEST does not record ingestions from before its own creation. So the function accepts any gap of one number
+// from that period. Commits from that period were synced, so a power failure cannot have caused the gap.
 func (m *manifest) mayBeIngested(before, after *logFile) bool {
 	return before.ending == endOfFile && before.next > 0 && after.first == before.next+1 && before.next <= m.summarized
 }
@@ -128,8 +126,8 @@ func (m *manifest) apply(record []byte) error {
 			inTable := m.addTable(&f)
 			largest = max(largest, inTable)
 		case tagNextFile:
-			// This tag shows that the record describes a change. The records at the start of a MANIFEST, which only
-			// list the existing tables, do not have it.
+			// A MANIFEST begins with records that list the existing tables. Later records describe changes, such as a
+			// flush. Only the later records have this tag.
 			isChange = true
 			f.number()
 		case tagLastSequence:

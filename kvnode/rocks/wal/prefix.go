@@ -20,8 +20,8 @@ type Prefix struct {
 	Gap string
 
 	missing uint64 // the lowest sequence number known to be missing from the logs, or 0 if unknown
-	// flushed is true if RocksDB completed a flush after the gap in the logs. A flush syncs all earlier logs, so the
-	// commits in the gap had been synced.
+	// flushed is true if a completed flush proves that the missing commits had been synced. A flush syncs all earlier
+	// write-ahead logs, so any flush of later commits is proof.
 	flushed bool
 	cuts    []cut // the truncations that Trim will make, oldest log first
 	logs    []*logFile
@@ -111,9 +111,9 @@ func findPrefix(m *manifest, logs []*logFile) Prefix {
 			p.Gap = fmt.Sprintf("commits are missing between %s and %s", filepath.Base(previous.path), filepath.Base(l.path))
 			p.missing = cmp.Or(p.missing, l.first-1)
 			p.flushed = m.flushedAfter(previous.number) || p.missing <= m.flushedUpTo
-			// Discard the logs after the gap. The exception is when the previous log is corrupt and table files hold
-			// commits from after the gap. RocksDB then refuses to open the database, so leave the logs untouched for
-			// inspection.
+			// Discard the logs after the gap, unless RocksDB will refuse to open the database anyway. It refuses if
+			// the previous log is corrupt and later commits were flushed to table files. In that case the logs stay
+			// untouched, for inspection.
 			if !p.flushed || previous.ending != corrupt {
 				p.discard(logs[i:])
 			}
@@ -133,12 +133,12 @@ func findPrefix(m *manifest, logs []*logFile) Prefix {
 	return p
 }
 
-// endsBeforeTables reports whether a table file holds commits that are newer than the end of the write-ahead logs. If
-// so, the logs have lost their last commits. The table has only one column family's part of those commits, so their
-// writes to other families may be lost.
+// endsBeforeTables reports whether the write-ahead logs have lost their last commits. The evidence is a table file
+// with newer writes than any in the logs. The table cannot replace the lost commits, because it holds the writes of
+// only one column family.
 func (p *Prefix) endsBeforeTables(m *manifest) bool {
-	// If the logs hold no commit at all, there is no sequence number to compare. Check instead whether a flush has
-	// completed after the oldest log.
+	// If all logs are empty, they have no last sequence number to compare with the tables. A completed flush of the
+	// oldest log's data then shows that commits were lost.
 	if p.missing == 0 {
 		return len(p.logs) > 0 && m.flushedAfter(p.logs[0].number)
 	}
@@ -162,9 +162,9 @@ func (p Prefix) LostSynced(synced uint64) bool {
 // Whole reports whether the write-ahead logs have no missing commit and no corrupt record.
 func (p Prefix) Whole() bool { return len(p.Affected()) == 0 }
 
-// Affected returns the paths of the write-ahead logs that the caller should save for inspection before data is
-// discarded. If there is a gap in the commits, it returns all logs. Otherwise it returns the logs that end in zeros
-// or in a corrupt record.
+// Affected returns the paths of the write-ahead logs that the caller should save for inspection before it calls Trim.
+// If commits are missing (p.Gap), it returns all logs. If not, it returns only the logs that end in zeros or in a
+// corrupt record.
 func (p Prefix) Affected() (paths []string) {
 	for _, l := range p.logs {
 		if p.Gap != "" || l.ending != endOfFile {

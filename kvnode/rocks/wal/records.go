@@ -46,8 +46,8 @@ type recordReader struct {
 	next    int64 // the offset just after the record that is being visited
 }
 
-// readRecords calls the function for each record of a file, up to the first damage. It returns the offset just after
-// the last intact record. A record's bytes are valid only during the call.
+// readRecords passes each record of a file to the callback, and stops at the first invalid record. It returns the
+// offset just after the last intact record. The callback must not keep a record's bytes.
 func readRecords(path string, visit func(record []byte) error) (int64, ending, error) {
 	r := recordReader{visit: visit}
 	end, err := r.readFile(path, math.MaxInt64)

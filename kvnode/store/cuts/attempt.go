@@ -18,9 +18,10 @@ type Host interface {
 	Level() level.Level
 	// HoldHistory makes the shard keep a record of its changes for the next incremental backup.
 	HoldHistory()
-	// Drain makes the shard refuse to prepare transactions until the returned function is called. It calls "done"
-	// with nil once no prepared transaction remains, or with an error if it gives up waiting. That call happens at
-	// most once, possibly before Drain returns.
+	// Drain makes the shard refuse to prepare new transactions, until the caller calls "end".
+	//
+	// The callback "done" gets nil once no prepared transaction remains, or an error if the shard gives up waiting.
+	// It runs at most once, possibly before Drain returns.
 	Drain(done func(why *kvpb.ErrorDetail)) (end func())
 	// PauseWrites keeps new entries out of the log until ResumeWrites.
 	PauseWrites()
@@ -58,9 +59,9 @@ func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host) *
 //	pin      pause    stops proposing; when its log is applied, the applier takes the snapshot (B2)
 //	confirm  confirm  checks that its log has not grown, resumes, and answers after a ReadIndex round (B3)
 //
-// Correctness rests on two checks alone: the snapshot holds no prepared transaction, and the leader's log has no
-// later entry when the confirm request arrives. So it is safe to resume transactions and writes at any time. The
-// attempt then merely fails.
+// Two checks alone make the snapshot correct. It must hold no prepared transaction, and the leader's log must still
+// end at the snapshot when the confirm request arrives. So the leader may safely resume transactions and writes
+// early. At worst, a check fails and the attempt is lost.
 type attempt struct {
 	cut          uint64
 	replica      *Replica
@@ -84,8 +85,8 @@ const (
 	pinned
 )
 
-// attemptOf returns the replica's current attempt to take a snapshot for a backup. "cut" is the ID of the backup's
-// snapshot of all shards. The result is nil if no attempt has that ID, or if r is nil.
+// attemptOf returns the replica's running attempt to take its snapshot for the cut with the given ID. It returns nil
+// if there is no such attempt, or if r is nil.
 func (r *Replica) attemptOf(cut uint64) *attempt {
 	if r == nil || r.attempt == nil || r.attempt.cut != cut {
 		return nil
@@ -214,13 +215,11 @@ func (a *attempt) completePin(p *Pin, err error) {
 	}
 }
 
-// confirm is the last step in taking a backup snapshot. It checks that the shard has not changed since the snapshot
-// was taken:
+// confirm is the last step in taking a shard's snapshot for a backup. It checks that the shard has had no write since
+// the snapshot:
 //
-//  1. This replica's log must have no later entry.
-//  2. A ReadIndex round must show that this replica still leads. Another leader could have accepted writes.
-//
-// The shard's writes were paused for the snapshot. They resume after the first check.
+//  1. This replica's log must still end at the snapshot's index. The shard's paused writes resume after this check.
+//  2. A ReadIndex round must show that this replica still leads. Otherwise another leader might have accepted writes.
 func (a *attempt) confirm(request Request, now uint64) {
 	r := a.replica
 	if index, all := r.host.AppliedAll(); !all || index != a.pin.index {
@@ -261,9 +260,9 @@ func (a *attempt) endPause() {
 	r, s := a.replica, a.replica.service
 	now := s.config.Elapsed()
 	s.metrics.pauses.Observe(float64(now-a.pausedMs) / 1000)
-	// Start a cooldown, during which no backup may pause this shard's writes again. The cooldown is proportional to
-	// the pause that has just ended. Count at most MaxPause of that pause. Otherwise a stall of the process could
-	// block backups for minutes.
+	// Start a cooldown, during which no backup may pause this shard's writes. The cooldown is proportional to the
+	// pause that has just ended, but has a cap. Without the cap, a stall of the process during the pause could block
+	// backups for minutes.
 	r.notBeforeMs = now + cooldownFactor*min(now-a.pausedMs, uint64(s.config.MaxPause.Milliseconds()))
 	r.host.ResumeWrites()
 }

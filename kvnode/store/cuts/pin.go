@@ -11,11 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Pin is the snapshot of one shard for one cut (a backup's snapshot of all shards). The store's readers may call its
-// methods.
+// Pin is an engine snapshot of one shard, from which a backup reads. The pins of all shards together form a cut. The
+// goroutines that serve reads may call the methods of a Pin.
 //
-// A Pin refers to no replica, so it stays readable after the replica has stopped leading, has moved or has split
-// (B4). A Pin lives in memory only, so a restart leaves nothing to clean up.
+// A Pin does not depend on its replica. It stays readable after the replica has stopped leading, has moved or has
+// split (B4). A Pin lives only in memory, so a restart leaves nothing to clean up.
 type Pin struct {
 	cut      uint64
 	shard    ident.ShardID

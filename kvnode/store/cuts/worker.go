@@ -29,8 +29,9 @@ type Worker struct {
 	pins     []*Pin // the finished snapshots, which backups may read; an unfinished one is in its attempt
 }
 
-// NewWorker returns the state for one worker of the store. The given function is called to release a backup snapshot.
-// It must do so on another goroutine, because releasing may wait for the engine.
+// NewWorker returns a Worker, which manages the backup snapshots of one store worker's shards. The Worker calls
+// "release" to free a snapshot. Freeing may wait for the engine, so "release" must hand that work to another
+// goroutine.
 func (s *Service) NewWorker(release func(engine.Snapshot)) *Worker {
 	return &Worker{service: s, release: release}
 }
@@ -87,9 +88,9 @@ func (w *Worker) mayContinue(shard ident.ShardID, a *attempt, at stage, request 
 	return true
 }
 
-// Use returns a shard's pin (its snapshot for a backup), and extends the pin's lifetime. "cut" is the ID of the
-// backup's snapshot of all shards. Use fails unless the pin has that ID and the given applied index. The caller must
-// take a reference to Pin.Snapshot before passing the Pin to a reader goroutine.
+// Use looks up a pin (a shard's snapshot for a backup) in order to read it, and extends its lifetime. Use fails if no
+// pin matches the given shard, cut ID and applied index. The caller must take a reference to Pin.Snapshot before
+// passing the Pin to a reader goroutine.
 func (w *Worker) Use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorDetail) {
 	p := w.renew(shard, cut)
 	if p == nil || p.index != index {
@@ -98,8 +99,8 @@ func (w *Worker) Use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorD
 	return p, nil
 }
 
-// renew extends the lifetime of a shard's pin (its snapshot for a backup). "cut" is the ID of the backup's snapshot
-// of all shards. The result is the pin, or nil if there is none.
+// renew extends the lifetime of a pin (a shard's snapshot for a backup), and returns the pin. It returns nil if no
+// pin matches the given shard and cut ID.
 func (w *Worker) renew(shard ident.ShardID, cut uint64) *Pin {
 	c := &w.service.config
 	for _, p := range w.pins {

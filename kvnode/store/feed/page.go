@@ -38,9 +38,8 @@ type Page struct {
 	ask       *kvpb.FeedPageRequest
 	untilMs   uint64 // untilMs is when the request stops waiting for a change, on the clock Config.Elapsed.
 	confirmed bool   // a ReadIndex round has shown that the replica leads
-	// history is the state of the shard's change history at a moment when the replica was known to lead. The reader
-	// goroutine reads no further than this state. So it never returns a change that was applied after a loss of
-	// leadership.
+	// history marks where the shard's recorded changes ended at a moment when the replica was known to lead. The page
+	// stops there. So it never includes a change that the replica applied after losing its leadership.
 	history *fsm.History
 }
 

@@ -35,13 +35,14 @@ type Replica struct {
 	row     *metapb.Shard
 	host    Host
 
-	// history describes the changes that the shard has recorded so far. At the start and after a snapshot is
-	// installed, it is nil until the state machine has applied an entry.
+	// history describes the changes that the shard has recorded so far. It is nil when the replica has just started
+	// or has just installed a snapshot. The next applied entry sets it.
 	history *fsm.History
 	waiting []*Page
 	listed  bool // listed is set while this replica is in Worker.waiting.
-	// askedMs is when a router last asked for changes, on the clock Config.Elapsed. A follower keeps setting it to
-	// the current time. Otherwise a new leader would take the change history for unused, and stop recording at once.
+	// askedMs is when a router last asked for changes, on the clock Config.Elapsed. A leader stops recording changes
+	// if this time is too long ago. A follower keeps the field at the current time, so that it does not stop the
+	// recording right after winning an election.
 	askedMs uint64
 	// switching is set while a FeedSet command, which turns the recording of changes on or off, is in flight.
 	// Requests for changes wait for the command's result.

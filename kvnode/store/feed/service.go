@@ -96,8 +96,9 @@ func (w *Worker) checkWaitingPages(now uint64) {
 	})
 }
 
-// measure sets how many bytes of changes each shard may keep. Each worker gets an equal part of maxStoreBytes. It
-// divides that part among the shards that it leads and that record changes. measure also updates the gauges.
+// measure updates the gauges, and sets how many bytes of recorded changes each shard may keep. maxStoreBytes is
+// divided equally among the workers. A worker's part is then divided among those of its leaders that are recording
+// changes.
 func (w *Worker) measure() {
 	var led, recording, bytes uint64
 	for r := range w.replicas {

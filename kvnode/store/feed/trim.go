@@ -43,9 +43,9 @@ func (t *trim) Command() *command.Command {
 	return &command.Command{Kind: command.FeedTrim, Number: int64(t.plan.Below)}
 }
 
-// Done is called when a command that deletes old changes has ended. If more changes remain to be deleted, it returns
-// true, and the task runs again at once. At its normal pace of once a second, the task could fall behind a busy
-// shard.
+// Done is called when a command to delete old changes has ended. It returns true if more changes remain to be
+// deleted, so that trimming continues at once. Trimming normally runs once a second, which could be too slow for a
+// busy shard.
 func (t *trim) Done(p *fsm.Proposal) (again bool) {
 	if p.Failure == nil {
 		t.scheduleNext()

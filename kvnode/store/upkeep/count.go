@@ -13,9 +13,9 @@ type count struct {
 	incomplete bool
 }
 
-// NoteCounters tells the background tasks whether the shard's key counts are incomplete. That is the case if keys
-// from before the shard had counters are still uncounted. The worker calls it after entries are applied. Every new
-// leader applies an entry, and so gets this call.
+// NoteCounters records whether the shard's key counters are incomplete. They are incomplete until a background task
+// has counted the keys that predate the counters. The worker calls NoteCounters whenever entries have been applied,
+// including a new leader's first entry.
 func (r *Replica) NoteCounters(incomplete bool) {
 	r.count.incomplete = incomplete
 	if incomplete {
@@ -31,6 +31,6 @@ func (c *count) Command() *command.Command {
 	return &command.Command{Kind: command.Count, Number: c.stepBytes}
 }
 
-// Done returns true once all keys of this shard are counted. Here "again" means that the worker goes on to count its
-// next shard, without waiting for a tick. Most shards need only one Count command.
+// Done is called after each Count command. It returns true if all keys of this shard are now counted, which usually
+// takes one command. The worker then starts to count the next shard without waiting for a tick.
 func (c *count) Done(*fsm.Proposal) (again bool) { return !c.incomplete }

@@ -1,13 +1,13 @@
-// Package upkeep decides when a shard's leader proposes background work: it removes expired keys, reclaims
-// the nodes of deleted collections, trims the history of changes, completes the counters, and raises the
-// feature level. What these commands do to the data is in shard/fsm.
+// Package upkeep decides when a shard's leader proposes commands for background work. The commands remove expired
+// keys, free the space of deleted collections, trim the history of changes, count old keys, and raise the feature
+// level. Package shard/fsm applies them.
 //
-// Each kind of work is a Task, which knows only whether it is due and which command does it. The Runner
-// decides everything else in the same way for all: which replicas may work, how often, and how much at once.
-// All progress is replicated, so the next leader needs none of this package's state.
+// Each kind of work is a Task. A Task knows only whether it is due, and which command to propose. The Runner decides
+// which replicas may work, how often, and how much at once. All progress is replicated, so the next leader needs none
+// of this package's state.
 //
-// A Runner and its replicas belong to one worker of the store; only a Search runs on the applier. The package
-// sees the store through Host and Shard, and must not import kvnode/store.
+// A Runner and its replicas belong to one worker of the store. Only a task's Search, which reads the shard's data,
+// runs on the applier. The package sees the store through Host and Shard, and must not import kvnode/store.
 //
 //	to change                                    edit
 //	which replicas may work; the order of steps  replica.go; internal/fitness/table.go

@@ -28,9 +28,9 @@ func (e *expiry) Command() *command.Command {
 	return c
 }
 
-// Done is called after a command has removed a batch of expired keys. It returns true to start the next batch at
-// once. It does so if the batch was full, or if expired hash fields remain. One batch per tick would be too slow,
-// because keys may expire as fast as they are written.
+// Done is called after a command has removed a batch of expired keys. It returns true if the batch was full, or if
+// expired hash fields remain. The next batch then starts at once. Waiting for a tick would be too slow, because keys
+// may expire as fast as they are written.
 func (e *expiry) Done(p *fsm.Proposal) (again bool) {
 	e.shard.CountExpired(p)
 	return len(p.Command.Writes) == fsm.MaxReap || p.Outcome.LeftFields()

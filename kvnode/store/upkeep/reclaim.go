@@ -22,13 +22,13 @@ type reclaim struct {
 	shard  Shard
 	found  garbage // the deleted data that the next Reclaim command is to free
 
-	// clean is true if the shard has no deleted collection data left to free. It becomes true when a search finds no
-	// such data, and false after a deletion. An outdated search result cannot hide a newer deletion. Searches and
-	// deletions run on one goroutine, and the worker learns of them in order.
+	// clean is true if the shard has no deleted collection data left to free. It is set when a search finds no such
+	// data, and cleared by a deletion. These two updates cannot race: searches and deletions run on one goroutine,
+	// and their results arrive in order.
 	clean bool
-	// The shard notes deleted collection data in garbage records, which are sorted oldest first. "from" is the key of
-	// the first such record that the last search found. The next search starts there, to skip the engine's tombstones
-	// of older records.
+	// "from" is the engine key at which to start looking for deleted collections that still take up space. The shard
+	// keeps a record of each, oldest first, and "from" is the first record found last time. Starting there skips the
+	// tombstones of the records that were already processed.
 	from []byte
 	// oldestMs is the time of the oldest deletion whose data has not been freed yet, on the shard's replicated clock.
 	oldestMs uint64
@@ -37,8 +37,9 @@ type reclaim struct {
 	behindMs uint64
 }
 
-// NoteGarbage makes the replica search again for deleted collection data whose disk space it can free. Call it when a
-// write or a snapshot may have left such data behind.
+// NoteGarbage tells the replica that it may have garbage: collection data that is deleted but still takes up disk
+// space. The replica will look for the garbage and free it. Call NoteGarbage after a write or snapshot that may have
+// left garbage.
 func (r *Replica) NoteGarbage() { r.reclaim.clean = false }
 
 func (g *reclaim) Due() bool { return !g.clean && g.shard.Level() >= level.Collections }

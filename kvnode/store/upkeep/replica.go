@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// Task is one kind of background work at one replica, such as removing expired keys. It works in steps, and each step
-// proposes one command. In each step, the worker calls the methods in the order below. Steps never overlap, so a task
-// may pass results from one method to the next in its own fields.
+// Task is one kind of background work at one replica, such as removing expired keys. A task works in steps, and
+// proposes one command per step. In each step, the worker calls the methods below in order. Steps never overlap, so
+// the task's fields can safely hold the state of the current step.
 type Task interface {
 	// Due reports whether there may be work. It must be cheap and change nothing.
 	Due() bool
@@ -76,9 +76,9 @@ var rules = [kinds]struct {
 	// doing is the text for the error message if the task fails to read the shard's data. It completes the sentence
 	// "store 1 cannot ...".
 	doing string
-	// exclusive means that only one of the worker's replicas may do this work at a time. Such a task must not search
-	// the shard's data, so its Begin must return nil. If a replica stopped during a search, its task would never
-	// finish, and the other replicas would wait forever.
+	// exclusive means that only one of the worker's replicas may run this task at a time. Such a task must not return
+	// a Search (a read of the shard's data) from Task.Begin. If the replica stopped during the Search, the task would
+	// never finish, and the other replicas would wait forever.
 	exclusive bool
 	// readsNoData marks work that does not read the shard's data. Such work may run even if the data is corrupt or
 	// the engine's writes are stalled.
@@ -116,9 +116,8 @@ func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task)
 	return r
 }
 
-// Tick starts to remove expired records and the leftover data of deleted collections. This work starts at ticks
-// rather than after each write, so that one command cleans up after many writes. The worker calls Tick only while the
-// replica is not quiesced.
+// Tick starts the removal of expired records and of the leftover data of deleted collections. Doing this periodically
+// lets one command clean up after many writes. The worker does not call Tick while the replica is quiesced.
 func (r *Replica) Tick() {
 	r.start(expiring)
 	r.start(reclaiming)
@@ -135,13 +134,13 @@ func (r *Replica) pending(k kind) bool { return r.isResponsible() && (r.busy[k] 
 // charge, and only until the shard splits. After a split, the old shard refuses every command.
 func (r *Replica) isResponsible() bool { return r.host.Leads() && !r.host.Ended() }
 
-// isFit reports whether the replica is healthy enough for this kind of background work.
+// isFit reports whether the replica is healthy enough for this kind of background work (R72).
 //
-// If the replica's data is corrupt, only work that reads no data may run. A command that read the corrupt part could
-// not be applied, and would block all later log entries. A shard with no other replica would then stop serving even
-// its intact data (R72).
+// If the replica's data is corrupt, only work that reads no data may run. Otherwise a command could fail on the
+// corrupt data, and block all later log entries. A shard with a single replica would then stop serving even its
+// intact data.
 //
-// An almost full disk does not prevent the work, most of which frees space.
+// An almost full disk is no obstacle, because most background work frees space.
 func (r *Replica) isFit(k kind) bool {
 	conditions := r.host.Conditions()
 	if rules[k].readsNoData {
@@ -165,8 +164,8 @@ func (r *Replica) start(k kind) bool {
 	return true
 }
 
-// propose proposes the next command of a background task. It first checks again that the replica may do the work,
-// because that may have changed while the task was reading the shard's data.
+// propose proposes the next command of a background task, if the replica is still a healthy leader. The replica may
+// have lost its leadership or its health while the task was reading the shard's data.
 func (r *Replica) propose(k kind) {
 	c := r.tasks[k].Command()
 	if c == nil || !r.isResponsible() || !r.isFit(k) {

@@ -34,24 +34,25 @@ type Runner struct {
 	// taken[k] is true while one replica does work of kind k and the others must wait. It is used only for the kinds
 	// that are limited to one replica at a time.
 	taken [kinds]bool
-	// A shard may have uncounted keys from before it kept key counters. countsDue is true if any of the worker's
-	// replicas may still have to count such keys. While it is false, Tick does not look for such a replica.
+	// countsDue is true while some of the worker's replicas may have incomplete key counters. Such a replica must
+	// still count the keys that predate its counters. If countsDue is false, Tick skips the search for these
+	// replicas.
 	countsDue   bool
 	targetLevel level.Level // the feature level to which shards are raised, cached from Config.TargetLevel
 
 	// garbageAgeMs is how long the oldest deleted collection data has waited to be freed. Any goroutine may read this
 	// field and the next.
 	garbageAgeMs atomic.Uint64
-	// stuckShard is the ID of a shard that is late in freeing the space of deleted collections. Late means longer
-	// than garbageStuckAfter. It is zero if no shard is late.
+	// stuckShard is the ID of a shard that has failed to free a deleted collection's disk space within
+	// garbageStuckAfter. Zero means that there is no such shard.
 	stuckShard atomic.Uint64
 }
 
 // NewRunner returns a Runner, which schedules the background tasks of one worker's replicas.
 func NewRunner(c Config) *Runner { return &Runner{config: c} }
 
-// Tick starts the background tasks that even idle replicas need. They raise the feature level, count keys, and trim
-// the change history kept for watchers. The argument is the worker's tick count.
+// Tick starts the background tasks that even idle replicas need: raising the feature level, counting keys, and
+// trimming the history of changes. The argument is the worker's tick count.
 func (u *Runner) Tick(ticks uint64) {
 	if ticks%sweepTicks == 0 {
 		u.targetLevel = u.config.TargetLevel()

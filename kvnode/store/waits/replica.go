@@ -115,8 +115,8 @@ func (r *Replica) compareVersion(w *wait, got *kvpb.Response) {
 	}
 }
 
-// Any reports whether at least one request is waiting for a key to change. The applier must check this after it
-// commits each batch of writes. If the result is true, it must pass the changed keys to the worker, which calls Wake.
+// Any reports whether a request is waiting for a key to change. The applier must call Any after it commits each batch
+// of writes. If a request is waiting, the applier must pass the changed keys to the worker, which calls Wake.
 func (r *Replica) Any() bool { return r.count.Load() > 0 }
 
 // Write is the change of one key. It keeps no reference to the key's bytes.

@@ -45,8 +45,8 @@ func (s *Service) checkRoom(shard ident.ShardID, bytes int64) *kvpb.ErrorDetail 
 	return nil
 }
 
-// Worker tracks the requests that wait for a key to change, for the replicas of one worker of the store. It ends such
-// a request on a timeout, on a loss of leadership, or when the store stops.
+// Worker tracks the requests that wait for a key to change. Each of the store's worker goroutines has one Worker for
+// all its replicas. The Worker ends a wait if it times out, if the replica stops leading, or if the store stops.
 type Worker struct {
 	service *Service
 	// replicas lists the replicas that have waiting requests. A replica stays listed until a tick finds it without

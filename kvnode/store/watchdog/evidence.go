@@ -18,8 +18,8 @@ type diskEvidence struct {
 	streak, gapLeft int
 }
 
-// fadingState is a rating of the disk that returns to good over time. The disk counts as hung for the next hungLeft
-// watchdog checks, and as slow for the next slowLeft checks.
+// fadingState is a rating of the disk that fades from hung to slow to good. Each watchdog check decrements both
+// counters. The disk is hung while hungLeft is above zero, and otherwise slow while slowLeft is above zero.
 type fadingState struct{ slowLeft, hungLeft int }
 
 // add updates the disk's ratings with the result of one watchdog check. ages[k] is the age of the oldest unfinished
@@ -46,9 +46,9 @@ func (e *diskEvidence) add(ages [kinds]int64) {
 	if longest >= hungWarningChecks {
 		e.warning = fadingState{slowLeft: slowWarningLasts, hungLeft: max(e.warning.hungLeft, hungWarningLasts)}
 	}
-	// If a read hangs, tell the other stores for longer than usual that this disk is hung. The read itself may be the
-	// cause. The leadership then moves away, and the retried read hangs the new leader too. Without the longer
-	// warning, that leader would hand the leadership straight back.
+	// If a read hangs, prolong the warning that tells other stores that this disk is hung. Some reads may hang on any
+	// disk. After the leadership has moved, the retry of such a read hangs on the new leader too. The longer warning
+	// keeps that leader from handing the leadership straight back.
 	if ages[Read] >= hungChecks {
 		e.warning.hungLeft = slowVerdictLasts
 	}

@@ -5,27 +5,28 @@ import "time"
 // The watchdog checks the disk once per "interval". The other constants are durations, given as numbers of checks.
 const (
 	interval = 50 * time.Millisecond
-	// The disk counts as hung once an operation has run for hungChecks (2.5 s). The goal is that client writes resume
-	// within 5 s of a hang. That leaves another 2.5 s for a failed leader transfer and an election. Other stores are
-	// warned earlier, after hungWarningChecks (1 s).
+	// If a disk operation runs for hungWarningChecks (1 s), the store warns the other stores. After hungChecks (2.5
+	// s), the disk counts as hung. Client writes should resume within 5 s of a hang. The remaining 2.5 s are enough
+	// to try a leader transfer, and to hold an election if the transfer fails.
 	hungChecks, hungWarningChecks = 50, 20
-	// A write is slow if it takes 100 to 150 ms or more (slowChecks). The disk counts as slow once slow writes have
-	// kept occurring for 2.5 s (hungChecks). That time starts over after 0.5 s without a slow write
-	// (maxStreakGapChecks).
+	// These constants count watchdog checks, which are 50 ms apart. A write is slow once it has run for slowChecks.
+	// The disk counts as slow once a streak of slow writes has lasted 2.5 s. A streak ends after maxStreakGapChecks
+	// without a slow write.
 	slowChecks, maxStreakGapChecks = 2, 10
-	// These constants say how long a disk still counts as hung or slow after its last delayed operation. A hung disk
-	// counts as slow before it counts as good again.
+	// These constants say for how many watchdog checks a disk still counts as hung or slow after its last delayed
+	// operation.
 	//
-	// A store rates its disk twice: it acts on the verdict, and sends the warning to other stores. The warning lasts
-	// longer, in case several disks recover together. Otherwise a store could think that the others had recovered
-	// first, and hand them its leaderships.
+	// The "verdict" is the rating that the store itself acts on. The "warning" is the rating that it sends to other
+	// stores. The warning lasts longer, in case several disks recover together. Otherwise a store could think that
+	// the others had recovered first, and hand them its leaderships.
 	hungVerdictLasts, hungWarningLasts = hungChecks + 5, 70
 	slowVerdictLasts, slowWarningLasts = 200, 250
-	// backgroundScanChecks is how often the watchdog scans all threads for stuck system calls: once a second. If
-	// several disks hang together, their stores thus notice it within a second of each other. That is soon enough for
-	// each store to warn the others before any of them gives up its leaderships.
+	// backgroundScanChecks is the number of watchdog checks between two scans for stuck system calls, and equals one
+	// second. So if several disks hang together, all their stores find out within about the same second. Each store
+	// can then warn the others before any store gives up its leaderships.
 	backgroundScanChecks = 20
-	// backgroundAllowanceChecks gives background work, such as compactions, extra time before the disk counts as
-	// hung. System calls of such work move megabytes and delay no client. So they may take twice the usual time.
+	// backgroundAllowanceChecks is extra time for a system call of background work, such as a compaction. It doubles
+	// the time after which the disk counts as hung. Such calls get more time because they move megabytes, and no
+	// client waits for them.
 	backgroundAllowanceChecks = hungChecks
 )

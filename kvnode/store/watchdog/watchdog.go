@@ -87,8 +87,8 @@ func (d *Watchdog) WatchVarying(step *Step, kind func() Kind, doing string) {
 	d.loops = append(d.loops, watchedLoop{step: step, kind: kind, doing: doing})
 }
 
-// WatchWorker is like Watch, for a loop that runs Raft. If that loop hangs, it can neither answer its requests nor
-// ask the routers to resend them. So the watchdog then calls Config.RetryRequests on its behalf.
+// WatchWorker makes the watchdog monitor a worker's Raft loop. A worker that hangs cannot answer its pending
+// requests. In that case the watchdog calls Config.RetryRequests, which makes the routers resend them.
 func (d *Watchdog) WatchWorker(step *Step, doing string) {
 	d.Watch(step, Mixed, doing)
 	d.workers = append(d.workers, step)

@@ -41,9 +41,9 @@ func wildcardURL(m *etcdserverpb.Member) string {
 // fixPeerURL updates this member's URL in etcd's list of members to match the configuration, for example from http to
 // https.
 //
-// This lets members turn TLS on one at a time. Until the update, the others cannot dial a member that has restarted
-// with TLS. But that member can dial them, and its connections carry Raft messages both ways, so it can commit the
-// update.
+// This allows turning TLS on for one member at a time. After this member has restarted with TLS, its peers cannot
+// dial the old URL. The update gets through anyway, because this member dials its peers, and those connections carry
+// Raft messages both ways.
 func (s *Server) fixPeerURL(c Config) (err error) {
 	for range peerURLAttempts {
 		ctx, cancel := context.WithTimeout(s.client.Ctx(), peerURLTimeout)
@@ -69,8 +69,8 @@ func (s *Server) updatePeerURL(ctx context.Context, c Config) error {
 	}
 	for _, m := range list.Members {
 		urls := c.peerURLs(m)
-		// This member may have moved to a new address. Replace the stored address with the current one, but only if
-		// there are no other members, or if --initial-cluster lists the current address too.
+		// Store this member's current address, in case it has moved. In a cluster with several members, do so only if
+		// --initial-cluster confirms that address.
 		if len(list.Members) == 1 || c.listsOwnAddr() {
 			urls = []string{s.etcd.Config().AdvertisePeerUrls[0].String()}
 		}
@@ -92,8 +92,9 @@ func (c Config) listsOwnAddr() bool {
 	return len(listed) > 1 && c.listedAddr(listed) == c.advertised(c.PeerAddr)
 }
 
-// peerURLs returns a member's peer URLs with the configured scheme, http or https. It also replaces a wildcard host
-// such as 0.0.0.0, which an older release may have advertised. Other members cannot dial such a host.
+// peerURLs returns a member's peer URLs with the configured scheme, http or https. An older release may have stored a
+// wildcard host such as 0.0.0.0, which peers cannot dial. In that case, the result uses this process's advertised
+// address instead.
 func (c Config) peerURLs(m *etcdserverpb.Member) []string {
 	if self := c.advertised(c.PeerAddr); wildcardURL(m) != "" && self != c.PeerAddr {
 		return []string{c.url(self)}

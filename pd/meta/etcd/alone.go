@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// The flag --alone permanently drops all other etcd members, and any writes that only they have. aloneName is a
-// marker file that is written once the flag has taken effect. Later starts then ignore the flag. Otherwise a restart
-// with the same command line would drop the members that have joined since.
+// aloneName is a marker file that makes the flag --alone work only once. The flag permanently removes all other etcd
+// members, which can lose writes. Without the marker, a restart with the same flags would also remove the members
+// that have joined since.
 const aloneName = "alone"
 
 // dropsOthers reports whether etcd must remove all other members as it starts, because --alone is set. The flag works

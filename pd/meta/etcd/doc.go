@@ -1,9 +1,7 @@
-// Package etcd runs an etcd member inside a placement driver, so that a small
-// cluster needs no second system.
+// Package etcd runs an etcd member inside a placement driver, so that a small cluster needs no separate etcd.
 //
-// The Server owns the member, its ports and its data directory. Everything of
-// etcd's server side is imported here and nowhere else; what is kept in etcd,
-// and how, is pd/meta's business. It imports nothing of the placement driver.
+// The type Server owns the member, its ports and its data directory. This is the only package that imports etcd's
+// server code, and it imports no other part of the driver. Package pd/meta decides what is stored in etcd.
 //
 //	to change                                  edit
 //	a fixed limit, timeout or interval         limits.go

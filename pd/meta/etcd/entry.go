@@ -35,10 +35,10 @@ type entry struct {
 
 // entrant decides whether an etcd member with an empty directory bootstraps a new cluster or joins one (R78).
 //
-// The flags do not tell a first start from a start after the loss of a disk. Bootstrapping in the second case is a
-// mistake that cannot be undone. A bootstrap derives the member's ID from its address, so the process would either
-// reuse an ID whose votes it has forgotten, or never find the other members. The entrant therefore writes nothing
-// until its peers have given one of three answers:
+// An empty directory can mean a new cluster or a lost disk, and the flags are the same in both cases. Bootstrapping
+// after the loss of a disk cannot be undone. It derives the member's ID from its address. The process would thus
+// either reuse an ID whose votes it has forgotten, or never find the other members. The entrant therefore writes
+// nothing until its peers have given one of three answers:
 //
 //   - Their cluster lists a member at this address that has never started. This process becomes that member.
 //   - They already run a cluster. This process joins with a new ID, and replaces any dead member of the same name.
@@ -185,9 +185,10 @@ func (e *entrant) checkMajority(answers []peerAnswer, now time.Time) error {
 	return fmt.Errorf("no quorum of placement drivers answers: start those at %s, or correct --initial-cluster", strings.Join(missing, " and "))
 }
 
-// isVacant reports whether m is an unused entry in etcd's list of members that this process may take. Such an entry
-// exists if the cluster was bootstrapped without this process, or if this process added itself and crashed before
-// starting etcd.
+// isVacant reports whether the etcd member m is reserved for this process, and has never started. That happens in two
+// cases:
+//   - The other members bootstrapped the cluster before this process started.
+//   - This process added itself earlier, but crashed before starting etcd.
 func (e *entrant) isVacant(m *membership.Member) bool {
 	return len(m.ClientURLs) == 0 && e.config.hasPlaceOf(m, e.listed)
 }
@@ -221,17 +222,16 @@ func (e *entrant) takeVacancy(a peerAnswer) entry {
 
 var errNotListed = errors.New("--initial-cluster lists this placement driver at another address")
 
-// checkListed checks that this member's address in --initial-cluster really leads to this process. If not, the flag
-// is outdated or was copied from another cluster, and the member must not join. Joining replaces any member of the
-// same name, so it could remove the wrong member.
+// checkListed checks that the address given for this driver in --initial-cluster really leads to this process. If
+// not, the flag is outdated or was copied from another cluster. Joining would then be dangerous, because it could
+// evict an unrelated driver that has the same name.
 func (c Config) checkListed(ctx context.Context, listed []member) error {
 	at, own := c.listedAddr(listed), c.advertised(c.PeerAddr)
 	if at == own {
 		return nil
 	}
-	// The two addresses differ, but both may lead to this process, through DNS or NAT. To test that, send a request
-	// to the address in --initial-cluster. Accept an answer with willingHeader, which only a starting member such as
-	// this one sends.
+	// The address in --initial-cluster is not our own, but may lead here through DNS or NAT. Test it with a request.
+	// Accept it if the answer has willingHeader, because only a starting driver sends that header.
 	if header, _, _ := c.get(ctx, c.url(at)); header.Get(willingHeader) != "" {
 		return nil
 	}

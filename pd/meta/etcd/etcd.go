@@ -223,9 +223,9 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	conf.AutoCompactionMode = embed.CompactorModePeriodic
 	conf.AutoCompactionRetention = "1h"
 
-	// Halve etcd's default election timeout, to speed up failover. One process is often both etcd's leader and the
-	// leading driver. When it dies, etcd must elect a leader before the drivers can. The short timeout is safe
-	// because the network latency between members is low.
+	// Halve etcd's default election timeout, to speed up failover. The leading driver is often etcd's leader too.
+	// When it dies, the drivers' election has to wait for etcd's election. The short timeout is safe because the
+	// latency between members is low.
 	conf.TickMs, conf.ElectionMs = 100, 500
 
 	// Turn off etcd's own check that a membership change keeps the quorum. The driver does that check itself before

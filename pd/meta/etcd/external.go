@@ -25,9 +25,9 @@ func Monitor(ctx context.Context, client *clientv3.Client, log *slog.Logger) {
 	}
 }
 
-// Inspect describes why a member of an external etcd may become read-only, and the remedy. It returns "" if there is
-// no such risk. It also returns "" if the member does not answer, because the driver's /readyz already reports an
-// unreachable etcd.
+// Inspect checks whether a member of an external etcd risks filling up and becoming read-only. It returns a warning
+// with the cause and the remedy, or "". An unreachable member gives no warning, because the driver's /readyz already
+// reports an unreachable etcd.
 func Inspect(ctx context.Context, client *clientv3.Client, endpoint string, maxRevisions int64) string {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()

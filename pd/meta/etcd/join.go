@@ -24,8 +24,8 @@ var ErrTaken = errors.New("the name is in use")
 // join adds this process to the etcd cluster at the given endpoints, and returns all members. If a stopped member has
 // the same name, join removes that member first. The data directory must be empty.
 //
-// The process may have crashed earlier, after joining but before starting etcd. The cluster then already lists its
-// address, without a name, and join reuses that entry.
+// An earlier call may have added the member, and then crashed before etcd started. join reuses that member instead of
+// adding another.
 func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (members []member, err error) {
 	client, err := Dial(endpoints, c.TLS, c.Log)
 	if err != nil {
@@ -84,9 +84,8 @@ func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (
 	return members, nil
 }
 
-// isAdded reports whether m was added to the cluster with the given URL, and has not started yet. etcd lists a member
-// without a name until it starts. Comparing the URL is not enough, because the member being replaced may have the
-// same URL.
+// isAdded reports whether m is a new etcd member with the given URL that has not started yet. Such a member has an
+// empty name. The name distinguishes it from an old member with the same URL.
 func isAdded(m *etcdserverpb.Member, url string) bool {
 	return m.Name == "" && slices.Contains(m.PeerURLs, url)
 }
@@ -106,9 +105,11 @@ func (c Config) remove(ctx context.Context, client *clientv3.Client, cluster uin
 	return resp.Members, nil
 }
 
-// checkDead checks that the member which this process wants to replace is not running. It returns ErrTaken if the old
-// member answers, or keeps renewing its etcd lease. A silent member may only be restarting, so checkDead waits a
-// while for it, unless this process has taken its address.
+// checkDead makes sure that an old etcd member has stopped, before this process replaces it. It returns ErrTaken if
+// the member answers, or keeps renewing its etcd lease.
+//
+// A silent member might just be restarting, so checkDead gives it some time. That wait is skipped if this process
+// occupies the member's address.
 func (c Config) checkDead(ctx context.Context, client *clientv3.Client, cluster uint64, old *etcdserverpb.Member) (err error) {
 	addr := firstAddr(old.PeerURLs)
 	taken := fmt.Errorf("%w: %s is running at %s: stop it first, or choose another --name", ErrTaken, c.Name, addr)
@@ -136,9 +137,9 @@ func (c Config) checkDead(ctx context.Context, client *clientv3.Client, cluster 
 	}
 }
 
-// A new etcd member can raise the size of the quorum before it has started. checkGrowth fails if the running members
-// are too few for that larger quorum. It skips the check in two cases:
-//   - The number of members is even, so one more does not enlarge the quorum.
+// checkGrowth fails if adding a member would leave etcd without a quorum. For example, going from 3 to 4 members
+// raises the quorum to 3, while the new member is not running yet. The check is skipped in two cases:
+//   - The number of members is even, so one more does not raise the quorum.
 //   - There is only one member. The check would always fail, and the cluster could never grow.
 func (c Config) checkGrowth(ctx context.Context, members []*etcdserverpb.Member) error {
 	if len(members)%2 == 0 || len(members) == 1 {
@@ -175,8 +176,8 @@ func (c Config) serves(ctx context.Context, clientURLs []string) bool {
 	return err == nil
 }
 
-// add adds this process to etcd as a new member. It retries, because members of older releases refuse an addition
-// until they have been connected to each other for 5 s.
+// add registers this process as a new etcd member. It retries while etcd answers ErrUnhealthy. Drivers of older
+// releases give that answer until the existing members have been connected for 5 s.
 func (c Config) add(ctx context.Context, client *clientv3.Client, self string) ([]*etcdserverpb.Member, error) {
 	again := time.NewTicker(500 * time.Millisecond)
 	defer again.Stop()
@@ -196,10 +197,10 @@ func (c Config) add(ctx context.Context, client *clientv3.Client, self string) (
 	}
 }
 
-// awaitListing waits until the etcd member m knows that this process has joined. When our etcd starts, it fetches the
-// list of members from any one member. It exits if it is missing from that list, so every list must be up to date.
+// awaitListing waits until the etcd member m knows that this process has joined. At startup, our etcd fetches the
+// list of members from an arbitrary peer, and exits if the list does not include us.
 //
-// There is no need to wait if m is unreachable, because our etcd will then ask another member.
+// There is no need to wait if m is unreachable, because our etcd will then ask another peer.
 func (c Config) awaitListing(ctx context.Context, m *etcdserverpb.Member, self string) {
 	if len(m.ClientURLs) == 0 {
 		return // a member without client URLs has never started
@@ -214,8 +215,8 @@ func (c Config) awaitListing(ctx context.Context, m *etcdserverpb.Member, self s
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
 	for {
-		// Read m's local list of members, which needs no quorum. The cluster may have no quorum until this process
-		// has started its own member.
+		// Use a serializable read, which the peer answers from its local state. A normal read needs a quorum, and the
+		// cluster may have none until our own etcd has started.
 		list, err := client.MemberList(ctx, clientv3.WithSerializable())
 		if err != nil || slices.ContainsFunc(list.Members, func(m *etcdserverpb.Member) bool { return isAdded(m, self) }) {
 			return

@@ -18,16 +18,16 @@ const (
 	firstEntryPause  = 20 * time.Millisecond
 	maxEntryPause    = 500 * time.Millisecond
 	entryLogInterval = time.Minute
-	// restartGrace is how long a starting driver waits for a silent etcd member, which may only be restarting. After
-	// that, the driver may bootstrap a cluster without the member, or replace it. The value is about the time that a
-	// dead driver's etcd lease takes to expire.
+	// restartGrace is how long a starting driver waits for a silent etcd member, in case that member is just
+	// restarting. After that, the driver may replace the member, or bootstrap a cluster without it. A dead driver's
+	// etcd lease expires in about this time.
 	restartGrace = 5 * time.Second
 )
 
 // Timing of the embedded etcd's start (etcd.go).
 const (
-	// quorumExpectedAfter is how long a starting member may wait for the others before it logs a problem. The time
-	// allows for one lost request, which etcd repeats after 6 s.
+	// quorumExpectedAfter is how long a starting etcd member waits for its peers before it logs a problem. etcd
+	// resends a lost request after 6 s, so a single lost request causes no false alarm.
 	quorumExpectedAfter = 10 * time.Second
 )
 

@@ -55,11 +55,11 @@ func (c Config) askPeer(ctx context.Context, peerURL string) peerAnswer {
 	return answer
 }
 
-// A new etcd cluster takes some seconds to agree on its etcd version. A member that joins during this time exits as
-// "incompatible". awaitVersion therefore polls the member at peerAddr until the version is agreed.
+// awaitVersion delays a join until the etcd cluster has agreed on its version, which takes a new cluster some
+// seconds. A member that joined earlier would exit as "incompatible".
 //
-// If that member does not answer, awaitVersion normally lets the join go ahead. It keeps waiting if that member is
-// the only one, because a failed join would leave it without a quorum.
+// It polls the peer at peerAddr. If the peer does not answer, the join goes ahead, except in a cluster of one member.
+// A failed join would leave such a cluster without a quorum.
 func (c Config) awaitVersion(ctx context.Context, peerAddr string, members int) error {
 	return c.await(ctx, func() error {
 		_, body, err := c.get(ctx, c.url(peerAddr)+"/version")
@@ -158,8 +158,8 @@ func (s *Server) PortsOf(name string) []Port {
 	return nil
 }
 
-// Reach tests a port by opening a new connection to it. etcd's own connections do not prove that the port is
-// reachable. They may have been opened by the other member, or before an address or a certificate changed.
+// Reach tests whether another member's port is reachable, by opening a new connection. An existing etcd connection is
+// no proof. The other member may have opened it, or it may predate a change of address or certificate.
 func (s *Server) Reach(ctx context.Context, p Port) error {
 	c := Config{TLS: s.files}
 	if !p.Peer {

@@ -33,13 +33,12 @@ const (
 	// relocationName is the file that notes a change of this member's address, as a Relocation. It exists until the
 	// driver has recorded the change in etcd.
 	relocationName = "relocation.json"
-	// formerName is the directory to which a member's old files are moved when it starts over as a new member, for
-	// example at a new address. The files are kept in case that was a mistake.
+	// formerName is the directory that keeps a driver's old etcd files when the driver starts over as a new member.
+	// That happens after a change of address, for example. The files are kept in case they are needed after all.
 	formerName = "member.former"
-	// copyName is a marker file. It says that this data directory is a copy of another member's directory. A starting
-	// process writes the file if it finds the original member still running. This start and all later ones then fail.
-	// Without the file, a copy that keeps restarting would take the original's place during the original's next
-	// reboot.
+	// copyName is a marker file that keeps a driver from starting on a copied data directory. The driver writes it on
+	// discovering that the directory's original owner is still running. Without the marker, a later start could
+	// succeed while the owner is rebooting, and take the owner's place in etcd.
 	copyName = "copy"
 )
 
@@ -142,9 +141,9 @@ func (c Config) checkAllNew(self *membership.Member, former []*membership.Member
 		c.Dir, self.PeerURLs, len(former), c.advertised(c.PeerAddr))
 }
 
-// moveOne handles a member that has a new address while the others have kept theirs. It sets the member's files
-// aside, so that the member starts empty and joins the cluster again. First it waits until the other members have a
-// quorum on their own. That ensures that no committed write is lost with the files.
+// moveOne handles the case that only this etcd member has a new address. It waits until the other members have a
+// quorum without this one, which proves that they hold all committed writes. It then sets this member's files aside,
+// so that the member starts empty and joins again.
 func (c Config) moveOne(ctx context.Context, self *membership.Member) error {
 	mark := filepath.Join(c.Dir, copyName)
 	isCopy := fmt.Errorf("%w: %s is a copy of the placement driver that was running at %s: to replace that one, stop it and empty this directory; "+

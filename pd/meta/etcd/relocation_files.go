@@ -24,8 +24,8 @@ import (
 
 // This file reads the data directory of an etcd member that is not running.
 //
-// After a crash, the keys read here may lack the last 100 ms of changes. Such a loss is detected later if any store
-// has seen the changes. Each store keeps a copy of etcd's records, and that copy would be newer than etcd (R51).
+// If the member crashed, the result may lack its last 100 ms of changes. The driver detects that later, provided that
+// a store has the missing changes in its backup copy of etcd's records (R51).
 
 // readMembers reads the list of members from an etcd data directory. "self" is the member to which the directory
 // belongs. Both results are nil if that member has never completed a start.

@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// restartKey is an etcd key that serves as a lock. It lets only one member restart at a time, so that the others
-	// keep the quorum. Its value is the name of the restarting member, and it expires with a lease. It is not under
-	// the key prefix of the driver's records.
+	// restartKey is a lock in etcd that lets only one member restart at a time, so that the others keep the quorum.
+	// The key holds the name of the restarting member, and expires after restartLeaseSeconds. It lies outside
+	// "/miruvor/", because it is not one of the driver's records.
 	restartKey          = "/miruvor-restart"
 	restartLeaseSeconds = 15
-	// etcd members restart in order to load new CA certificates. They take turns, using a lock in etcd. Taking the
-	// lock needs a quorum, which may be unreachable with the old certificates. So after maxLockFailures errors in a
-	// row, a member restarts without the lock.
+	// maxLockFailures is how many times in a row taking the restart lock may fail before an etcd member restarts
+	// without it. Members restart to load new CA certificates. Until they do, they may be unable to form the quorum
+	// that the lock needs.
 	maxLockFailures = 5
 	lockTimeout     = time.Second
 )

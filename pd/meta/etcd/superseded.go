@@ -11,12 +11,12 @@ import (
 // empty directory, and joins etcd as a new member in place of its old one. When the disk is back, the driver starts
 // as the old member, which the others now refuse. It must then join once more.
 
-// Superseded reports whether a newer etcd member has taken the name and address of this stopped member. That happens
-// if the driver once started without its data disk, and so joined as a new member. If the result is true, the driver
-// may join again.
+// Superseded reports whether this driver may rejoin etcd after its member was removed.
 //
-// The result is false if an administrator has removed the member, or if its name is in use at another address. The
-// driver must then not rejoin.
+// The result is true if a newer member has the same name and address. That member was this same driver, started at a
+// time when its data disk was missing.
+//
+// The result is false if an administrator removed the member, or if the name is now in use at another address.
 func (s *Server) Superseded(ctx context.Context, c Config) bool {
 	listed, err := c.members()
 	if err != nil {

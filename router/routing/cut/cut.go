@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Cut is a consistent snapshot of all shards at one moment. It says which store holds each shard's snapshot, which is
-// all that a router needs to read them (B4).
+// Cut identifies a consistent snapshot of all shards at one moment. For each shard, it names the store that holds the
+// shard's snapshot. Any router can read the data with this information alone (B4).
 type Cut struct {
 	Cluster ident.ClusterID
 	ID      uint64
@@ -117,13 +117,13 @@ func (c *Cut) step(step kvpb.CutStep, p Pin, deadline time.Time) *Step {
 	}
 }
 
-// A token is an encoded Cut. A client sends it with each request that reads from the cut. It consists of a format
-// byte, a 32-bit checksum of the rest, and a kvpb.CutToken.
+// A token identifies a Cut, a consistent snapshot of all shards. A client sends the token with each read from that
+// snapshot. A token consists of a format byte, a 32-bit checksum of the rest, and a kvpb.CutToken.
 const (
 	tokenFormat = 1
 	tokenHead   = 5
-	// maxTokenBytes bounds the size of an encoded Cut that a client sends, and thus the cost of decoding it. The size
-	// is enough for 25,000 shards.
+	// maxTokenBytes limits the token with which a client names a snapshot of all shards. The limit bounds the cost of
+	// decoding. It is enough for 25,000 shards.
 	maxTokenBytes = 1 << 20
 )
 

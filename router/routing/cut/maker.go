@@ -13,11 +13,11 @@ import (
 
 // Config configures how a Maker takes a consistent snapshot of all shards. Only the field Random is required.
 type Config struct {
-	// DrainTimeout bounds the first step of making a cut, in which the stores wait for open transactions to end. The
-	// default is 1.5 s, a little above the stores' own time limit for that wait.
+	// DrainTimeout bounds the first step of taking a snapshot of all shards. In that step, the stores wait for open
+	// transactions to end. The default is 1.5 s, a little above the stores' own limit for that wait.
 	//
-	// StepTimeout bounds each later step. The default is 500 ms, which is longer than a store may pause writes for a
-	// cut.
+	// StepTimeout bounds each later step. The default is 500 ms, which is longer than a store may pause writes for
+	// the snapshot.
 	DrainTimeout, StepTimeout time.Duration
 	// FirstBackoff is the wait after the first failed attempt. The wait doubles with each failure, up to MaxBackoff.
 	// The defaults are 100 ms and 5 s.
@@ -39,21 +39,19 @@ func (c Config) withDefaults() Config {
 
 // Maker makes one cut, a consistent snapshot of all shards. It is not safe for concurrent use.
 //
-// Shards have no common clock or log, so a position in one shard says nothing about another shard. Instead each
-// leader takes a snapshot, and later confirms that its shard has not changed since. An attempt has three steps. Each
-// step goes to all shards at once, and only after all shards have answered the previous step:
+// Shards have no common clock or log. So each leader takes a snapshot, and later confirms that its shard has not
+// changed since. An attempt has three steps, and all shards must finish one step before the next begins:
 //
-//  1. Drain (B1) lets the open transactions end. It also finds the leaders, so that no plain write is paused while
-//     some shard has no leader.
+//  1. Drain (B1) lets the open transactions end. It also makes sure that every shard has a leader, so that an
+//     election does not prolong the pause.
 //  2. Pin (B2) pauses writes and takes the snapshot.
-//  3. Confirm (B3) checks the snapshot, and ends the pause.
+//  3. Confirm (B3) checks that the shard is unchanged, and resumes writes.
 //
-// Safety rests on one rule: every snapshot is taken before any Confirm is sent. If all shards confirm, they all had
-// the state of their snapshots between those two steps. Draining and pausing only make it likely that all shards
-// confirm.
+// If all shards confirm, all snapshots were current at the end of step 2. That alone makes the cut consistent.
+// Draining and pausing only make success likely.
 //
-// The snapshots of a failed attempt are released. The next attempt has another ID, so the snapshots of two attempts
-// never mix. If the router dies, the stores end the drain and the pause by their own timers.
+// The snapshots of a failed attempt are released. Each attempt has its own ID, so the snapshots of two attempts never
+// mix. If the router dies, the stores resume normal work after a timeout.
 type Maker struct {
 	config   Config
 	deadline time.Time
@@ -116,8 +114,9 @@ func NewMaker(c Config, deadline time.Time) *Maker {
 	return &Maker{config: c.withDefaults(), deadline: deadline}
 }
 
-// Next returns what the caller must do now, such as the requests to send. Call it at the start, after each call of
-// Answered or Moved, and at the time Work.WakeAt, until Work.Result is set.
+// Next returns what the caller must do now, such as the requests to send. Call it once to begin. Call it again after
+// each Maker.Answered or Maker.Moved, and when the time Work.WakeAt arrives. The Maker has finished once Work.Result
+// is set.
 func (m *Maker) Next(now time.Time, table *routes.Table) Work {
 	switch a := m.attempt; {
 	case a == nil && now.Before(m.wakeAt):
@@ -184,9 +183,9 @@ func (m *Maker) advance(now time.Time) (work Work) {
 	return work
 }
 
-// abort cleans up after a failed attempt to make a cut. It tells each shard's store to drop its snapshot and resume
-// writes. If a shard's store is not known yet, a later call handles that shard. Once all requests of the attempt are
-// answered, abort schedules a retry or gives up.
+// abort cleans up after a failed attempt to take a snapshot of all shards. It tells the stores that have responded so
+// far to drop their snapshots and resume writes. It runs again after each further response. Once no response is
+// outstanding, it schedules a retry or gives up.
 func (m *Maker) abort(now time.Time) (work Work) {
 	a := m.attempt
 	for i, pin := range a.cut.Pins {

@@ -9,17 +9,18 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Batch tracks a batch of writes that is not atomic. It divides the batch into parts, one for each shard. The caller
-// sends the parts that Next returns, and passes each outcome to Answered or Moved. It repeats this until the response
-// is complete.
+// Batch tracks a non-atomic batch of writes. It divides the writes into parts, one for each shard. The caller sends
+// the parts that Next returns, and passes each outcome to Batch.Answered or Batch.Moved.
 //
-// All parts carry the same session and sequence number. A shard applies the first command with that number and stores
-// its results. It treats any further such command as a retry, and only returns the stored results. So a shard must
-// get all its writes in one part, in their original order (S20).
+// All parts carry the same session and sequence number. A shard would mistake a second part for a retry of the first,
+// and would only return the stored results. So a shard must get all its writes in one part, in their original order
+// (S20).
 //
-// After a split, each child gets its own part. If the parent had applied the writes, the child has inherited the
-// results for exactly that part. If a split is undone, the Batch waits until the requests to both children have
-// ended. It then sends the parent one part with the writes of both, even those that a child has answered.
+// After a split, each child gets its own part. If the parent has already applied those writes, the child returns the
+// results that it has inherited.
+//
+// If a split is undone, the Batch waits until its requests to both children have ended. The parent again needs all
+// its writes in one part, so that part includes the writes that a child has already answered.
 type Batch struct {
 	request *kvpb.BatchWriteRequest
 	writes  []batchWrite
@@ -50,8 +51,8 @@ const (
 type BatchPart struct {
 	Pin     Pin
 	Request *kvpb.BatchWriteRequest
-	// Doubt describes an earlier attempt at one of these writes that may have taken effect. It is nil if there was no
-	// such attempt.
+	// Doubt is set if a write in Request was sent before, and may already have taken effect. It describes that
+	// earlier attempt.
 	Doubt *Doubt
 
 	// indexes[i] is the position that the write Request.Writes[i] has in the client's original batch, before it was

@@ -8,21 +8,21 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Deletion tracks a range deletion. It visits the shards in the order of their hashes, one step at a time. A step is
-// one request, which deletes a limited number of keys in one shard.
+// Deletion tracks a range deletion. It visits the shards in the order of their hash ranges, one step at a time. A
+// step is one request, which deletes a limited number of keys in one shard. Progress is recorded by hash, so it stays
+// valid when the routes change.
 //
-// Progress is recorded by hashes and not by shards, so it stays valid when the routes change. If a shard splits
-// during a step, Next returns the first child. The caller must repeat the step there with the same session and
-// sequence number. If the parent had applied the step, the child recognizes the retry and returns the stored outcome,
-// so the deleted keys are counted once. The other child gets a new step, which starts at the same key.
+// If a shard splits during a step, Next returns the first child. The caller must repeat the step there with the same
+// session and sequence number, so that no deleted key is counted twice. The second child later gets a new step, which
+// starts at the key where the interrupted step started.
 type Deletion struct {
 	start []byte
 	// remaining is the range of hashes whose keys are not all deleted yet.
 	remaining partition.Range
 	done      bool
-	// "checkpoints" is a stack that says where the deletion continues. It normally has one element. If a shard splits
-	// midway, a checkpoint for the first child is pushed on top. The parent's checkpoint stays below, and later tells
-	// the second child where to start.
+	// "checkpoints" is a stack of positions at which the deletion continues. It normally holds only the position in
+	// the current shard. If that shard splits, the first child's position is pushed on top. The parent's position
+	// stays below, as the starting point for the second child.
 	checkpoints []Checkpoint
 	deleted     uint64
 }

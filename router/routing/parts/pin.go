@@ -40,9 +40,8 @@ type Doubt struct {
 // earlier takes two write attempts with unknown outcomes, and returns the one with the earlier timestamp
 // (Session.FirstSentMs). Either argument may be nil.
 //
-// A retry must carry the earlier timestamp, or the write could be applied twice. A shard recognizes a retry by the
-// write's stored result, but eventually drops that result. From then on it refuses all writes that are not newer than
-// the dropped one. A retry with a later timestamp would escape that check.
+// A retry must carry the earlier timestamp. A shard remembers applied writes only for a while, and refuses a retry
+// whose timestamp is too old to check. With a later timestamp, a forgotten write could look new and be applied twice.
 func earlier(a, b *Doubt) *Doubt {
 	if a == nil || b != nil && b.Session.GetFirstSentMs() < a.Session.GetFirstSentMs() {
 		return b

@@ -45,8 +45,8 @@ func Divide(table *routes.Table, hashes partition.Range) []Piece {
 	return pieces
 }
 
-// Own drops the records whose keys hash outside p.Hashes, modifying the slice in place. A shard can return such
-// records if the piece covers only a part of the shard's hash range.
+// Own returns only the records whose keys hash into p.Hashes. It filters the slice in place. Filtering is needed if
+// p.Hashes is narrower than the shard's range, because a shard returns records from its whole range.
 func (p Piece) Own(records []*kvpb.Record) []*kvpb.Record {
 	if !p.partial {
 		return records
@@ -57,9 +57,9 @@ func (p Piece) Own(records []*kvpb.Record) []*kvpb.Record {
 // maxGroup is the most shards that one scan request may ask a store to read.
 const maxGroup = 256
 
-// ByLeader groups the pieces of a scan by the store that leads their shards, so that one request can read a whole
-// group. Each group is sorted by shard ID. A piece gets a group of its own if it covers only some of its shard's
-// range, or if its leader is unknown.
+// ByLeader groups the pieces of a scan by their leader's store, so that one request can read a whole group. A piece
+// is the part of a scan that reads one shard. Each group is sorted by shard ID. A piece stays alone if its leader is
+// unknown, or if it covers only some of its shard's hash range.
 func ByLeader(pieces []Piece) (groups [][]Piece) {
 	filling := map[ident.StoreID]int{} // for each leader, the index of the group that is being filled
 	for i, p := range pieces {

@@ -1,8 +1,7 @@
-// Package retry decides where a router sends each attempt of a request, and what follows a failed one.
+// Package retry decides where a router sends each attempt of a request, and what to do after a failure.
 //
-// It sends nothing, starts no goroutine and reads no clock: package dispatch carries its decisions out,
-// and so does the simulator. Besides the Attempts of the request it changes only the routes, which learn
-// of leaders and splits from the responses.
+// It sends nothing, starts no goroutine and reads no clock. Package dispatch or the simulator carries out the
+// decisions. The package's only side effect is to update the route cache when a response reveals a leader or a split.
 //
 //	to change                               edit
 //	which replica is tried                  attempts.go
@@ -49,12 +48,12 @@ type Attempts struct {
 	// HoldsLocks is set if the request belongs to a transaction that holds locks. The request then fails instead of
 	// waiting for another lock or for a leader. Waiting would block other requests, and could deadlock (X3).
 	HoldsLocks bool
-	// FailFast makes the request fail if its shard has no leader, instead of waiting for an election. It is set if
-	// other work waits for the request. It is ignored once an attempt may have taken effect (X26).
+	// FailFast makes the request fail instead of waiting if its shard has no leader. It is for requests whose wait
+	// would hold up unrelated commands. A write that may already have been applied waits anyway (X26).
 	FailFast bool
-	// OwnSession is set if the write uses the router's session instead of a client's. A write carries the time at
-	// which it was first sent, and a store may refuse that time as wrong. The router may correct the time and retry
-	// only if OwnSession is set.
+	// OwnSession is true if the write uses the router's session instead of a client's. The session includes a
+	// timestamp, which a store may refuse as wrong. The router may correct the timestamp and retry only in its own
+	// session.
 	OwnSession bool
 
 	// Doubt is the error of an attempt that may have taken effect, or nil if there was none. If this request repeats
@@ -74,9 +73,8 @@ type Attempts struct {
 	backoffs int
 	// failed counts the failed attempts since the known leader changed. The count selects the next replica to try.
 	failed int
-	// "hinted" is the store for the next attempt, or zero to choose one as usual. It is set when a refusal names the
-	// leader, or when a stale read must return to the same replica. followedHint is true if the last attempt went to
-	// a hinted store.
+	// "hinted", if not zero, overrides the choice of store for the next attempt. Usually it is the leader that a
+	// refusal has named. Attempts.Repeat sets it too. followedHint is true if the last attempt used such an override.
 	hinted       ident.StoreID
 	followedHint bool
 	// fastRetries counts the consecutive retries that were made without a backoff.
@@ -98,8 +96,8 @@ func (a *Attempts) Begin(r *kvpb.Request) {
 func (a *Attempts) Writes() bool { return a.write }
 
 // Choose sets a.Store for the next attempt. It returns false if the shard has no store. The first attempt goes to the
-// leader, or for a stale read to a random replica. After failures, the attempts rotate through the replicas and
-// follow their leader hints, until the known leader changes.
+// leader, or for a stale read to a random replica. After a failure, Choose tries the leader named in the refusal, or
+// else the next replica. If the route shows a new leader, it starts over with that leader.
 func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 	if !route.SameLeader(a.Route) {
 		a.failed, a.hinted = 0, 0
@@ -124,8 +122,8 @@ func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 	return true
 }
 
-// Repeat must be called before a successful read is sent again, for example to fetch a large value. For a stale read,
-// Repeat directs the next attempt to the replica that has just answered. Another replica might be too far behind.
+// Repeat prepares to send a read again, for example because the first response omitted a large value. It makes a
+// stale read return to the replica that has just answered, because another replica might be too far behind.
 func (a *Attempts) Repeat() {
 	if a.stale {
 		a.hinted = a.Store

@@ -22,11 +22,11 @@ const (
 	electionBackoff  = 50 * time.Millisecond
 	electionBackoffs = 20
 	// shortBackoff caps the backoff while a new shard elects its first leader, for example after a split (S19). The
-	// election takes only tens of milliseconds. Without the cap, a request could sleep for twice as long as the
-	// election lasts.
+	// election takes only tens of milliseconds. A backoff that kept doubling could delay a request for twice that
+	// time.
 	//
-	// The cap applies to the first maxShortBackoffs retries, which take 0.3 s in all. These frequent retries do not
-	// overload a store, because refusing them costs less than serving the requests would.
+	// The cap applies to the first maxShortBackoffs retries, which take 0.3 s in all. Such frequent retries do not
+	// overload a store, because a refusal is cheap.
 	shortBackoff     = 6 * time.Millisecond
 	maxShortBackoffs = 50
 	// keyWaitBackoff is the minimum backoff of a request that waits for a key to change. The value is high because
@@ -44,9 +44,9 @@ type Config struct {
 
 	// The backoff starts at FirstBackoff, and doubles each time up to MaxBackoff. The defaults are 2 ms and 200 ms.
 	FirstBackoff, MaxBackoff time.Duration
-	// LeaderlessAfter is how long a request searches for a shard's leader before the router considers the shard
-	// leaderless. From then on, requests that must not wait for an election fail (X26). The default is 150 ms, which
-	// is longer than most elections after a crash.
+	// LeaderlessAfter is how long a request searches for a shard's leader before the router marks the shard as
+	// leaderless. The mark makes some requests fail at once instead of waiting for an election (X26). The default is
+	// 150 ms, which is longer than most elections after a crash.
 	LeaderlessAfter time.Duration
 }
 

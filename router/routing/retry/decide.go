@@ -63,9 +63,9 @@ func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration)
 	return a.afterOtherError(c, age)
 }
 
-// Mistimed reports whether a store has refused a write because of the write's timestamp. Besides CLOCK_SKEW, this
-// includes SESSION_EXPIRED: if the router's clock lags, even a new write looks expired. The write may be sent again
-// with the store's time, unless an earlier attempt may have taken effect.
+// Mistimed reports whether a store has refused a write because of the write's timestamp. The error is CLOCK_SKEW, or
+// SESSION_EXPIRED if a slow clock makes a new write look old. The write may be sent again with the store's time,
+// unless an earlier attempt may have taken effect.
 func Mistimed(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_CLOCK_SKEW || d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && d.NowMs > 0
 }
@@ -77,19 +77,19 @@ func (a *Attempts) afterSplit(c *Config, successors []*kvpb.Successor, age time.
 		a.LastErr.Message += "; " + err.Error()
 	}
 	if parts.PinOf(a.Route).Route(c.Routes.Table()) != nil {
-		// The route table has not accepted the split, so try another store after a backoff. For example, the split
-		// may have been undone without this store knowing yet.
+		// The store has reported a split, but the route table has rejected the report and kept the parent shard. The
+		// store may be out of date, for example if the split was undone. Try another store after a backoff.
 		return a.later(c, otherStore, 0, age)
 	}
-	// Reset the count of immediate retries, so that following a split does not use them up. The request cannot loop
-	// forever, because each reset needs another split.
+	// Retry at once with the new routes. Reset fastRetries, so that a split does not use up the limited number of
+	// immediate retries. This cannot loop forever, because each reset needs another split.
 	a.fastRetries = 0
 	return a.now(Now)
 }
 
-// afterBusy decides whether to retry after the error BUSY. The error may name a transaction's lock that has blocked
-// the request. For a retry, afterBusy moves that lock from the error to Decision.Lock, because clients must not see
-// locks (X21).
+// afterBusy decides whether to retry after the error BUSY. If a transaction's lock has blocked the request, the error
+// names that lock. Before a retry, afterBusy returns the lock in Decision.Lock. It also removes the lock from the
+// error, because clients must not see locks (X21).
 func (a *Attempts) afterBusy(c *Config, age time.Duration) Decision {
 	d := a.LastErr
 	// Do not retry if the request's transaction holds locks, or if the store is shedding load. Two kinds of requests
@@ -140,10 +140,11 @@ const (
 	otherStore
 )
 
-// whereAfter returns where to retry a request after an error: at the same store, at another store, or nowhere. Reads
-// and refused requests are safe to retry, because they had no effect. A write with an unknown outcome is safe to
-// retry because the shard recognizes duplicates. Such a write is retried only if the leadership or the connection was
-// lost.
+// whereAfter returns where to retry a request after an error: at the same store, at another store, or nowhere.
+//
+// A write with an unknown outcome is retried only if the cause was a lost leader or connection. That retry is safe,
+// because the shard recognizes duplicates. Reads and refused requests have had no effect, so retrying them is always
+// safe.
 func (a *Attempts) whereAfter(d *kvpb.ErrorDetail) target {
 	if d.Kind != kvpb.Kind_KIND_REFUSED {
 		if a.write && !isResolvable(d) {
@@ -182,12 +183,10 @@ func (a *Attempts) hasBetterRoute(c *Config) bool {
 	return now == nil || a.Route.Leader == 0 && now.Leader != 0 && now.Leader != a.Store
 }
 
-// A store that refuses a request may name the leader, as a hint. noteHint directs the next attempt to that leader,
-// even if the router knew of it already. During a leader transfer, the request may have tried the new leader just
-// before it took over.
+// noteHint directs the next attempt to the leader that a refusal has named (the hint). The request may have tried
+// that store already. Another try is still worthwhile, because the store may have become leader since.
 //
-// The hint is ignored if the last attempt already followed a hint. Otherwise the request could bounce between two
-// stores that name each other.
+// A request never follows two hints in a row, so that it cannot bounce between two stores that name each other.
 func (a *Attempts) noteHint(c *Config, leader ident.StoreID) {
 	if !a.followedHint && leader != a.Store && slices.Contains(a.Route.Stores, leader) && c.Reachable(leader) {
 		a.hinted = leader
@@ -223,8 +222,8 @@ func (a *Attempts) later(c *Config, where target, atLeast, age time.Duration) De
 		atLeast = max(atLeast, keyWaitBackoff)
 	}
 	a.fastRetries = 0
-	// Move on to the next replica by incrementing a.failed. The first move needs an error that calls for another
-	// store. After that, every backoff moves on, whatever the error.
+	// Incrementing a.failed makes the next attempt go to the next replica. Do so if the error calls for another
+	// store. Once the request has left the known leader (a.failed > 0), do so after any error.
 	if where == otherStore || a.failed > 0 {
 		a.failed++
 	}
@@ -233,9 +232,9 @@ func (a *Attempts) later(c *Config, where target, atLeast, age time.Duration) De
 	return Decision{Action: Later, Wait: wait}
 }
 
-// givesUp reports whether a request must fail because its shard has no leader, instead of waiting for an election. A
-// shard counts as leaderless once a request has searched for the duration c.LeaderlessAfter. givesUp records that in
-// the route cache, for other requests to see.
+// givesUp reports whether the request must fail rather than wait for its shard to elect a leader. Only requests with
+// HoldsLocks or FailFast give up, and only if the route is marked as leaderless. givesUp sets that mark once any
+// request has searched for a leader for longer than c.LeaderlessAfter.
 func (a *Attempts) givesUp(c *Config, age time.Duration) bool {
 	if !a.needsLeader() {
 		return false
@@ -250,7 +249,7 @@ func (a *Attempts) givesUp(c *Config, age time.Duration) bool {
 }
 
 // nextBackoff returns the wait before the next attempt. The wait grows with the number of earlier backoffs. Immediate
-// retries do not count, because a mere leader transfer causes several of them and would make the wait long.
+// retries are not counted: a routine leader transfer causes several of them, and should not lead to a long wait.
 func (a *Attempts) nextBackoff(c *Config, where target) time.Duration {
 	earlier, longest := a.backoffs-int(a.shortBackoffs), c.MaxBackoff
 	switch {

@@ -126,8 +126,8 @@ func (c *Cache) Hint(shard ident.ShardID, hint *kvpb.LeaderHint) bool {
 // Confirm records that a store has responded as a shard's leader, and clears the route's Leaderless flag. "was" is
 // the route that the request used. If the cached leader or term has changed since then, Confirm does nothing.
 //
-// Responses carry no Raft term, so the route keeps the old leader's term. A delayed route update from that term
-// cannot restore the old leader. To replace a known leader, an update needs a higher term or generation.
+// Responses carry no Raft term, so the route keeps its old term. Even so, a delayed update cannot bring the old
+// leader back, because an update needs a higher term or generation to replace a leader.
 func (c *Cache) Confirm(was *Route, leader ident.StoreID) {
 	if was.Leader == leader && !was.Leaderless {
 		return

@@ -51,11 +51,11 @@ func (t *Table) split(parent *Route, successors []*kvpb.Successor) (*Table, erro
 	return &next, next.setRoutes(t.merge(children))
 }
 
-// merge returns the table's routes combined with the given routes. Each given route replaces the cached routes that
-// it overlaps, but is ignored if any of them is newer.
+// merge combines the routes in t with the offered routes. An offered route replaces the cached routes that it
+// overlaps, unless one of those cached routes is newer.
 //
-// The cache can be newer than even a full table from the placement driver, because stores tell routers of a split
-// before the driver knows that the split has ended (S19).
+// Even the placement driver can offer outdated routes, because routers may learn of a finished split from the stores
+// before the driver does (S19).
 func (t *Table) merge(offered []*Route) []*Route {
 	var routes []*Route
 	replaced := map[*Route]bool{}
@@ -80,10 +80,10 @@ func (t *Table) merge(offered []*Route) []*Route {
 // supersedes reports whether r is newer than another route with an overlapping range. To be newer, r needs a higher
 // range version. If the routes belong to different shards, r also needs a higher generation.
 //
-// The second condition matters when a recovery of the parent shard has undone a split. The children's routes must
-// then not replace the parent's. Their range version may still be higher, if the placement driver's records were
-// rebuilt. But their generation is not: children start one generation above the parent, and the recovery raises the
-// parent's generation.
+// The generation matters when a recovery of the parent shard has undone a split. A discarded child must then not
+// replace the parent. The range version alone cannot ensure that, because a placement driver with rebuilt records may
+// leave the parent's version unchanged. But the recovery always raises the parent's generation to at least the
+// child's.
 func (r *Route) supersedes(other *Route) bool {
 	return r.Epoch.Version > other.Epoch.Version && (r.Shard == other.Shard || r.Epoch.Generation > other.Epoch.Generation)
 }

@@ -112,12 +112,12 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 }
 
 // precedesRebuild reports whether the placement driver's records were rebuilt or imported between table t and update
-// u. If so, the router must discard its cached routes (S19). The rebuilt records may lack a recent split or recovery.
-// The cached route of such a shard would look newer than every update, and would never be replaced.
+// u. If so, the router must discard its cached routes (S19). The rebuilt records may be older than the cache, which
+// would then reject the driver's updates forever.
 //
-// Version.Revision is the driver's term. A rebuild raises it by 2^32 (R51), so this function compares the upper 32
-// bits. Very rarely, an ordinary election changes those bits too. That is harmless: the router merely has to learn of
-// recent splits from the stores again.
+// Version.Revision rises with each election of a driver, and a rebuild raises it by 2^32 (R51). So this function
+// compares the upper 32 bits. Very rarely, an ordinary election changes those bits too. The router then merely has to
+// learn of recent splits from the stores again.
 func (t *Table) precedesRebuild(u *pdpb.RouteUpdate) bool {
 	return u.Full && u.Version.GetRevision()/ident.DriverTermJump > t.Version.GetRevision()/ident.DriverTermJump
 }

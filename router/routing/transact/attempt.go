@@ -12,16 +12,16 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// attempt is one run of the commit protocol over several shards (X2), under one ID. The home is the shard that
-// decides whether the attempt commits.
+// attempt is one run of the commit protocol over several shards (X2), under one ID. One shard, the home, decides
+// whether the attempt commits. Each other shard first prepares its share of the transaction, called a part.
 //
 //	preparing ──all prepared──> deciding ──the home's decision──> finishing
 //	    │                        │    └─no response─> asking ──decision──^
 //	    └─a part is refused──────┴─refused: no effect────────────────────^
 //
-// The parts in the other shards are committed only by a decision of the home. They are dropped by such a decision, or
-// if no TxnDecide can reach the home's log, because none was sent or each try was refused. In any other case the
-// parts stay prepared, even if the router has to give up. A Resolver ends them later.
+// The router commits the parts only if the home has decided to commit. It drops them if the home has decided to
+// abort, or if the commit request (TxnDecide) was never sent or always refused. If the outcome stays unknown, the
+// parts stay prepared, and a Resolver completes them later.
 type attempt struct {
 	id       *kvpb.TxnAttempt
 	division *write.Division
@@ -32,22 +32,24 @@ type attempt struct {
 	// "then" and "else" branches.
 	thenBytes, elseBytes int
 
-	// One shard, the home, decides whether the transaction commits. "decide" is the TxnDecide request that asks the
-	// home to commit. If its outcome is unknown, the router finds out by sending TxnAbort, and "ask" is the latest
-	// such request. The home replies with its decision, and aborts only if it has not decided yet.
+	// Both requests go to the home, the shard that decides whether the transaction commits. "decide" is the TxnDecide
+	// request, which asks for the commit.
+	//
+	// "ask" is the latest TxnAbort request, which is sent if the outcome of TxnDecide is unknown. TxnAbort cannot
+	// undo a commit, so its response reveals the final outcome.
 	decide, ask *Step
-	// If a commit's outcome is unknown, the router asks the deciding shard for it. If that request fails, askAt is
-	// the time of the next try.
+	// If the router does not know whether the transaction has committed, it asks the shard that makes this decision.
+	// askAt is when to ask again after a failed request.
 	askAt time.Time
-	// If a commit's outcome is unknown, the router keeps asking the deciding shard for it. lastAsk is set when time
-	// runs out and the client is told "outcome unknown". The router then asks one last time.
+	// lastAsk is set if time runs out before the router knows whether the transaction has committed. The client then
+	// gets "outcome unknown", and the router makes one last request to learn the outcome.
 	lastAsk bool
 	// One shard, the home, decides whether the transaction commits or aborts. "decision" is the home's answer. It
 	// stays nil if the router aborts without such an answer.
 	decision *kvpb.TxnDecision
-	// A commit ends with TxnFinish requests, which tell the shards the decision. A store answers them only after a
-	// disk sync. "background" is set if no client waits for those answers. The store then starts no sync of its own
-	// for TxnFinish, and answers after its next sync (X22).
+	// "background" is true if no client waits for the TxnFinish requests, which pass the commit decision to the
+	// shards. A store must sync its disk before it answers such a request. In the background case, it waits for a
+	// sync that happens anyway, instead of starting an extra one (X22).
 	background bool
 }
 
@@ -142,10 +144,9 @@ func (a *attempt) accept(p participant) {
 	a.elseBytes = limitValues(p.Prepared.ElseBranch, a.elseBytes)
 }
 
-// limitValues keeps the router's memory for a transaction from growing with the number of shards. b holds one shard's
-// results for the "then" or "else" branch. The function adds the size of b's values to "sum", and returns the new
-// sum. If that exceeds command.MaxTxnReturned, it drops b's results, because the branch would be refused as too large
-// anyway.
+// limitValues bounds the memory for the values that a transaction returns from all its shards. b holds one shard's
+// results for the "then" or "else" branch. "sum" is the size of the values so far, and the result is the new sum.
+// Above command.MaxTxnReturned, b's results are dropped, because the branch would be refused as too large anyway.
 func limitValues(b *kvpb.TxnBranch, sum int) int {
 	for _, r := range b.GetResults() {
 		sum += len(r.Previous.GetValue())
@@ -175,8 +176,8 @@ func (a *attempt) handleDecide(t *Txn) {
 	switch {
 	case a.decide.succeeded():
 		a.handleDecision(t, a.decide.response.GetTxnDecide())
-	// Abort if the commit request has certainly had no effect. A read-only transaction can abort in any case, because
-	// even a commit would have changed nothing.
+	// Abort if the commit request has certainly had no effect. A read-only transaction aborts even if the outcome is
+	// unknown, because its commit would have changed nothing.
 	case a.decide.hadNoEffect(), !t.writes():
 		a.abort(t, a.decide)
 	default:
@@ -323,9 +324,9 @@ func (a *attempt) finish(t *Txn) bool {
 	return ended
 }
 
-// end completes the attempt once all TxnFinish requests have ended. Those requests pass the commit decision on to the
-// shards, and their responses carry the versions of the writes. A client that needs the versions gets its result
-// here. If a TxnFinish has failed, a Resolver releases that shard's locks later.
+// end completes the attempt after the TxnFinish requests, which pass the commit decision to the shards. Their
+// responses carry the versions of the writes. If the client is waiting for those versions, end sets the client's
+// result. If a TxnFinish has failed, that shard keeps its locks until a Resolver cleans them up.
 func (a *attempt) end(t *Txn) {
 	finished := true
 	for _, p := range a.others {

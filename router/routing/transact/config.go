@@ -13,8 +13,8 @@ type Config struct {
 	// FirstPause is the wait after the first abort. It doubles with each further abort, up to MaxPause. Default
 	// 1 ms and 50 ms.
 	FirstPause, MaxPause time.Duration
-	// ResolveAfter is the age at which a transaction's lock counts as abandoned, so that the router tries to release
-	// it (X7). The default is 500 ms.
+	// ResolveAfter is the age at which a transaction's lock counts as abandoned. A router that runs into an older
+	// lock tries to release it (X7). The default is 500 ms.
 	ResolveAfter time.Duration
 	// Unavailable is how long the router remembers that a shard's feature level is too low for cross-shard
 	// transactions (X13). Default 1 s.
@@ -35,10 +35,9 @@ func (c Config) withDefaults() Config {
 
 // Limits of the cross-shard commit protocol in attempt.go.
 const (
-	// A commit ends with TxnFinish requests to the shards. If no client waits for them, stores may answer them late,
-	// which avoids an extra disk sync. Only transactions of up to maxBackgroundBytes allow that delay. The router
-	// holds a transaction's memory until the answers arrive, so a large one could leave other requests waiting for
-	// memory.
+	// maxBackgroundBytes is the size of the largest transaction whose commit may finish in the background. In that
+	// mode, stores delay their last responses to save a disk sync. The router holds the transaction's memory during
+	// the delay, so a larger transaction could starve other requests of memory.
 	maxBackgroundBytes = 64 << 10
 )
 
@@ -47,7 +46,7 @@ const (
 	// maxReads is how many times a read-only transaction tries to read without locks. After that it takes locks,
 	// because concurrent writes could make every try fail.
 	maxReads = 2
-	// minFetchBytes is how many bytes each shard is always allowed to return to a read-only transaction. The
-	// transaction divides its size limit equally among its shards, but gives no shard less than this.
+	// A read-only transaction divides the size limit of its response equally among its shards. minFetchBytes is the
+	// smallest share that a shard gets.
 	minFetchBytes = 64 << 10
 )

@@ -44,12 +44,11 @@ func (c *Coordinator) newAttempt(home partition.Hash, now time.Time) *kvpb.TxnAt
 	return &kvpb.TxnAttempt{Id: id, Home: uint32(home), LimitMs: uint64(limit)}
 }
 
-// The router computes an attempt's deadline from its estimate of the stores' clocks. syncClock checks that deadline
-// against storeMs, the time that a store has reported. If the deadline has already passed or lies too far ahead,
-// syncClock corrects the estimate and returns true.
+// syncClock corrects the router's estimate of the stores' clocks, from which the deadlines of attempts are computed.
+// storeMs is the time that a store has reported. A correction is due if, by that time, a's deadline has passed or
+// lies too far ahead. The result says whether one was due.
 //
-// For a deadline that has passed, the estimate only moves forward. The response may have been delayed, which makes
-// the store's clock seem slow.
+// A delayed response makes the store's clock seem slow. So a missed deadline never lowers the estimate.
 func (c *Coordinator) syncClock(a *kvpb.TxnAttempt, storeMs uint64, now time.Time) bool {
 	ahead := int64(storeMs) - now.UnixMilli()
 	switch {

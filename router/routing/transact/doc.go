@@ -1,9 +1,9 @@
-// Package transact is the router's side of transactions: it coordinates one over any keys, and
+// Package transact is the router's side of transactions. It coordinates transactions within and across shards, and
 // completes those that other routers have abandoned. docs/internals/transactions.md has the rules.
 //
-// A part is what a transaction does in one shard, and the home is the shard that decides whether it commits. A
-// step is one request to one shard. What a shard does with a step belongs in shard/fsm. Redis scripts, which
-// read first and then commit through this package, belong in router/internal/redis.
+// A part is what a transaction does in one shard. The home is the shard that decides whether the transaction commits.
+// A step is one request to one shard. The shard's side is in shard/fsm. Redis scripts commit through this package,
+// but their code is in router/internal/redis.
 //
 //	the transaction             runs as                                     file
 //	lies in one shard           one log entry (T1)                          single.go
@@ -11,11 +11,11 @@
 //	only reads                  two fetches; with locks if they fail (X12)  read.go
 //	has lost its router         a question to its home, finish (X7, X9)     resolver.go
 //
-// config.go has the pauses, the limits, and the age from which a lock counts as abandoned.
+// config.go has the pauses, the limits, and the age at which a lock counts as abandoned.
 //
-// Txn and Resolver are state machines. Each takes the time, a route table and responses, and
-// returns the requests to send. The package has no goroutine, timer or socket, so the simulator runs
-// every decision on which safety rests. router/internal/request/dispatch drives it in a router.
+// Txn and Resolver are state machines. Each takes the time, a route table and responses, and returns the requests to
+// send. In a router, router/internal/request/dispatch sends them. The package has no goroutine, timer or socket, so
+// the simulator can run the same code.
 //
-// A machine and a Forgetter have one owner, their caller. A Coordinator is shared.
+// A Coordinator is safe for concurrent use. The types Txn, Resolver and Forgetter are not.
 package transact

@@ -12,9 +12,9 @@ import (
 // keys in the other shards locked for the whole wait.
 type leaderWait struct{ step *Step }
 
-// leaderless checks whether the transaction must wait for one of its shards to elect a leader. If so, it returns one
-// of the transaction's keys in that shard. It returns nil if no shard is known to lack a leader, or if t.cannotWait
-// is set.
+// leaderless checks whether the transaction should wait for one of its shards to elect a leader. If so, it returns
+// one of the transaction's keys in that shard, and otherwise nil. It always returns nil once such a wait has failed
+// (t.cannotWait).
 func (t *Txn) leaderless() []byte {
 	if t.cannotWait {
 		return nil

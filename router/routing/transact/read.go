@@ -29,9 +29,8 @@ type read struct {
 	// The keys are fetched twice, to check that none has changed in between. "second" is true once the second
 	// requests have been sent.
 	second bool
-	// The keys are fetched twice: first to get their values, then to check that none has changed. If "unconfirmed" is
-	// set, a leader may answer the first fetch without confirming that it still leads. The values may then be
-	// outdated (X23).
+	// "unconfirmed" lets each leader answer the first fetch without confirming that it still leads. The values may
+	// then be outdated. This is safe, because a second fetch checks the keys' versions with a confirmed leader (X23).
 	unconfirmed bool
 }
 
@@ -60,8 +59,8 @@ func (t *Txn) beginRead() phase {
 	return r
 }
 
-// A read of several shards may fetch its keys a second time, to check that none has changed. needsSecondRound reports
-// whether that will be necessary whatever the first fetch returns.
+// needsSecondRound reports whether it is already certain that the keys must be fetched twice. The second fetch checks
+// that no key has changed. If the result is false, the first responses decide whether a second fetch is needed.
 func (r *read) needsSecondRound() bool { return len(r.fetches) > 1 && len(r.txn.Compare) == 0 }
 
 func newRead(txn *kvpb.TxnRequest, table *routes.Table) *read {
@@ -123,8 +122,8 @@ func (r *read) handleFailure(t *Txn, s *Step) {
 	}
 }
 
-// fail normally ends the transaction with the given error. But if r.unconfirmed is set, the values may have come from
-// a deposed leader. A TOO_LARGE error may then be due to outdated values, so the read is retried instead (X23).
+// fail ends the transaction with the given error, with one exception. If the shards have answered without confirming
+// their leadership, TOO_LARGE may refer to outdated values. In that case the read is retried (X23).
 func (r *read) fail(t *Txn, why *kvpb.ErrorDetail) {
 	if r.unconfirmed && why.Reason == kvpb.Reason_REASON_TOO_LARGE {
 		t.failedReads++
@@ -133,9 +132,9 @@ func (r *read) fail(t *Txn, why *kvpb.ErrorDetail) {
 	t.fail(why)
 }
 
-// handleFirstRound runs once every shard has returned its records. It may send further requests, to get large values
-// or to check that no key has changed. In that case it returns false. It returns true if this try at reading has
-// ended, successfully or not.
+// handleFirstRound runs once every shard has answered the first fetch. It returns true if the read has ended,
+// successfully or not. It returns false if it has sent further requests, either to get large values or to check that
+// no key has changed.
 func (r *read) handleFirstRound(t *Txn) bool {
 	for _, f := range r.fetches {
 		f.first = f.step.response.GetFetch()
@@ -158,8 +157,8 @@ func (r *read) handleFirstRound(t *Txn) bool {
 	return false
 }
 
-// lacksHead reports whether the transaction needs a collection's head, which the fetched data does not include. The
-// head is the raw record under the collection's key. To get it, the transaction must go through the Raft log.
+// lacksHead reports whether the transaction asks for a collection's head, the raw record under the collection's key.
+// A Fetch request cannot return heads. The transaction must then run through the Raft log, like one that writes.
 func (r *read) lacksHead() bool {
 	lacks := func(op *kvpb.TxnOp) bool {
 		get := op.GetGet()
@@ -168,11 +167,11 @@ func (r *read) lacksHead() bool {
 	return slices.ContainsFunc(r.txn.ThenOps, lacks) || slices.ContainsFunc(r.txn.ElseOps, lacks)
 }
 
-// A shard omits values that exceed the size limit of a Fetch request. resize sends those requests again with a higher
-// limit.
+// resize is called if a shard has omitted values because they exceed a Fetch request's size limit. It repeats each
+// affected Fetch with a higher limit, and returns true.
 //
-// It returns false instead if the values cannot fit into one response. The transaction then fails, or runs again with
-// locks. With locks, the shards evaluate the transaction themselves and return only the needed values, which may fit.
+// It returns false if the values are too large even for that. The transaction then fails, or runs again with locks. A
+// run with locks may succeed, because the shards then return only the values that the result needs.
 func (r *read) resize(t *Txn) bool {
 	var total uint64
 	for _, f := range r.fetches {
@@ -209,8 +208,8 @@ func (r *read) isOfOneMoment(validate bool) bool {
 		return true
 	}
 	if r.failedComparison() != nil {
-		// If a comparison has failed and there are no "else" operations, the result depends on that one key alone. A
-		// read of one key is always consistent, so no second read is needed.
+		// If a comparison has failed and there are no "else" operations, the result depends on that one key alone. It
+		// then does not matter whether the other keys were read at the same moment.
 		return len(r.txn.ElseOps) == 0
 	}
 	return validate && len(r.txn.ThenOps) == 0 &&
@@ -220,8 +219,8 @@ func (r *read) isOfOneMoment(validate bool) bool {
 // A read without locks fetches its keys twice. hasChanged reports whether any key of this shard may have changed
 // between the two fetches.
 //
-// A key that is absent both times may have been created and deleted in between. The key's stamp reveals that. A stamp
-// is an upper bound on the shard's version at the key's last write.
+// A key that is absent both times may have been created and deleted in between. To detect that, the store returns a
+// stamp for each key: a shard version since which the key has not been written.
 func (f *fetch) hasChanged(table *routes.Table) bool {
 	if route := f.step.Pin.Route(table); route == nil || route.Epoch.Generation != f.route.Epoch.Generation {
 		return true

@@ -27,9 +27,8 @@ const (
 	OtherRefusal
 )
 
-// Refusal returns why the request was refused. It returns NotRefused if the request has succeeded, or has failed with
-// an error that is not a refusal. After such an error the request may have committed, so the caller must not repeat
-// any part of it (X10).
+// Refusal returns why the request was refused. NotRefused means either success or another kind of error. Even after
+// an error, a request with NotRefused may have committed, so the caller must not repeat any part of it (X10).
 func (r Result) Refusal() Refusal {
 	switch d := r.Response.GetError(); {
 	case d.GetKind() != kvpb.Kind_KIND_REFUSED:

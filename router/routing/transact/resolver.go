@@ -22,9 +22,8 @@ import (
 type Resolver struct {
 	machine
 	id *kvpb.TxnAttempt
-	// The Resolver must tell shards whether the transaction has committed. "hashes" identifies those shards, each by
-	// a key hash that it owns. If "all" is set, the list is replaced by all participants named in the commit
-	// decision.
+	// These fields say which shards the Resolver must tell the transaction's outcome. "hashes" holds one key hash
+	// from each of those shards. If "all" is true, the Resolver tells every shard of the transaction instead.
 	hashes []uint32
 	all    bool
 

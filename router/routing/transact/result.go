@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// answer sets the client's result to r, unless a result is already set. For an error that concerns only the latest
-// try, use t.fail instead. That method takes into account that an earlier try may have been applied.
+// answer sets the client's result to r, unless a result is already set. r must be the outcome of the whole
+// transaction. If just one try has failed, call t.fail instead, because an earlier try may still have been applied.
 func (t *Txn) answer(r *kvpb.Response) {
 	if t.answered {
 		return
@@ -38,10 +38,11 @@ func (t *Txn) answerTxn(got *kvpb.TxnResponse, failedHash partition.Hash) {
 	t.answer(&kvpb.Response{Answer: &kvpb.Response_LargeTxn{LargeTxn: &kvpb.LargeTxnResponse{Txn: got, FailedHash: uint32(failedHash)}}})
 }
 
-// fail ends the transaction with the error d. A refusal would tell the client that nothing was written. So if an
-// earlier try may have taken effect, fail replaces a refusal with that try's "outcome unknown" error (R36).
+// fail ends the transaction with the error d. A refusal tells the client that nothing was written. So if an earlier
+// try may have taken effect, fail reports "outcome unknown" instead of a refusal (R36).
 //
-// An error from applying the log entry is the definite outcome of all tries. Pass such an error to t.answer instead.
+// If a shard has executed the transaction and the result is an error, the outcome is certain. Pass that error to
+// t.answer instead.
 func (t *Txn) fail(d *kvpb.ErrorDetail) {
 	if t.doubt != nil && d.Kind == kvpb.Kind_KIND_REFUSED {
 		d = t.doubt
@@ -77,9 +78,9 @@ func (t *Txn) conflict(lock *kvpb.TxnLock) {
 	t.retry(d)
 }
 
-// lacksTransactions reports whether an error proves that a shard's feature level is below level.Transactions. The
-// router stops sending cross-shard transactions to such a shard. UNIMPLEMENTED is no proof if the request has ops on
-// collections. The shard might support transactions, but not collections.
+// lacksTransactions reports whether an error proves that a shard's feature level is too low for cross-shard
+// transactions. Such a shard answers UNIMPLEMENTED. But so does a shard that lacks only collections, so the error
+// proves nothing if the request has ops on collections.
 func (t *Txn) lacksTransactions(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED && !request.HasOps(t.call.Request)
 }

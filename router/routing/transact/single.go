@@ -64,10 +64,10 @@ func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
 	}
 }
 
-// If all keys of a transaction have the same hash, the router can send a plain Txn request instead of a LargeTxn.
-// answerOneHash sets the client's result from the response, and makes up for two features that Txn lacks. If
-// Options.Quiet is set, it removes the results of writes. If a comparison has failed, it reports the keys' hash as
-// the conflict.
+// answerOneHash sets the client's result for a transaction whose keys all have the same hash. Such a transaction is
+// sent as a plain Txn request, which leaves two tasks to the router:
+//   - If Options.Quiet is set, remove the results of writes.
+//   - If a comparison has failed, set Result.Conflict to the keys' hash.
 func (s single) answerOneHash(t *Txn, got *kvpb.TxnResponse) {
 	txn := t.call.Request.GetTxn()
 	if t.call.Quiet {

@@ -10,7 +10,8 @@ import (
 )
 
 // Machine is the interface of the state machines Txn and Resolver, which return requests for the caller to send. Call
-// Next at the start, after each call of Answered or Moved, and at the time Work.WakeAt, until Work.Done is set.
+// Next once to begin. Call it again after each Machine.Answered or Machine.Moved, and when the time Work.WakeAt
+// arrives. The machine has finished once Work.Done is set.
 type Machine interface {
 	Next(now time.Time, table *routes.Table) Work
 	// Answered gives the state machine the response to one of its requests. If the sender has given up retrying, the
@@ -35,8 +36,8 @@ type Work struct {
 	Forget *kvpb.TxnAttempt
 	// WakeAt, unless zero, is the time at which the caller must call Next again.
 	WakeAt time.Time
-	// Dropped means that the Txn no longer refers to the values in earlier responses, except in Result. The caller
-	// may release the memory that it has reserved for those values.
+	// Dropped means that the Txn has discarded the shards' responses so far. The caller may release the memory that
+	// it has reserved for them. Only the values in Work.Result are still in use.
 	Dropped bool
 	Done    bool
 }
@@ -57,18 +58,18 @@ type Step struct {
 	// NoWait makes the step fail instead of waiting if its shard answers BUSY or has no leader. It is set while the
 	// transaction holds locks, because waiting would block other requests and could deadlock (X3).
 	NoWait bool
-	// FailFast makes the request fail if its shard has no leader, instead of waiting for an election. It is ignored
-	// once a try may have taken effect.
+	// FailFast makes the request fail instead of waiting if its shard has no leader. A write that may already have
+	// been applied waits anyway.
 	FailFast bool
-	// FirstTry promises that no earlier try of this request can have taken effect. The sender may set it before
-	// calling Answered. After SESSION_EXPIRED, the transaction retries with a new timestamp only if FirstTry is set.
-	// Without that promise, the retry could apply the writes twice.
+	// FirstTry means that no earlier try of this request can have taken effect. The code that sends the request may
+	// set it before delivering the response. If the store has refused the write's timestamp as expired, FirstTry
+	// allows a retry with a new timestamp. Without FirstTry, that retry could apply the writes twice.
 	FirstTry bool
 
 	ended, moved bool
 	response     *kvpb.Response
-	// err is the request's final error, or nil. "moved" means that the request's shard was replaced. In that case,
-	// err is set only if the request may have taken effect.
+	// err is the request's final error, or nil. If the request has ended because its shard was replaced (s.moved), a
+	// nil err means that it had no effect.
 	err *kvpb.ErrorDetail
 }
 
@@ -84,8 +85,8 @@ func (s *Step) hadNoEffect() bool {
 	return s.err.Kind == kvpb.Kind_KIND_REFUSED && !s.err.IsOutcome()
 }
 
-// machine is the state that Txn and Resolver have in common. When a response arrives, it is only stored in its Step.
-// The next call of Next acts on it, because only Next is given the current time.
+// machine is the state that Txn and Resolver have in common. An arriving response is just saved with its request. The
+// method Next processes it later, because processing needs the current time, which only Next receives.
 type machine struct {
 	coordinator *Coordinator
 	inFlight    int
@@ -128,6 +129,6 @@ func (m *machine) takeWork(done bool) Work {
 	return work
 }
 
-// limit returns the latest deadline that a request sent now may have: the current time plus Config.Limit. If a client
-// waits for the request, the client's deadline may end it sooner.
+// limit returns the default deadline for a new request to a shard: the current time plus Config.Limit. It does not
+// take the client's deadline into account.
 func (m *machine) limit() time.Time { return m.now.Add(m.coordinator.config.Limit) }

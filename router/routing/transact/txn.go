@@ -16,11 +16,12 @@ type Call struct {
 	// Request is a valid Txn or atomic BatchWrite. If it can write, it must have a session.
 	Request  *kvpb.Request
 	Deadline time.Time
-	// OwnSession is true if the write uses the router's session instead of a client's.
+	// OwnSession is true if the write uses the router's session instead of a client's. The session includes a
+	// timestamp, which a store may refuse as wrong. In the router's own session, the Txn may correct the timestamp
+	// and retry.
 	//
-	// A write carries the time at which it was first sent, and a store may refuse that time as wrong. With
-	// OwnSession, the Txn may correct the time and retry. Otherwise the client gets CLOCK_SKEW. The client may have
-	// sent the write before, so a retry with a new time could apply it twice.
+	// In a client's session, that retry could apply the write twice, because the client may have sent it before. So
+	// the client gets CLOCK_SKEW instead.
 	OwnSession bool
 	Options
 }
@@ -28,19 +29,18 @@ type Call struct {
 // Options adjust how a transaction runs and what it returns. They serve callers such as Redis commands, which do not
 // need everything that a gRPC client gets.
 type Options struct {
-	// Quiet omits the results of writes from the response, and keeps those of gets. A shard must store the response
-	// in order to answer retries. Quiet keeps the response small enough for that, even with many writes (X16).
+	// Quiet leaves the results of writes out of the response, so that only the results of gets remain. This allows
+	// transactions with many writes, because a shard must store each response for retries, and limits its size (X16).
 	// Batches ignore Quiet.
 	Quiet bool
 	// NoVersions makes the router respond as soon as the commit is decided, without waiting for all shards to apply
 	// their writes. The response then lacks the versions of the writes that it has not waited for.
 	NoVersions bool
-	// Validate says that the caller has already read the keys, and that the comparisons check the versions that it
-	// saw.
+	// Validate means that the transaction's comparisons check key versions from an earlier read by the caller.
 	//
 	// A consistent read of several shards normally reads each key twice, to check that none has changed. With
-	// Validate, the caller's earlier read counts as the first of the two. So a transaction with only such comparisons
-	// reads each shard once.
+	// Validate, the caller's read counts as the first. A transaction that only compares versions then reads each
+	// shard just once.
 	Validate bool
 	// MaxAborts ends the transaction with BUSY once this many attempts have run into a lock (X18). With zero, only
 	// the deadline limits the attempts.
@@ -86,11 +86,10 @@ type Result struct {
 //
 // Invariants:
 //
-//   - The writes are never applied twice. All requests that can commit them carry the same session and sequence
-//     number. All go to the same shard, or after a split to the child that owns a fixed key hash. That shard applies
-//     one request, and answers the others with the stored outcome (X10).
-//   - The result is a refusal only if none of those requests has taken effect, and none ever will.
-//   - The result comes by Call.Deadline, because no request that it waits for has a later deadline.
+//   - The writes are never applied twice. Every commit request has the same session and sequence number, and is
+//     routed by the same key hash. So the receiving shard recognizes a duplicate, even after a split (X10).
+//   - The result is a refusal only if no commit request has taken effect, and none ever will.
+//   - The result is ready no later than Call.Deadline, because it depends on no request with a later deadline.
 type Txn struct {
 	machine
 	call    Call
@@ -105,9 +104,9 @@ type Txn struct {
 	// the count reaches maxReads, the transaction takes locks. A transaction that needs locks anyway sets it to
 	// maxReads at once.
 	failedReads int
-	// If a shard has no leader, the transaction normally waits for one by sending a read to that shard. cannotWait is
-	// set if that read fails with a permanent error. The error may affect only reads, so the transaction then skips
-	// the wait and tries to commit.
+	// cannotWait makes the transaction try to commit even though a shard seems to have no leader. Normally it would
+	// first send that shard a read, which returns once there is a leader. cannotWait is set if that read fails with a
+	// permanent error, because a commit might still succeed.
 	cannotWait bool
 
 	// lastErr is the refusal to report if the time runs out.
@@ -266,9 +265,9 @@ func (t *Txn) nextPause() time.Duration {
 // restamp retries a write after a store has refused the write's timestamp. The retry carries the store's time,
 // storeMs.
 //
-// The store might not recognize that retry as a duplicate. So if the write may already have been applied, restamp
-// fails the transaction instead. That risk exists if an earlier try has an unknown outcome, or if the client has
-// supplied the session.
+// A new timestamp can make a duplicate look like a new write. So restamp fails the transaction instead if an earlier
+// try has an unknown outcome. It also does so for a client's session, because the client may have sent the write
+// before.
 func (t *Txn) restamp(why *kvpb.ErrorDetail, storeMs uint64) {
 	if !t.call.OwnSession || !t.writes() || t.doubt != nil || storeMs == 0 {
 		t.fail(why)

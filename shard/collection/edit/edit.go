@@ -24,8 +24,8 @@ type Edit struct {
 // sequence, or they were all inserted.
 type Run struct {
 	Inserted bool
-	// From says where to find the first of these elements. If they were kept, it is an index into the original
-	// sequence. If they were inserted, it is zero until Edit.Place gives the inserted elements serial numbers.
+	// From locates the Run's first element. If Inserted is false, it is an index into the sequence before the edit.
+	// If Inserted is true, it is the serial number that Edit.Place has given the element, or zero before that call.
 	From  uint64
 	Count uint64
 }
@@ -71,8 +71,8 @@ func (e Edit) Then(next Edit) Edit {
 	// Walk through e.Runs once. "runs" holds those that remain, and "start" counts the elements in those already
 	// passed.
 	runs, start := e.Runs, uint64(0)
-	// The edit "next" works on the output of e. When it keeps the positions [from, to) of that output, this function
-	// copies the matching parts of e.Runs into the combined edit.
+	// keep copies a part of e.Runs into the combined edit: the part that produces the positions [from, to) of e's
+	// output. It is called for each range that the second edit leaves unchanged.
 	keep := func(from, to uint64) {
 		for len(runs) > 0 && start < to {
 			r, end := runs[0], start+runs[0].Count
@@ -115,11 +115,11 @@ func (e Edit) Insertions() iter.Seq2[uint64, uint64] {
 	}
 }
 
-// Place assigns consecutive numbers to the inserted elements, and returns how many there are. The numbers start at
-// "first", which must not be zero.
+// Place numbers the elements that e inserts, and returns how many there are. An Edit records only positions, so the
+// caller must store the inserted values elsewhere. The numbers let it find those values, even after Edit.Then has
+// combined several edits.
 //
-// An Edit does not hold the elements themselves. The caller can store them elsewhere, and look them up by these
-// numbers, even after Edit.Then has combined edits.
+// The numbers are consecutive and start at "first", which must not be zero.
 func (e Edit) Place(first uint64) (inserted uint64) {
 	for i := range e.Runs {
 		if r := &e.Runs[i]; r.Inserted {

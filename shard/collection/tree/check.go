@@ -2,9 +2,9 @@ package tree
 
 import "bytes"
 
-// Check verifies the structure of a tree, such as the depth of its leaves, its element counts and the order of its
-// keys. It calls Abort if it finds corruption. It passes the number of each node to the callback. The tree must not
-// have been modified since Open.
+// Check looks for corruption in a tree, such as uneven depth, wrong element counts or unsorted keys. It panics
+// through Abort if it finds any. The callback gets the number of each node. Call Check only on a tree that is
+// unchanged since Open.
 func (t *Tree) Check(visit func(number uint64)) {
 	c := checker{tree: t, visit: visit, leafDepth: -1}
 	c.node(t.root, 0)

@@ -5,8 +5,9 @@ import (
 	"fmt"
 )
 
-// This is the stored format of a tree. Each row names an item and lists its fields. The state is what Commit returns.
-// An entry is a child in an inner node, and an element in a leaf. All numbers are uvarints.
+// This is the stored format of a tree. Each row names an item and lists its fields. The item "state" is what Commit
+// returns. The entries of an inner node have the format "child", and those of a leaf have the format "element". All
+// numbers are uvarints.
 //
 //	state        count of nodes ever created, root node
 //	node         number of entries << 1 | 1 if inner, entries

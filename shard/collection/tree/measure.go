@@ -8,9 +8,10 @@ type Contents struct {
 	HasChildren     bool
 }
 
-// Measure counts the elements in an encoded leaf, and their bytes. For an inner node, both counts are zero. It runs
-// for every leaf that is written in a namespace, to keep the namespace's size up to date. Because it runs so often,
-// it avoids the allocations of parseNode.
+// Measure returns the number and total size of the elements in an encoded leaf. Both are zero for an inner node.
+//
+// To track the size of a namespace, a shard measures every leaf that it writes. Measure must therefore be cheap, and
+// avoids the allocations of parseNode.
 func Measure(data []byte) (Contents, error) {
 	header, at := numberAt(data, 0)
 	if header&1 != 0 {

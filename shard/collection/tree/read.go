@@ -112,8 +112,8 @@ func (t *Tree) Descend(from, to uint64) iter.Seq[Entry] {
 type walk struct {
 	tree     *Tree
 	from, to uint64
-	// begun is set once the walk has reached its first entry. Only the nodes on the path to that entry stay in
-	// memory. They are worth keeping because an operation such as a pop goes on to remove that entry.
+	// begun is set once the walk has reached its first entry. Until then, the walk keeps each node that it loads in
+	// memory, because a pop goes on to remove that entry. Nodes loaded later are not kept.
 	begun bool
 }
 
@@ -190,9 +190,9 @@ func (n *node) childOfKey(key []byte) int {
 	return sort.Search(len(n.entries)-1, func(i int) bool { return bytes.Compare(n.entries[i+1].key, key) > 0 })
 }
 
-// childOfRank finds the element with the given rank (its position below n). It returns the index of the child that
-// holds the element, and the element's rank within that child. For a rank past the last element, it returns the last
-// child.
+// childOfRank finds the child of n that holds an element. "rank" is the element's position in n's subtree. The
+// results are the child's index, and the element's position in the child's subtree. A rank past the end selects the
+// last child.
 func (n *node) childOfRank(rank uint64) (int, uint64) {
 	i := 0
 	for i < len(n.entries)-1 && rank >= n.entries[i].count {

@@ -46,18 +46,18 @@ var (
 	ErrCorrupt = errors.New("corrupt collection")
 )
 
-// Tree is a stored tree as one operation sees and changes it. It is not safe for concurrent use.
+// Tree is a stored B+tree, opened for one operation. It is not safe for concurrent use.
 //
-// A tree maps ordered keys to values, and also finds an entry by its rank, because an inner node
-// knows how many entries lie below each child. A list uses ranks alone: all its keys are empty.
-// The root is part of the tree's state, which the caller stores, so a small tree has no nodes.
+// An entry can be found by its key, or by its rank (position). To support ranks, inner nodes count the entries under
+// each child. A Redis list uses only ranks, and all its keys are empty.
 //
-// An operation opens the state, calls the methods that it needs, and commits. Nodes are read on
-// first use and changed in memory only, so an operation that fails has nothing to undo. A node
-// keeps its number while it exists, and no number is used twice.
+// An operation calls Open, works on the tree, and calls Commit. Nodes are read on first use and changed only in
+// memory, so a failed operation has nothing to undo. Commit returns the encoded root for the caller to store. Every
+// other node is stored separately, under a fixed number that is never reused.
 //
-// The methods return no errors. A failed read ends the whole operation, which therefore runs
-// inside Guard. The tree keeps the slices that it is given, and those that it returns are read-only.
+// The methods panic if a read fails. Run the operation inside Guard, which turns the panic into an error.
+//
+// Do not modify slices that you have passed to the tree or received from it.
 type Tree struct {
 	nodes  Nodes
 	limits *Limits
@@ -97,8 +97,8 @@ const (
 
 // entry is an element of a leaf, or a child of an inner node.
 type entry struct {
-	// key is the element's key in a leaf. In an inner node it separates two children: it is at most this child's
-	// first key, and above all keys of the preceding children. The first child has no key.
+	// key is the element's key if the entry is in a leaf. In an inner node, it is a separator: this child's keys are
+	// >= key, and the preceding children's keys are < key. The first child needs no separator.
 	key []byte
 	// value is the element's value. For a large value that is stored in a separate node, this field holds only the
 	// first bytes.
@@ -128,14 +128,14 @@ func (e *entry) setCount(count uint64) {
 	e.at = span{}
 }
 
-// These weights are used in Tree.Work, which expresses an operation's cost as a number of bytes. They are chosen so
-// that one byte of cost takes not much more than 20 ns, apart from disk waits.
+// These weights go into the cost of an operation (Tree.Work). The unit of cost is one byte, and stands for up to
+// about 20 ns, not counting disk waits.
 //
-// An operation fails if it costs too much, and all replicas must agree on whether it fails. Changing a weight
-// therefore needs a new feature level.
+// An operation fails if it costs too much. Replicas with different weights would diverge, so changing a weight needs
+// a new feature level.
 const (
-	// entryWork is added to the operation's cost (Tree.Work) for each decoded entry that stays in memory. It is about
-	// the size of such an entry in bytes.
+	// entryWork is the cost of keeping one decoded entry of a B+tree node in memory. It is about the entry's size in
+	// bytes, and is added to Tree.Work.
 	entryWork = 72
 	// lookupWork and changeWork are the fixed costs of one lookup and of one change, which are added to Tree.Work.
 	// They stand for a walk from the root to a leaf in memory. The key's length and any reads of nodes are charged

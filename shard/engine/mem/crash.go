@@ -65,9 +65,9 @@ func (e *Engine) ProcessCrash() *Engine {
 	return &Engine{disk: e.disk}
 }
 
-// MachineCrash simulates a power failure, and returns the restarted engine. Of the unsynced batches, the oldest
-// "keep" survive and become durable. "keep" may range from 0 to Unsynced(). The crash never undoes a CreateSpace or
-// DropSpace.
+// MachineCrash simulates a power failure, and returns the restarted engine. The argument says how many unsynced
+// batches survive, counted from the oldest. It may range from 0 to Unsynced(). The surviving batches become durable.
+// The crash never undoes a CreateSpace or DropSpace.
 func (e *Engine) MachineCrash(keep int) *Engine {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -17,8 +17,8 @@ type disk struct {
 	next    engine.Space // next is the number of the next new space. It never falls, so no number is used twice.
 	spaces  map[engine.Space]*space
 
-	// unsynced holds what is needed to undo each batch that a machine crash may lose, oldest first. The alternative,
-	// a redo log, would apply every write twice: to the current state, and later to a durable copy.
+	// unsynced is an undo log, with one item for each batch that a simulated machine crash may lose, oldest first.
+	// Undoing is cheaper than keeping a second, durable copy of the data, to which every write would be applied too.
 	unsynced []undo
 	// sequence counts the batches that the disk holds.
 	sequence uint64

@@ -22,11 +22,13 @@ const (
 	codeInterrupted = 130 // SIGINT or SIGTERM
 )
 
-// Run runs one command line and returns the exit code. The type parameter Negative is the error type with which the
-// tool reports a failed check. Such an error gets its own exit code. The end of ctx counts as an interrupt.
+// Run runs one command line and returns the exit code. Three kinds of failure have their own exit codes:
+//   - A usage error. This is any error before the command sets *began, which it must do after validating its flags
+//     and arguments.
+//   - An interrupt. This is any error after ctx has ended.
+//   - A check that the tool ran and that did not pass. The tool reports this with an error of the type Negative.
 //
-// newRoot builds the command tree. A command must set *began once it has accepted its flags and arguments. An error
-// before that counts as a usage error.
+// newRoot builds the tool's command tree.
 func Run[Negative error](ctx context.Context, newRoot func(began *bool) *cobra.Command, args []string, out, errOut io.Writer) int {
 	var began bool
 	root := newRoot(&began)

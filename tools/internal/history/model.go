@@ -6,8 +6,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Call is a kind of operation on a key. Tests use a key either as a plain value or as a counter. A plain value is
-// put, read, conditionally changed and deleted. A counter gets only Increment, Read and Take.
+// Call is a kind of operation on a key. A test uses each key either as a plain value or as a counter. A counter gets
+// only Increment, Read and Take (read and delete). A plain value never gets Increment.
 type Call int
 
 const (
@@ -32,9 +32,9 @@ type Input struct {
 	Key    string
 	Client string // the name of the client that made the call; ignored by the model
 	From   int64  // the value that a Swap expects
-	// Version is for clients that implement compare-and-swap by comparing versions instead of values. It is the
-	// version that was read together with the expected value, Input.From. Both methods are equivalent as long as no
-	// value is written twice.
+	// Version is the key's version at the time when the client read the expected value, Input.From. Some clients
+	// implement compare-and-swap by comparing this version instead of the value. The effect is the same, provided
+	// that no value is written twice.
 	Version uint64
 	Value   int64 // the value to write, or the amount that an Increment adds
 }
@@ -88,10 +88,11 @@ func step(s state, in Input, out Output) (bool, state) {
 	return next.shows(out.Version)
 }
 
-// Apply computes what a call would do to a key. A client can thus implement the call in three steps:
-//   - Read the key, and pass the result as "before".
-//   - Write the new state, which is returned in "after" without a version.
-//   - Report "out" as the call's result.
+// Apply computes what the operation "in" would do to a key. It is for test clients that carry out an operation by
+// reading the key and then writing it.
+//
+// "before" is what the client has read. "after" is what it should write, and has no version. "out" is the result that
+// it should report.
 func Apply(before Output, in Input) (after, out Output) {
 	next, out := apply(state{found: before.Held, value: before.Value}, in)
 	return next.shown(), out
@@ -134,8 +135,8 @@ func holds(s state, in Input) bool {
 	}
 }
 
-// The method "shows" checks whether a response could show the given version while the key is in state s. It also
-// returns the state with that version recorded. Zero means that the response had no version, and is always accepted.
+// The method "shows" reports whether the version in a response is consistent with the key's state s. It also returns
+// s updated with that version. Version 0 stands for a response without a version, and is always consistent.
 func (s state) shows(version uint64) (bool, state) {
 	switch {
 	case version == 0:

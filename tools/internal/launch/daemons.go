@@ -17,9 +17,8 @@ const (
 
 // Driver describes the command line of a placement driver.
 //
-// In Driver, Store and Router, a field with its zero value adds no flag, so the daemon's default
-// applies. The tests of upgrades start released binaries with these command lines. A caller must
-// therefore leave a field empty if its flag is newer than the binary.
+// In Driver, Store and Router, an empty field adds no flag, so the daemon's default applies. Upgrade tests also start
+// older releases. They must leave a field empty if that release does not know its flag.
 type Driver struct {
 	DataDir                      string
 	Addr, MetricsAddr            string

@@ -39,11 +39,11 @@ func environment() Source {
 	}
 }
 
-// BesideCertificate returns the saved credentials to use when the command line gives only a client certificate.
-// Normally it returns none, so that the certificate identifies the user.
+// BesideCertificate decides whether to use the saved profile when the only credential on the command line is a client
+// certificate. Normally it returns an empty Source, so that the certificate identifies the user.
 //
-// Credentials in environment variables, however, override the certificate. If there are any, BesideCertificate warns
-// and returns the saved profile unchanged.
+// Credentials in environment variables take precedence over the certificate. If there are any, BesideCertificate
+// warns. It then returns the profile, which may supply a missing user name or password.
 func BesideCertificate(profile Source, warn func(string)) Source {
 	if environment() == (Source{}) {
 		return Source{}
@@ -58,8 +58,8 @@ type Login struct {
 	tokenFile string
 }
 
-// Current reads the token file again, and returns the credentials with the current token. It returns the original
-// credentials if the file cannot be read again, for example because the file is a pipe or was removed.
+// Current returns the credentials with the token that is now in the token file, which may have changed since the
+// login. If the file is unreadable or is a pipe, Current returns the original credentials.
 func (l Login) Current() access.Credentials {
 	if info, err := os.Stat(l.tokenFile); err != nil || !info.Mode().IsRegular() {
 		return l.Credentials
@@ -71,9 +71,9 @@ func (l Login) Current() access.Credentials {
 	return access.Credentials{User: l.User, Secret: token}
 }
 
-// Find looks for credentials in the flags, the environment and the saved profile, in that order. It is not an error
-// if there are none. Once a source has named a user, sources that name another user are skipped. If a user is named
-// without a password or token, Find prompts for the password.
+// Find looks for credentials in three sources, in this order: the flags, the environment and the saved profile. The
+// first user name wins, and Find skips any source that names a different user. If it finds a user but no password or
+// token, it prompts for the password. Finding no credentials at all is not an error.
 func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, err error) {
 	env := environment()
 	for _, path := range []*string{&env.PasswordFile, &env.TokenFile} {
@@ -115,9 +115,9 @@ func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, e
 	return c, err
 }
 
-// mayBelongToAnother reports whether s has a password or token that might not be the given user's. That is possible
-// only if s does not name its user. A password without a user name is assumed to belong to "admin"
-// (access.FirstAdministrator).
+// mayBelongToAnother reports whether s has a password or token without a user name, which might not be the given
+// user's. Such a password is assumed to belong to "admin" (access.FirstAdministrator). Such a token could belong to
+// anyone.
 func (s Source) mayBelongToAnother(user string) bool {
 	return s.User == "" && user != "" && (s.TokenFile != "" || s.PasswordFile != "" && user != access.FirstAdministrator)
 }

@@ -27,9 +27,9 @@ func (c Case) String() string { return fmt.Sprint(c.Pair(), ",", c.Seed) }
 
 // Campaign runs a series of test cases, each of which injects two faults into a new cluster.
 type Campaign struct {
-	// Only is a regular expression that selects the pairs of faults to test. It must match a whole name, such as
-	// "kill,split". If it is empty, a simulated run tests all pairs. A run with real processes then tests the pairs
-	// in which both faults depend on RocksDB's files.
+	// Only is a regular expression that selects the pairs of faults to test. It must match a pair's whole name, such
+	// as "kill,split". The default in the simulator is all pairs. With real processes, the default is the pairs in
+	// which both faults involve RocksDB's files.
 	Only        string
 	Real        bool
 	From, Seeds uint64

@@ -18,13 +18,13 @@ type host struct {
 	Machine
 	name string
 	dir  string // where its volume is mounted
-	// snapshot is the path of a copy of the host's volume from before the faults. It is empty if the machine was
-	// added later.
+	// snapshot is the path of a copy of this host's volume. The test makes the copy before it injects any fault. A
+	// host that is added after that has no snapshot.
 	snapshot string
 	// unmounted lists the host's former volumes, oldest first.
 	unmounted []string
-	// A fault can replace a machine's data volume. "remounted" is set once a repair has mounted the original volume
-	// again.
+	// A fault can replace a machine's data volume. "remounted" is set once the original volume is mounted again, by a
+	// repair or by another fault.
 	remounted bool
 
 	down       int  // the number of active faults that prevent a restart of the process

@@ -15,8 +15,8 @@ import (
 // such as a split.
 type kind struct {
 	name string
-	// The function "strike" injects the fault, or starts the operation, on the given machine. For a temporary fault,
-	// it must also call trial.lasts with a function that undoes the fault.
+	// "strike" causes this kind of event, such as a crash or a split. The victim is the machine to hit. If the event
+	// is a temporary fault, "strike" must call trial.lasts with a function that ends the fault.
 	strike func(t *trial, victim *host) error
 	// Some injected events are lengthy operations, such as a split. For those, underWay reports whether the operation
 	// is running on a shard; for other events it is nil. The test waits for a true result before it injects its
@@ -95,9 +95,9 @@ func damageCopies(t *trial, h *host) error { return t.ledger.destroy(h.DamageCop
 
 func damageDatabase(t *trial, h *host) error { return errors.Join(t.kill(h), h.DamageDatabase()) }
 
-// remount gives stores their original volumes back, one at a time, after the cluster has run without those volumes
-// for a while. If no earlier fault has unmounted a volume, remount first swaps the given host's volume for an empty
-// one.
+// remount is a fault in which stores come back with their original, now outdated, volumes. It acts on each store
+// whose volume was replaced, one at a time and after a delay. If there is no such store, remount first replaces the
+// victim's volume with an empty one.
 func remount(t *trial, victim *host) error {
 	if !slices.ContainsFunc(t.stores, func(h *host) bool { return len(h.unmounted) > 0 }) {
 		if err := t.mount(victim, ""); err != nil {

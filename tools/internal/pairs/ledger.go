@@ -7,19 +7,18 @@ import (
 	"slices"
 )
 
-// ledger checks that the cluster never deletes the last copy of an acknowledged write, unless an administrator asks
-// for that.
+// ledger checks that the cluster never deletes the last copy of an acknowledged write, unless an administrator tells
+// it to.
 //
-// It looks for the acknowledged keys on all data volumes, mounted or not. It does so just before and just after each
-// fault that destroys data. A key that vanishes between these two searches is blamed on the fault. A key that
-// vanishes at any other time is blamed on the cluster. The copies of volumes that the test itself has made do not
-// count.
+// The ledger searches all data volumes for the acknowledged keys. It includes unmounted volumes, but not the test's
+// own snapshots of volumes. It searches just before and just after each fault that destroys data. A key that vanishes
+// between these two searches is blamed on the fault. Any other loss is blamed on the cluster.
 type ledger struct {
 	search       func(dir string, visit func([]byte)) error
 	acknowledged func() []string
 	volumes      []string
-	// unsyncedMayVanish is set if a power failure may now legitimately lose acknowledged writes, for example because
-	// a disk was lost earlier in the test.
+	// unsyncedMayVanish makes the test accept that a power failure loses acknowledged writes. It is set once such a
+	// write may have no synced copy: after a disk is lost, or the durability setting is lowered.
 	unsyncedMayVanish bool
 	// These two fields list the keys that are allowed to be missing from all disks:
 	//   - "destroyed" has the keys that an injected fault has erased. If such a key reappears, for example from a

@@ -10,12 +10,12 @@ const (
 	writeInterval   = 500 * time.Millisecond
 	healthInterval  = 2 * time.Second
 
-	// Some faults restart a store from an old snapshot of its volume. snapshotAge is how long the cluster runs
-	// between that snapshot and the first fault. In this time the other processes learn of a newer state of the
-	// store. They need that knowledge to detect later that the store's data is outdated (R1).
+	// snapshotAge is how long the test waits between copying the stores' volumes and injecting the first fault. Some
+	// faults restart a store from such a copy. The wait lets the cluster see the store make progress, so that it can
+	// later recognize the copy as outdated (R1).
 	snapshotAge = 8 * time.Second
-	// shortFault and longFault are the two possible durations of a test's temporary faults, counted from the second
-	// fault. A shard's recovery waits 30 s for a missing store, and longFault is chosen to outlast that wait.
+	// A test injects two faults, waits for shortFault or longFault, and then ends the faults that are temporary.
+	// longFault exceeds the 30 s for which a shard's recovery waits for a missing store.
 	shortFault, longFault = 4 * time.Second, 40 * time.Second
 
 	// downAfter is the tests' value for store.down-after: how long a store may be silent before its replicas are

@@ -65,9 +65,9 @@ const (
 	silentLoss
 )
 
-// expectation says which manual repairs and which loss of data are acceptable after a pair of faults. It applies if
-// the list "one" contains either fault, and the list "other" contains the remaining fault. An empty list matches
-// every fault.
+// expectation says which manual repairs and how much data loss are acceptable after certain pairs of faults. It
+// covers each pair of a fault from the list "one" and a fault from the list "other", in either order. An empty list
+// stands for all faults.
 type expectation struct {
 	one, other []string
 	remedies   []string

@@ -66,9 +66,9 @@ var (
 
 var errMounted = errors.New("a store that the command misses has got its volume back instead")
 
-// followHealth makes one kind of repair that `miructl cluster health` advises. It goes through the known remedies in
-// order, and tries each on all issues that recommend it. It stops after the first remedy that succeeds, and reports
-// whether there was one.
+// followHealth follows the advice of `miructl cluster health`, and reports whether it has repaired anything. It tries
+// the known remedies in order, and stops after the first that works. If several issues call for the same remedy, it
+// applies the remedy to all of them.
 func (t *trial) followHealth() (followed bool) {
 	status, err := t.status()
 	if err != nil {
@@ -100,9 +100,9 @@ func command(t *trial, line string) error { return t.miructl(strings.Fields(line
 
 // recoverRecords runs `miructl pd recover`, which restores the placement driver's lost records from the stores.
 //
-// A placement driver without data starts a new cluster, and a store that has also lost its data may join it. The
-// command's dry run reports this case. recoverRecords then gives the driver and that store empty volumes before the
-// real run.
+// A driver that has lost its data starts a new cluster, which empty stores may join. If a dry run shows that a store
+// has joined, recoverRecords first removes the unwanted cluster. It does so by giving the driver and those stores
+// empty volumes.
 func recoverRecords(t *trial, line string) error {
 	// Do a dry run, and ignore its error. A dry run fails if something blocks the recovery, but its output still says
 	// what to do.
@@ -162,8 +162,8 @@ func commit(t *trial, line string) error {
 	return command(t, line+" --commit")
 }
 
-// mountStores undoes the replacement of data volumes, for the stores whose IDs appear in the text "ids". On each such
-// store's machine it mounts the original volume again. It does so at most once for each machine.
+// mountStores repairs stores whose data volume a fault has replaced, by mounting the original volume again. "ids" is
+// a text that contains the IDs of the stores to repair. A machine gets its original volume back at most once.
 func mountStores(t *trial, ids string) error {
 	err := errors.New("no such volume is unmounted")
 	for _, h := range t.stores {
@@ -223,11 +223,11 @@ func startWithoutLog(t *trial, id string) error {
 	return errors.New("no such store lacks the flag")
 }
 
-// A store may keep the data of a replaced replica, in case it holds the last copy of some writes. saveAndDiscard
-// backs such data up and then discards it. "text" is the advice from `miructl cluster health`, which begins with the
-// backup command and ends with the discard command.
+// A store may keep a replaced replica's data, which could hold the last copy of some writes. saveAndDiscard backs
+// that data up and then discards it. It takes both commands from "text", the advice of `miructl cluster health`.
 //
-// From then on, the test accepts that writes which the cluster no longer serves are gone from all disks.
+// It also notes which acknowledged keys the cluster no longer serves. The test allows those keys to vanish from all
+// disks.
 func saveAndDiscard(t *trial, text string) (err error) {
 	quoted := strings.Split(text, "`")
 	save, line := strings.Fields(quoted[0]), strings.TrimPrefix(quoted[len(quoted)-1], "miructl ")

@@ -42,8 +42,8 @@ func (t *trial) settle() error {
 	return t.ctx.Err()
 }
 
-// The method "whole" returns nil if the cluster has fully recovered. The cluster must be healthy, and each shard's
-// replicas must be identical and intact. The method also records in t.outcome how many acknowledged writes were lost.
+// The method "whole" checks that the cluster has fully recovered. It returns an error if the cluster is unhealthy, or
+// if a shard's replicas differ or are corrupt. Otherwise it records the number of lost writes in t.outcome.
 func (t *trial) whole() error {
 	verify := func() error { return t.miructl("cluster", "verify") }
 	for _, check := range []func() error{t.serves, verify, t.serves} {

@@ -17,13 +17,13 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// trial tests one pair of faults on a new cluster.
+// trial tests one pair of faults on a new cluster, in these steps:
 //
-// The trial writes data, copies all volumes, and goes on writing. Some faults later put these outdated copies back.
-// The trial then injects the first fault. The second fault follows while the first is in effect or under repair.
-//
-// After the temporary faults have ended, the cluster must recover. If necessary, the trial makes the repairs that
-// `miructl cluster health` advises (settle.go).
+//  1. Start writing data, and take a snapshot of each volume. Some faults restart a machine from its snapshot.
+//  2. Inject the first fault.
+//  3. Inject the second fault, while the cluster is still dealing with the first.
+//  4. End the temporary faults, and wait for the cluster to recover. If necessary, make the repairs that `miructl
+//     cluster health` advises (settle.go).
 type trial struct {
 	ctx    context.Context
 	site   Site
@@ -33,8 +33,8 @@ type trial struct {
 
 	driver *host
 	stores []*host
-	// The test restarts the processes of the machines in "supervised" whenever they exit. If the test has cloned the
-	// cluster, the list includes the clone's machines.
+	// "supervised" lists all machines that the test has created. The test restarts their processes whenever they
+	// exit.
 	supervised []*host
 	mounts     int
 

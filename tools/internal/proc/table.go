@@ -34,8 +34,8 @@ func Find(specs []Spec) []Running {
 			if !s.matches(args) {
 				continue
 			}
-			// Get a handle on the process, which stays tied to it even if its pid is reused later. Then check the
-			// arguments again, in case the pid was reused just before FindProcess.
+			// The pid may have been reused since the check above. So get a handle, which always refers to the same
+			// process, and then check the arguments again.
 			p, err := os.FindProcess(pid)
 			if err == nil && s.matches(arguments(pid)) {
 				found = append(found, Running{Name: s.Name, Pid: pid, signal: p.Signal})

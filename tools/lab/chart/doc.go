@@ -1,6 +1,9 @@
-// Package chart tests the Helm chart and the compose file of deploy/; run `make chart-test`. It is a module of its
-// own, so that the product does not depend on Helm or Kubernetes.
+// Package chart tests the Helm chart and the compose file in deploy/; run `make chart-test`. It is a separate module,
+// so that the product does not depend on Helm or Kubernetes.
 //
-// The variable HELM names the helm binary, and MIRUVOR_BIN names the directory of Miruvor's binaries. IMAGE_ROOT may
-// name an unpacked image. The containers then use the image's /usr, instead of this machine's /usr and MIRUVOR_BIN.
+// The tests read these environment variables:
+//   - HELM is the helm binary.
+//   - MIRUVOR_BIN is the directory of Miruvor's binaries.
+//   - IMAGE_ROOT is an optional, unpacked container image. If it is set, the tests run the programs in the image's
+//     /usr instead of this machine's.
 package chart

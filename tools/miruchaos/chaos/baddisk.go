@@ -146,8 +146,8 @@ func (c diskCase) variants(r *rand.Rand) (all []diskCase) {
 	for _, change := range []int{0, leads | onDisk, leads, onDisk} {
 		c.leader = (first^change)&leads != 0
 		c.raftLog = "memory"
-		// Put the Raft log on disk if this variant asks for it. Also do so if the fault injects I/O errors into the
-		// log, which works only on disk.
+		// Put the Raft log on disk if the onDisk bit is set. A fault that injects I/O errors into the log also needs
+		// the log to be on disk.
 		if (first^change)&onDisk != 0 || c.harm.needsFUSE && c.file.name == raftLogKind {
 			c.raftLog = "disk"
 		}

@@ -32,9 +32,8 @@ type fileKind struct {
 	// file appears, for example by stalling a snapshot. After damaging the file, the test calls "resume" to end the
 	// disturbance.
 	provoke func(ctx context.Context, t *diskTrial) (resume func() error, _ error)
-	// changesAtStart says that the store rewrites files of this kind when it starts. One fault replaces a file with
-	// an outdated copy. For these files, the test restarts the store after taking the copy, so that the copy becomes
-	// outdated.
+	// changesAtStart is true if the store rewrites files of this kind when it starts. To get an outdated copy of such
+	// a file, the test copies the file and then restarts the store.
 	changesAtStart bool
 }
 
@@ -93,11 +92,10 @@ func holdsColdData(t *diskTrial, table []byte) bool {
 	})
 }
 
-// ofFamily returns a function that reports whether an SST file belongs to a RocksDB column family.
+// ofFamily returns a function that reports whether an SST file belongs to the given RocksDB column family.
 //
-// The file records its family in the property rocksdb.column.family.name. But RocksDB omits the prefix that a
-// property's name shares with the previous one, so the file contains only "name". The function therefore searches for
-// "name" followed by the family.
+// The family is stored in the file's property rocksdb.column.family.name. RocksDB's prefix compression shortens that
+// property's key to "name". So the function searches for "name" followed by the family.
 func ofFamily(family string) func(*diskTrial, []byte) bool {
 	return func(_ *diskTrial, table []byte) bool { return bytes.Contains(table, []byte("name"+family)) }
 }

@@ -121,8 +121,8 @@ func failWrites(t *diskTrial, path string, _ int64) error {
 	return t.victim.disk.SetTrouble(disk.Trouble{Calls: disk.Writes | disk.Syncs, Files: t.victim.onDisk(path), Fail: true})
 }
 
-// garbageIn returns a disk fault that creates the named file with random content. It is for files that a small,
-// healthy store does not have, so that there is no existing file to damage.
+// garbageIn returns a disk fault that creates the named file with random content. Use it if there is no existing file
+// to damage, because a small, healthy store has none of that kind.
 func garbageIn(name string) []harm {
 	return []harm{{name: "garbage", when: whileStopped, do: func(t *diskTrial) error {
 		return createFile(filepath.Join(t.victim.dataDir, name), valueOf(fmt.Sprint(t.random.Uint64())))

@@ -34,8 +34,10 @@ type diskLoad struct {
 	// go to the disk.
 	cold []string
 
-	// The workload increments a counter key. A failed increment may or may not have taken effect, so the counter's
-	// exact value is unknown. It lies between leastCount and mostCount. Only diskLoad.step uses these fields.
+	// "steps" counts the calls of diskLoad.step, which is the only user of these fields.
+	//
+	// leastCount and mostCount bound the value of the counter key that the workload increments. The exact value is
+	// unknown, because a failed increment may or may not have taken effect.
 	steps                 int
 	leastCount, mostCount int64
 
@@ -127,8 +129,8 @@ func (l *diskLoad) advanced(writes int) func(context.Context) error {
 	}
 }
 
-// read fetches the given keys through the router, and returns the first error. The keys' writes must have been
-// acknowledged, so a wrong or missing value is recorded as a violation.
+// read fetches the given keys through the router, and returns the first error. It records a violation if a value is
+// wrong or missing. So pass only keys whose writes were acknowledged.
 func (l *diskLoad) read(ctx context.Context, keys []string) (err error) {
 	var raw [][]byte
 	for _, key := range keys {
@@ -149,9 +151,9 @@ func (l *diskLoad) readAll(ctx context.Context) error {
 	return l.read(ctx, l.keys())
 }
 
-// createCold makes every replica read the keys that were written before the fault (l.cold). It sends a put-if-absent
-// for each key, because every replica must read the key to evaluate that condition. The keys exist, so a put that is
-// applied counts as a violation.
+// createCold makes every replica read the keys that were written before the fault (l.cold). It does so with a
+// put-if-absent for each key, whose condition every replica must evaluate. All the keys exist, so it records a
+// violation if any put succeeds.
 func (l *diskLoad) createCold(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -169,8 +171,9 @@ func (l *diskLoad) createCold(ctx context.Context) error {
 	return err
 }
 
-// checkReplica reads one replica directly, without the router. A wrong value is recorded, and fails the test. For a
-// missing key it returns an error so that the caller can retry, because the replica may still be catching up.
+// checkReplica reads one replica directly, without the router. A wrong value is recorded as a violation, which fails
+// the test. A missing key only causes an error, because the replica may still be catching up. The caller can then
+// retry.
 func (l *diskLoad) checkReplica(ctx context.Context, addr string, route *pdpb.Route, keys []string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -89,8 +89,8 @@ func (t *diskTrial) run(ctx context.Context) (err error) {
 	}
 	defer t.pd.Close()
 	if err := t.prepare(ctx); err != nil {
-		// No fault has been injected yet, so this is only a failure of the setup. Keep just the error's text, because
-		// a wrapped error of type Found would count as a violated guarantee.
+		// Do not wrap err. It may have the type Found, which would be reported as a violated guarantee. No fault has
+		// been injected yet, so only the test's setup has failed.
 		return errors.New("start a cluster: " + err.Error())
 	}
 	if c.promise, err = startPromise(ctx, c); err != nil {
@@ -124,8 +124,8 @@ func (t *diskTrial) prepare(ctx context.Context) error {
 	if err := c.audit(ctx, loadPrefix, t.load.cold); err != nil {
 		return err
 	}
-	// Restart the stores, and the placement driver with them. A driver that kept running would see the stores restart
-	// and count that. It gives no new replicas to stores that restart often.
+	// Restart the stores. Restart the placement driver too, so that it does not count the stores' restarts. A store
+	// that has restarted too often gets no new replicas.
 	if err := errors.Join(killAll(c.stateful()), startAll(c.stateful())); err != nil {
 		return err
 	}
@@ -192,11 +192,11 @@ func (t *diskTrial) harmAndHeal(ctx context.Context) error {
 			return err
 		}
 	}
-	// In some trials, also stop a healthy store during the repair, if the placement driver says that this is safe.
+	// In some trials, stop a healthy store during one of the two repairs below, if the placement driver says that
+	// this is safe.
 	//
-	// Some damage shows only at startup, so the driver can judge this only after the damaged store has restarted. If
-	// that store was down for the fault (t.stopped), use the first repair below. Otherwise use the second, which
-	// follows a crash.
+	// Choose the first repair that follows a restart of the damaged store. Until that restart, the driver may not
+	// know of the damage. t.stopped is true if injecting the fault has already restarted the store.
 	withStop := t.random.IntN(stopOdds) == 0
 	if err := t.heal(ctx, withStop && t.stopped); err != nil {
 		return err
@@ -245,8 +245,8 @@ func (t *diskTrial) endure(ctx context.Context) error {
 		return err
 	}
 	time.Sleep(noticeTakes) // give the store time to report its bad disk to the placement driver
-	// Give the cluster's status some time to report the fault. Ignore a timeout: the status may stay "healthy" as
-	// long as the cluster really serves requests, which the code below checks.
+	// Wait a while for the cluster's status to report the fault. It is no error if the status stays "healthy",
+	// provided that the cluster really serves requests. The code below checks that.
 	_ = launch.Await(ctx, c.config.HealthWithin, func(ctx context.Context) error {
 		status, err := t.pd.ClusterStatus(ctx)
 		if err == nil && isHealthy(status) {

@@ -19,10 +19,10 @@ import (
 
 // bank is the workload for cross-shard transactions: clients transfer money between accounts.
 //
-// The accounts have no hash tags, so they are spread over the shards. They last for the whole run. A balance may go
-// negative, but the sum of all balances never changes. During each fault, clients make transfers through every API of
-// both routers (bank_tellers.go), and backups are taken (bank_backups.go). Every read of all accounts and every
-// restored backup must show the right sum. After the fault is repaired, no key may stay locked.
+// The whole run uses the same accounts, which are spread over the shards. A balance may go negative, but the sum of
+// all balances never changes. During each fault, clients make transfers through every API of two routers
+// (bank_tellers.go), and the test takes backups (bank_backups.go). Every read of all accounts must show the right
+// sum, and so must every restored backup. After the fault is repaired, no key may stay locked.
 type bank struct {
 	cluster *cluster
 	// vault is a second cluster, without faults, into which the backups are restored.
@@ -58,8 +58,8 @@ func numbered(prefix string, n int) (keys []string) {
 
 // runBank injects the faults while clients transfer money between accounts in different shards.
 func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
-	// Deposit all of the bank's money. This write must be on disk before the first fault. The stores sync in the
-	// background, and have enough time for that while the second cluster starts below.
+	// Put all of the bank's money into the first account. This write must be on disk before the first fault. No
+	// explicit wait is needed, because starting the cluster "vault" below gives the stores enough time to sync.
 	if err := c.put(ctx, transferAccounts[0], fmt.Append(nil, capital)); err != nil {
 		return err
 	}
@@ -176,8 +176,8 @@ func (c *cluster) expectNoLocks(ctx context.Context) error {
 // resets the metrics.
 type routerCounts struct {
 	pids []int
-	// abortedByOthers counts the transactions that were aborted because they seemed abandoned. Such an abort is
-	// triggered by a store, or by a request that waits for the transaction's lock.
+	// "transactions" counts the routers' transactions. abortedByOthers counts those that seemed abandoned, and so
+	// were aborted on behalf of a store or of a request that waited for their locks.
 	transactions, abortedByOthers float64
 }
 

@@ -15,8 +15,9 @@ import (
 // them.
 const backupEvery = 300 * time.Millisecond
 
-// These constants slow a backup down, with a large padding key after each account and a low rate limit. Otherwise the
-// backup would read the few accounts at nearly the same moment, and would look consistent even without a snapshot.
+// These constants slow a backup down. The test stores paddingBytes of filler after each account, and limits the
+// backup to backupRate. A fast backup would read all accounts at nearly the same moment, and so would look consistent
+// even without a snapshot.
 const (
 	paddingBytes = 64 << 10
 	backupRate   = "--rate=2MiB"
@@ -35,8 +36,8 @@ func (c *cluster) padAccounts(ctx context.Context) error {
 // This interface runs the backups during the test of one fault. One implementation takes several separate backups,
 // and the other runs a continuous backup.
 type backups interface {
-	// succeeded returns a function to poll. That function returns nil once a new backup has completed. Backups that
-	// had completed before the call of succeeded do not count.
+	// "succeeded" returns a check for the caller to poll. The check returns nil once at least one more backup has
+	// completed.
 	succeeded() func(context.Context) error
 	// stop ends the backups, and kills any that is running. The cluster must survive that. Calling stop more than
 	// once is safe.

@@ -186,9 +186,10 @@ func (g *tellerGroup) finish(context.Context) error {
 	return nil
 }
 
-// checkLedgers looks for lost or duplicated transfers. Each client has a counter key in the cluster, and each of its
-// transfers increments that key. The client also counts its transfers and their outcomes in memory, in its ledger.
-// The two counts must agree. Call g.stop first.
+// checkLedgers looks for lost or duplicated transfers. Each transfer also increments its client's counter key in the
+// cluster. The client's ledger counts the same transfers in memory, by outcome. The counter must fit the ledger,
+// allowing for transfers with an unknown outcome. If mayLose is true, lost transfers are tolerated. Call g.stop
+// first.
 func (g *tellerGroup) checkLedgers(ctx context.Context, mayLose bool) error {
 	for _, t := range g.tellers {
 		if t.Transfer == nil {

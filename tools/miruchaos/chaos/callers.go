@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// These set the size of the default workload. Callers are clients that make random calls on shared keys. Hammers are
-// clients that each increment a key of their own without a pause. Each fault is tested on new keys.
+// These constants configure the clients of the default workload. A caller is a client that makes random calls on
+// shared keys. A hammer is a client that increments its own key as fast as it can.
 const (
 	callers     = 12
 	hammers     = 33

@@ -17,8 +17,8 @@ const (
 
 // Clients pick their calls at random from these lists. A call that is listed several times is picked more often.
 //
-// registerCalls is for keys that are overwritten. One entry, history.Swap, covers a compare-and-swap by version and
-// by value. The two have the same effect, because each written value is unique.
+// registerCalls is for keys that are overwritten. history.Swap stands for a compare-and-swap, which may compare
+// either the version or the value. Both forms have the same effect, because each written value is unique.
 //
 // counterCalls is for keys that are incremented. history.Take deletes such a key, and so resets the count.
 var (

@@ -16,15 +16,17 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// chainRun is the workload that tests a continuous backup, and a standby cluster that is fed from it.
+// chainRun is the workload that tests a continuous backup, and a standby cluster that is fed from it. The backup
+// writes a chain: a full backup followed by incremental backups (deltas).
 //
-// One backup lasts for the whole run. Clients transfer money, and create and remove keys and collection elements
+// The backup runs for the whole test. Clients transfer money, and create and remove keys and collection elements
 // (chain_writers.go). During each fault, the test also kills the processes that write the backup and feed the
-// standby.
+// standby. Afterwards it restores every new delta, and checks the following:
 //
-// After each fault, every new delta (incremental backup) is restored. Its balances must have the right sum, and it
-// must hold exactly the keys and elements that existed at its time. The last delta and the standby must match the
-// live cluster. The series of deltas, called a chain, must break off if and only if a recovery may have lost writes.
+//   - The balances have the right sum.
+//   - The keys and elements are exactly those that existed when the delta was taken.
+//   - The last delta and the standby match the live cluster.
+//   - The chain has ended if and only if a recovery may have lost writes.
 type chainRun struct {
 	cluster *cluster
 	// vault is a second cluster, into which the backups are restored.
@@ -127,8 +129,8 @@ func (b *chainRun) runRound(ctx context.Context, fault namedFault, r *rand.Rand)
 	return fmt.Sprintf("%s; %s restored; chain %d", said, plural.Of(b.restored-restored, "delta"), b.chains), nil
 }
 
-// The time of a backup's snapshot (its cut) and the expiry of keys depend on the shards' clocks. Those may differ
-// from the test's clock. cutMargin is the extra time that the test allows for that difference.
+// cutMargin is the test's allowance for the difference between its own clock and the shards' clocks. The shards'
+// clocks decide when keys expire, and which time a backup's snapshot (its cut) gets.
 const cutMargin = 300 * time.Millisecond
 
 func (b *chainRun) check(ctx context.Context, faultBegan time.Time, mayHaveLost, forced bool) error {

@@ -16,8 +16,8 @@ import (
 const (
 	// itemTTL is the TTL of the keys that the workload lets expire instead of deleting them.
 	itemTTL = 700 * time.Millisecond
-	// paddingElements is the initial number of elements in each collection. At this size, an incremental backup
-	// stores only a collection's changes, instead of the whole collection (B10).
+	// paddingElements is the initial number of elements in each collection. It makes the collections large enough
+	// that an incremental backup stores only their changes. A small collection would be stored whole (B10).
 	paddingElements = 1100
 	// itemsPerRange is the number of keys that the workload removes with one range deletion.
 	itemsPerRange = 10
@@ -27,8 +27,9 @@ const (
 // collection. While the writer's goroutine runs, no other goroutine may use this struct.
 type itemWriter struct {
 	key string
-	// create and remove return the Redis command that creates or removes item n, which is a key or a collection
-	// element. If "remove" is nil, the writer removes its oldest keys with range deletions instead.
+	// create() builds the Redis command that adds item n, and remove() builds the one that deletes it. An item is a
+	// key or an element of a collection. If "remove" is nil, the writer deletes its oldest keys with range deletions
+	// instead.
 	create, remove func(key string, n int) []any
 	isCollection   bool
 

@@ -17,8 +17,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// changeCycle is a sequence of settings that starts and ends at the default durability. It changes wal.sync in both
-// directions under each value of raft.log, and raft.log in both directions under each value of wal.sync.
+// changeCycle lists the changes of durability settings that the test makes, in order. The settings wal.sync and
+// raft.log take two values each, which gives four combinations. From each combination, the list changes each setting
+// once. It starts and ends at the defaults.
 var changeCycle = []struct{ name, value string }{
 	{"wal.sync", "interval"},
 	{"raft.log", "disk"},
@@ -30,8 +31,9 @@ var changeCycle = []struct{ name, value string }{
 	{"raft.log", "memory"},
 }
 
-// runChanges cuts the power of all machines while the settings for durability and leases change. A write may be lost
-// only if the cluster's status showed durability settings that allow losses. The cluster must then report the loss.
+// runChanges cuts the power of all machines while the settings for durability and leases are changing. Before each
+// cut, it reads from the cluster's status which durability is guaranteed. Writes may be lost only if that durability
+// allows it, and the cluster must then report the loss.
 func runChanges(ctx context.Context, c *cluster, r *rand.Rand) error {
 	err := c.runRounds(ctx, r, func(ctx context.Context, _ namedFault, r *rand.Rand) (string, error) {
 		next := changeCycle[(c.round-1)%len(changeCycle)]

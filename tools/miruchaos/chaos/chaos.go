@@ -117,8 +117,9 @@ func (c *cluster) runRounds(ctx context.Context, r *rand.Rand, run func(context.
 	return nil
 }
 
-// nextFault chooses the run's n-th fault, counted from 0. It adds the activities that accompany every fault, such as
-// writes that test the namespaces' usage counters. Sometimes the fault is also followed by stopping a store.
+// nextFault chooses the run's n-th fault, counted from 0. It wraps the fault with extra test activity, such as
+// concurrent writes that exercise the namespaces' usage counters. After some faults, the wrapper also stops a store,
+// if the placement driver says that this is safe.
 func (c *Config) nextFault(n int, r *rand.Rand) namedFault {
 	i := r.IntN(len(c.Faults))
 	if c.InOrder {
@@ -211,8 +212,9 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 	return err
 }
 
-// found returns an error that describes the keys whose calls failed the linearizability check. The error has the type
-// Found, which marks a violated guarantee. If the checks only timed out, it is a plain error.
+// "found" turns the findings of the linearizability check into an error. If any key's history is not linearizable,
+// the error has the type Found, which marks a violated guarantee. If all findings are only timeouts, it is a plain
+// error.
 func found(findings []history.Finding) error {
 	var b strings.Builder
 	broken := false

@@ -13,12 +13,11 @@ import (
 // skewclock, which adds the flag --clock-offset-file.
 const skewedStore = "miruvor-kvnode-skewclock"
 
-// skew shifts the wall clock of one store, or of all stores, forward or back. Some shifts are larger than a
-// transaction's time limit. It then transfers leaderships, because a leader reads its wall clock only when it is
-// elected.
+// skew shifts the wall clock of one store, or of all stores, forward or back. The shift may exceed a transaction's
+// time limit. A leader reads its wall clock only when it is elected, so skew also transfers leaderships to make the
+// shift take effect.
 //
-// If all stores are shifted alike, only the routers disagree with them. That has the same effect as wrong clocks on
-// the routers.
+// Shifting all stores alike simulates wrong clocks on the routers.
 func skew(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	victims := c.stores
 	if r.IntN(2) == 0 {

@@ -30,8 +30,9 @@ type cluster struct {
 
 	namespaces []keyspace.Namespace // the namespaces that the test has created
 
-	// These are acknowledged keys that must be found in every replica of their shard. writtenOnce has the keys
-	// written during faults (audit.go). ballast has the keys whose large values fill SST files (tables.go).
+	// These lists hold keys whose writes were acknowledged, so every replica of a key's shard must have the key.
+	//   - writtenOnce lists the keys that were written during faults (audit.go).
+	//   - "ballast" lists keys with large values, written to fill SST files (tables.go).
 	writtenOnce, ballast []string
 
 	round   int          // the number of the fault that is being tested, counted from 1
@@ -63,9 +64,9 @@ func (c *cluster) placement() (*pdclient.Client, error) {
 	return pdclient.Open([]string{c.pd.addr}, pdclient.Options{})
 }
 
-// expect calls the given check repeatedly, until the check returns nil. It gives up after a timeout, or if a process
-// of the cluster exits. It then returns an error of type Found, which marks a violated guarantee. The string argument
-// begins that error's message.
+// expect calls holds() repeatedly until it returns nil. After a timeout, or if a process of the cluster exits, expect
+// returns an error of type Found. That type marks a violated guarantee. The error's message starts with the text in
+// "broken".
 func (c *cluster) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	err := launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		if err := c.running(); err != nil {

@@ -45,8 +45,10 @@ func (c *cluster) routerCount() int {
 }
 
 // startReaders starts clients that try to catch an isolated leader serving an old value. Each client keeps reading
-// one shared key, through the router in one store. Ordinary clients would miss the short time before that leader
-// steps down, because they soon block on a write or on an unreachable store.
+// one shared key through the built-in router of one store.
+//
+// The ordinary clients would not catch this. They soon block on a write or on an unreachable store, and by the time
+// that they continue, the leader has stepped down.
 func (g *callerGroup) startReaders(ctx context.Context, names []string) error {
 	for i := range registers * len(g.cluster.stores) {
 		d, err := g.open(ctx, names[i%len(names)], g.cluster.stores[i/registers])

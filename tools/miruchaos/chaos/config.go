@@ -42,8 +42,8 @@ type Config struct {
 	storeFlags []string
 	// logRoot, if set, is the directory for the stores' in-memory Raft logs.
 	logRoot string
-	// The test can inject disk faults through a FUSE file system. Normally the stores use it only if one of the
-	// Faults needs it. storesOnFUSE makes them use it in any case.
+	// storesOnFUSE forces the stores onto the test's FUSE file system, which can inject disk faults. By default, they
+	// use that file system only if one of Config.Faults needs it.
 	storesOnFUSE bool
 	// loopBytes, if set, gives each store and the placement driver an ext4 disk of that size, on a loop device.
 	loopBytes uint64

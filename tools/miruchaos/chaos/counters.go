@@ -32,9 +32,11 @@ const (
 	// such namespace uses two databases.
 	// countedLastWrites is the number of extra writes to these namespaces after the last fault.
 	countedKeys, countedLastWrites = 32, 20
-	// countedElements is the length of a long test list. With elements of up to 400 bytes, such a list is too large
-	// for one record, and is stored as a B+tree.
-	// elementBytes is the overhead that a namespace's usage counter adds for each element of such a list.
+	// countedElements is the length of the lists that the test writes. With elements of up to 400 bytes, such a list
+	// is too large for one record, and is stored as a B+tree.
+	//
+	// elementBytes is the overhead per list element. It counts towards a namespace's size, in addition to the
+	// element's length.
 	countedElements, elementBytes = 100, 2
 )
 
@@ -141,8 +143,8 @@ func (c *cluster) checkCounters(ctx context.Context, r *rand.Rand) error {
 	return nil
 }
 
-// scanNamespace counts the keys and bytes of a namespace. It can compute the size only of strings, and of the lists
-// that writeCounted writes. If it finds any other key, it sets Unsized in the result.
+// scanNamespace counts the keys and bytes of a namespace. It can measure strings, and the lists that writeCounted
+// writes. If it finds any other collection, it sets Unsized in the result, to show that the byte count is incomplete.
 func (c *cluster) scanNamespace(ctx context.Context, n keyspace.Namespace) (*verdict.NamespaceScan, error) {
 	scan := &verdict.NamespaceScan{Namespace: n}
 	for record, err := range c.kv.Scan(ctx, client.Range{Prefix: n.Prefix(), WithTypes: true}) {

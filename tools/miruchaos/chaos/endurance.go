@@ -19,14 +19,13 @@ import (
 
 // endurance is one run of the endurance test.
 //
-// It fills three stores with data. It then runs phases such as a split and a restart, under a load of fixed rate
-// (endurance_phases.go). The main load comes from miruload, which records its writes and checks every read against
-// them. Queues and expiring keys add to that load. After the last phase, every value of every replica is checked
-// against the recorded writes. Then the cluster is deleted, and its continuous backup is restored and checked in the
-// same way.
+// The test fills three stores with data. It then runs phases, such as a split and a restart, under a constant load
+// (endurance_phases.go). The load generator miruload records its writes, and checks every read against them. Queues
+// and expiring keys add more load. After the last phase, every value of every replica is checked against the recorded
+// writes. Finally the cluster is deleted, and its continuous backup is restored and checked in the same way.
 //
-// A run is expensive, so it goes on after a failure as far as it can, and always writes its report. One goroutine
-// owns this state. The monitor and the report's progress lines are safe for concurrent use.
+// A run is expensive, so it continues after a failure if it can, and always writes its report. One goroutine owns
+// this struct. Other goroutines may use the field "monitor", and may print progress through "report".
 type endurance struct {
 	scale       enduranceScale
 	stepTimeout time.Duration
@@ -201,8 +200,8 @@ func (e *endurance) step(ctx context.Context, name string, do func(context.Conte
 // time away from the cluster.
 const pollPause = 250 * time.Millisecond
 
-// expect calls the given check repeatedly, until the check returns nil. A timeout counts as a violated guarantee, and
-// the string argument then begins the error's message. The timeout grows with the size of the data.
+// expect calls holds() repeatedly until it returns nil. The timeout grows with the size of the test's data. After a
+// timeout, expect reports a violated guarantee, with a message that starts with the text in "broken".
 func (e *endurance) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	defer e.report.setStatus("")
 	err := launch.Await(ctx, e.stepTimeout, func(ctx context.Context) error {

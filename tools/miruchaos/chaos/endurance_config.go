@@ -24,8 +24,8 @@ const (
 	enduranceValueBytes = 32 << 10
 	// endurancePutRate is the number of puts per second, which amounts to 1.25 MiB/s. Gets run at the same rate.
 	endurancePutRate = 40
-	// enduranceShards is the initial number of shards. One phase of the test splits a shard. The number is low so
-	// that this shard is large, with half of all data.
+	// enduranceShards is the initial number of shards. It is low so that the test gets to split a large shard, which
+	// holds half of all data.
 	enduranceShards = 2
 	// enduranceDiskStop is the disk usage above which a store gets no new replicas (placement.disk-stop). The test
 	// sets the highest allowed value, because all stores share one disk and may nearly fill it.
@@ -40,15 +40,16 @@ type enduranceScale struct {
 	// These are the number of shards and the size of each ext4 disk image. Only RunBlackouts sets them.
 	shards    int
 	loopBytes uint64
-	// storeFlags are the stores' command-line flags. One phase stops a store, to test how it catches up on entries
-	// that the others no longer have in memory. The flags must keep the in-memory Raft log small enough for that.
+	// storeFlags are the stores' command-line flags. They must keep the in-memory Raft log small. The test stops one
+	// store for a while, and the entries that this store misses must not all fit into that log.
 	storeFlags []string
 
-	// total is the duration of all phases of the test together. The other fields on this line are for single phases:
-	//   - quiet is the duration of the early phase without faults.
-	//   - absence is how long a store is kept down.
-	//   - minSteady is the minimum for the last phase, which looks for leaks and normally takes the rest of the
-	//     total.
+	// These are the durations of the test's phases:
+	//   - "total" is for all phases together.
+	//   - "quiet" is for the early phase without faults.
+	//   - "absence" is for the phase in which a store is kept down.
+	//   - minSteady is the minimum for the last phase, which looks for leaks. That phase normally gets all the
+	//     remaining time.
 	total, quiet, absence, minSteady time.Duration
 	ttl, deltaEvery, sampleEvery     time.Duration
 }

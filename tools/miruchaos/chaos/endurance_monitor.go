@@ -148,9 +148,9 @@ func cacheBytes(page scrape.Page) (float64, error) {
 	return blocks + memtables + hot, errors.Join(blocksErr, memtablesErr, hotErr)
 }
 
-// countFiles returns how many files a process has open, and how many of them are SST files. The check for leaked
-// files looks at the difference of the two. A deleted file does not count as an SST file, so that check notices if a
-// store keeps it open.
+// countFiles returns how many files a process has open, and how many of them are SST files. The test for leaked files
+// ignores SST files. But an SST file that was deleted and is still open counts as an ordinary file, and so shows up
+// as a leak.
 func countFiles(pid int) (files, tables int) {
 	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
 	for _, link := range links {

@@ -31,8 +31,8 @@ const (
 	absencePhase = "a store is away"
 )
 
-// runPhases runs the test's phases in order, and stops at the first that fails to finish. The shard split needs the
-// most disk space, so it runs early, before incremental backups have piled up.
+// runPhases runs the test's phases in order, and stops if one returns an error. The shard split needs the most disk
+// space, so it runs early, before incremental backups have piled up.
 func (e *endurance) runPhases(ctx context.Context) (failures error) {
 	e.loadBegan = time.Now()
 	expiring := &expiringKeys{kv: e.cluster.kv, ttl: e.scale.ttl}

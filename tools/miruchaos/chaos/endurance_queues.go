@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// queuesEvery is the pause between two steps of the queue workload. The test remembers every element in order to
-// check it, so this pause also limits the growth of its memory, to 18,000 elements an hour.
+// queuesEvery is the pause between two steps of the queue workload. It limits the workload to 18,000 elements an
+// hour. The limit matters because the test keeps every element in memory.
 const queuesEvery = 200 * time.Millisecond
 
 // pacedQueues is the endurance test's queue workload. It pushes to and pops from each kind of Redis queue in turn.

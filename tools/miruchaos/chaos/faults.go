@@ -28,8 +28,8 @@ const (
 	// connections to a dead store are no longer refused, because its proxy still accepts them.
 	ofLinks
 	ofSpace // ofSpace faults fill a store's disk, and need FUSE
-	// ofPower faults cut the power, and must lose no acknowledged write. They need FUSE, and either three stores or
-	// settings that sync every write.
+	// ofPower is the class of power cuts that the cluster must survive without losing an acknowledged write. These
+	// faults need FUSE. They also need either three stores, or settings that sync every write.
 	ofPower
 	ofLoss // ofLoss faults need FUSE. They may lose acknowledged writes, which only the bank and backup workloads tolerate.
 	// ofClocks faults skew the clocks, which needs a special build of the store. They cannot run with the default
@@ -213,9 +213,12 @@ func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return fmt.Sprintf("had %s hand over", plural.Of(handed, "leader")), nil
 }
 
-// lastWord checks that a store acknowledges no write without a majority. It kills all stores but one, and a little
-// later that one too. It then restarts the others first, so that they continue without the writes that only the last
-// store had. Merely pausing the others would not work: the kernel would buffer those writes and deliver them later.
+// lastWord checks that a store acknowledges no write without a majority. It kills all stores but one, and lets the
+// lonely store receive writes for a moment. It then kills the lonely store and restarts the others, which continue
+// without those writes.
+//
+// Pausing the other stores instead of killing them would not work. The kernel would buffer the writes and deliver
+// them later.
 func lastWord(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	lonely, others := oneOf(r, c.stores)
 	if err := killAll(others); err != nil {
@@ -227,8 +230,9 @@ func lastWord(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	return "left " + lonely.name + " alone and killed it", errors.Join(err, lonely.start())
 }
 
-// amnesia lets two stores commit entries while the other stores are down. It then kills both, and restarts one of
-// them without its log. When the other stores return, the only copy of those entries is offline.
+// amnesia checks that committed entries survive while their only copy is offline. Two stores commit entries while all
+// others are down. Both are then killed, and the first loses its log. The second store now has the only copy, and is
+// restarted last.
 func amnesia(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if len(c.stores) < 3 {
 		return machine(ctx, c, r)

@@ -14,9 +14,9 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// forcedRecovery deletes the Raft logs of all stores, and restarts all stores but one. The shards that the missing
-// store led do not recover by themselves, so the test forces their recovery. This loses the writes that only the
-// missing store had applied.
+// forcedRecovery deletes the Raft logs of all stores, and restarts all stores but one. A shard does not recover by
+// itself if its leader was on the missing store. The test forces these shards to recover. They lose the writes that
+// only the missing store had applied.
 func forcedRecovery(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	before, err := c.shards(ctx)
 	if err != nil {

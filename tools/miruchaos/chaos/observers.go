@@ -24,8 +24,8 @@ type observers struct {
 	failed  chan error // receives the first error that made a watch client or mutex client give up
 }
 
-// startObservers starts the clients that watch keys, and those that compete for a distributed mutex. It returns once
-// one watch per protocol has received the existing keys, so that the fault hits established watches.
+// startObservers starts two kinds of clients: some watch keys, and some compete for a distributed mutex. It waits
+// until each protocol has an established watch, so that the coming fault hits running watches.
 func startObservers(ctx context.Context, c *cluster, names []string, round int, r *rand.Rand) (*observers, error) {
 	c.round = round
 	o := &observers{cluster: c, prefix: fmt.Sprintf("round/%d/", round), failed: make(chan error, 1)}

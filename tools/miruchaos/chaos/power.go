@@ -38,8 +38,8 @@ func powerFailure(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if r.IntN(3) == 0 {
 		loss = disk.LoseSome
 	}
-	// Pick a random number of routers to kill. The others keep running, to test routers that still remember writes
-	// which the stores have lost.
+	// Kill only a random number of the routers. The survivors test a special case: a router may still remember a
+	// write that the stores have lost.
 	routers := c.routers[r.IntN(len(c.routers)+1):]
 	// Freeze the stores with SIGSTOP before their power is cut, so that they all stop working at the same moment.
 	if err := errors.Join(signalAll(syscall.SIGSTOP, c.stores), killAll(routers)); err != nil {

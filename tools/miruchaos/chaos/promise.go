@@ -120,11 +120,11 @@ func (p *promise) pauseTransactions() (resume func()) {
 	return func() { set(false) }
 }
 
-// isPaused reports whether the named probe must be skipped for now. A probe is a request that tests availability, and
-// pauseTransactions pauses the one that runs a transaction.
+// isPaused reports whether to skip the named probe (a repeated request that tests availability). Only the transaction
+// probe can be paused.
 //
-// If this probe is currently failing, its pause begins only after its next success. Without that success, the whole
-// pause would count as an outage.
+// A failing probe keeps running until it succeeds. If it paused earlier, its recorded outage would last for the whole
+// pause.
 func (p *promise) isPaused(name string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

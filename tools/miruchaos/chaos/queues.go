@@ -19,9 +19,9 @@ const queueNamespace = "queues"
 
 // queues is the workload that tests Redis collections.
 //
-// For each fault, it creates five kinds of queue and a large hash, which clients use through both routers
-// (queues_workers.go). After the fault is repaired, each producer makes a final push. The consumers that are blocked
-// without a timeout must then wake up and empty the queues. Each element must have been delivered once.
+// It creates five kinds of queue and a large hash for each fault that the test injects. Clients use them through two
+// routers (queues_workers.go). After the fault is repaired, each producer makes a final push. The blocked consumers
+// must then wake up and empty the queues. Each element must have been delivered once.
 type queues struct {
 	cluster *cluster
 	counts  map[string]verdict.QueueCounts // the counts for each kind of queue

@@ -15,9 +15,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// workerGroup runs the clients of the queue workload during one fault. At each router, each queue has a producer and
-// one consumer for each way of waiting: forever, with a timeout, or until it disconnects. The workload's large hash
-// has a reader at each router, and one writer that uses both routers.
+// workerGroup runs the clients of the queue workload during one fault.
+//
+// Each queue has a producer and several consumers per router. The consumers differ in how they wait for an element:
+// one waits forever, one times out, and one disconnects. The workload's large hash has one reader per router, and a
+// single writer.
 type workerGroup struct {
 	cluster     *cluster
 	routers     []protocols.Redis
@@ -28,9 +30,9 @@ type workerGroup struct {
 	elements atomic.Int64 // gives each pushed element a unique number
 	found    atomic.Pointer[Found]
 	failure  atomic.Pointer[error] // the error of the latest failed call
-	// finishing is set once the fault is repaired, and asks the clients to stop. Only the consumers that block
-	// without a timeout keep running. "unfinished" is the number of clients that are still running, not counting any
-	// consumers.
+	// The flag "finishing" is set once the fault is repaired. It asks all clients to stop, except the consumers that
+	// block without a timeout. The counter "unfinished" says how many producers, hash readers and hash writers are
+	// still running.
 	finishing  atomic.Bool
 	unfinished atomic.Int64
 
@@ -53,17 +55,17 @@ const (
 )
 
 const (
-	// burstElements is the number of elements in a large push. They do not fit into one record, so the queue is then
-	// stored as a tree of records.
+	// burstElements is the number of elements in a large push. A store keeps a small collection in one record, and a
+	// larger collection as a tree. This many elements make the test cover the tree.
 	burstElements = 30
-	// mostPadding is the most filler bytes that are added to a queue element. It makes some elements so large that a
-	// collection stores each of them in a separate record.
+	// mostPadding is the maximum number of filler bytes in a queue element. A store keeps a large element in a record
+	// of its own, and the filler makes the test cover this case.
 	mostPadding = 400
 	// Some consumers wait only briefly for an element, and then time out or disconnect. shortWaitMs is their longest
 	// wait.
 	shortWaitMs = 60
-	// readsUntilTrusted is how many times the test reads an unchanged key, so that a router begins to rely on its
-	// cached copy. A router needs fewer reads than this (X29).
+	// readsUntilTrusted is how many times the test reads an unchanged key. This is more than enough to make a router
+	// trust its cached copy of the key (X29).
 	readsUntilTrusted = 40
 )
 
@@ -296,8 +298,8 @@ func (q *queue) found(err error) Found {
 	return Found{fmt.Sprintf("safety violation in the queue of %s: %v", q.Name, err)}
 }
 
-// finish tells the workload's clients to stop after one more successful call. It does not wait, so the caller must
-// poll it. It returns nil once all clients other than the queue consumers have stopped.
+// finish asks the workload's clients to stop after one more successful call, and returns at once. Call it repeatedly
+// until it returns nil. By then, all clients except the queue consumers have stopped.
 func (g *workerGroup) finish(context.Context) error {
 	g.finishing.Store(true)
 	if err := g.violation(); err != nil {

@@ -80,11 +80,11 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 	return said, errors.New("no scan met a damaged table, so nothing is known")
 }
 
-// writeBallast writes enough filler data to span several SST files, unless it has already done so.
+// writeBallast writes enough filler data (ballast) to span several SST files, unless it has already done so.
 //
-// The test later corrupts files that a compaction has written, and must recognize them. So writeBallast rewrites the
-// lowest filler key after each value. Every file from a memtable flush then begins with that key, and a file that
-// begins with another filler key must come from a compaction.
+// The test must later recognize the files that come from a compaction. For this purpose, every second write goes to
+// the lowest filler key. Each file from a memtable flush then begins with this key. A file that begins with another
+// filler key must come from a compaction.
 func (c *cluster) writeBallast(ctx context.Context) error {
 	source := rand.NewChaCha8([32]byte{})
 	for len(c.ballast) < ballastKeys {
@@ -99,8 +99,8 @@ func (c *cluster) writeBallast(ctx context.Context) error {
 }
 
 // killAfterCompaction waits until a store has finished writing SST files, and kills the store. It returns the files
-// that are suitable for corrupting: those that begin in the middle of the ballast (the test's filler data). A scan of
-// the ballast must cross a file border to reach them.
+// that begin in the middle of the ballast (the test's filler data). The caller uses them to test a scan that crosses
+// the border from a good file into a corrupt one.
 func killAfterCompaction(ctx context.Context, store *process) (borders []string, err error) {
 	time.Sleep(200 * time.Millisecond) // let a pending compaction start; if it starts later, the caller retries
 	err = launch.Await(ctx, mendTakes, func(context.Context) error {

@@ -115,14 +115,14 @@ func (o *observers) checkWatchers(ctx context.Context) error {
 	return nil
 }
 
-// histories records which shards have had a recovery that may have lost writes. The test accepts a watch's failure to
-// resume only after such a recovery.
+// histories records which shards have had a recovery that may have lost writes. After such a recovery, a watch may
+// fail to resume. The test treats any other failure to resume as a bug.
 //
 // In production, a watch also fails to resume if the stores have trimmed old changes. That cannot happen here,
 // because the test of one fault is short and writes little.
 type histories struct {
-	// A recovery starts a new generation of a shard, and may lose writes. newestLoss maps each shard to the
-	// generation started by its latest such recovery, or to zero if there was none.
+	// newestLoss identifies each shard's latest recovery that may have lost writes. The value is the generation that
+	// this recovery started, or zero if the shard has had no such recovery.
 	newestLoss map[uint64]uint32
 	parents    map[uint64]uint64 // the parent of each shard that a split has made
 }
@@ -152,8 +152,8 @@ func (h histories) lostSince(before histories) (lost bool) {
 	for shard, loss := range h.newestLoss {
 		_, existed := before.newestLoss[shard]
 		for ; !existed && shard != 0; _, existed = before.newestLoss[shard] {
-			// This shard is new, so a split has created it. It has inherited its parent's record of lost writes.
-			// Compare it with the parent's earlier record, so that an old loss does not count as a new one.
+			// A split has created this shard since "before" was recorded, so look up its parent instead. A child
+			// inherits its parent's losses, and these must not count as new.
 			shard = h.parents[shard]
 		}
 		lost = lost || loss > before.newestLoss[shard]

@@ -77,8 +77,9 @@ func (d *Disk) PowerOn(loss Loss, seed uint64) error {
 	return d.do(request{Op: opPowerOn, Loss: loss, Seed: seed})
 }
 
-// StallAtLogSwitch makes the disk watch for RocksDB's switch to a new write-ahead log. Once a new *.log file is
-// written while the previous one is still unsynced, all syncs of both files block until PowerOff.
+// StallAtLogSwitch prepares a power cut that hits while two of RocksDB's write-ahead logs are unsynced. The disk
+// waits for a write to a new *.log file while the previous one is unsynced. From then on, it blocks all syncs of the
+// two files until PowerOff.
 func (d *Disk) StallAtLogSwitch() error { return d.do(request{Op: opArm}) }
 
 // Stalled reports whether the disk has begun to block the syncs of RocksDB's two newest write-ahead logs, as
@@ -117,8 +118,8 @@ func (d *Disk) Close() error {
 	d.requests.Close()
 	err := d.server.Wait()
 	if err != nil {
-		// The FUSE server has failed, and may have left the disk mounted. Unmount it, and ignore the error in case it
-		// was not mounted.
+		// The FUSE server has failed, and may have left the disk mounted. Try to unmount the disk. Ignore an error,
+		// because the disk may already be unmounted.
 		_ = syscall.Unmount(d.dir, syscall.MNT_DETACH)
 	}
 	return err

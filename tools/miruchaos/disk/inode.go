@@ -22,8 +22,8 @@ type inode struct {
 	badPages         []int64         // the pages that are unreadable until they are written
 
 	entries names
-	// undo lets a power cut roll back the directory's unsynced changes. It has one element per change, which maps the
-	// changed names to their previous inodes.
+	// undo lets a power cut roll back the directory's unsynced changes. Each element reverses one change, by mapping
+	// the changed names to their previous inodes.
 	undo []names
 }
 

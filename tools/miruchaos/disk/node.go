@@ -116,8 +116,8 @@ func (n *node) Rename(_ context.Context, name string, parent fs.InodeEmbedder, n
 	default:
 		to.change(names{newName: child})
 		n.inode.change(names{name: nil})
-		// When a directory moves, sync its old and its new parent at once. A power cut that undid only half of the
-		// move could leave a directory inside itself.
+		// If a directory has moved, immediately sync its old and its new parent. Otherwise a power cut could undo
+		// half of the move, and leave a directory inside itself.
 		if child.isDir() {
 			to.sync()
 			n.inode.sync()

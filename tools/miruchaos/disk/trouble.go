@@ -24,8 +24,8 @@ type Trouble struct {
 	Calls Calls
 	// Files is a pattern for path.Match, relative to the mount point. Empty means all files.
 	Files string
-	// Once makes the fault hit only the first matching I/O call. It works only on a disk where no fault has hit yet,
-	// because the fault is skipped whenever Disk.Hits is above zero.
+	// Once, if true, limits the fault to the first matching I/O call. If any earlier fault has already affected a
+	// call on this disk, a fault with Once has no effect at all.
 	Once bool
 
 	Hang  bool // calls block until the next SetTrouble or PowerOff

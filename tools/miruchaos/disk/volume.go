@@ -67,8 +67,8 @@ func (v *volume) write(n *inode, data []byte, offset int64) syscall.Errno {
 }
 
 func (v *volume) sync(n *inode) syscall.Errno {
-	// StallAtLogSwitch waits for RocksDB to write to its new write-ahead log while the older one is unsynced. Delay
-	// the older log's sync to make that likely.
+	// After StallAtLogSwitch, the test needs RocksDB to write to its new write-ahead log while the older log is still
+	// unsynced. Delay the older log's sync, to give RocksDB time for this write.
 	if v.armed && n == v.olderLog {
 		v.mu.Unlock()
 		time.Sleep(200 * time.Millisecond) // Do not wait until RocksDB writes to the new log, because RocksDB may be waiting for this sync.

@@ -46,11 +46,11 @@ type socketReply struct {
 	Inode uint32
 }
 
-// clientInode returns the inode of the client's socket for an accepted connection.
+// clientInode returns the inode of the socket at the client's end of an accepted connection.
 //
-// It asks the kernel for that one socket, because searching /proc/net/tcp is too slow. When the firewall resets a
-// connection, the client reconnects at once. The file then soon lists tens of thousands of closed sockets. Reading
-// them for each new connection would delay even the clients that the firewall lets through.
+// It asks the kernel for this one socket instead of searching /proc/net/tcp. Blocked clients reconnect constantly, so
+// that file can list tens of thousands of closed sockets. Searching it for each new connection would delay even the
+// clients that are not blocked.
 func clientInode(accepted net.Conn) (uint32, error) {
 	request, err := binary.Append(nil, binary.NativeEndian, socketRequest{
 		Family: syscall.AF_INET, Protocol: syscall.IPPROTO_TCP, States: anyState, ID: clientID(accepted),
@@ -75,8 +75,8 @@ func clientInode(accepted net.Conn) (uint32, error) {
 	return reply.Inode, nil
 }
 
-// clientID returns the ID with which to look up the client's socket for an accepted IPv4 connection. In this ID, the
-// client's address is the local one, and the firewall's address is the remote one.
+// clientID identifies the socket at the client's end of an accepted IPv4 connection, for a lookup in the kernel. The
+// ID takes the client's point of view: the client's address is local, and the firewall's is remote.
 func clientID(accepted net.Conn) socketID {
 	client := accepted.RemoteAddr().(*net.TCPAddr).AddrPort()
 	server := accepted.LocalAddr().(*net.TCPAddr).AddrPort()

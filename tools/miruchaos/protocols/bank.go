@@ -7,8 +7,9 @@ import (
 	"strconv"
 )
 
-// Transfer is one transaction of a bank. It moves an amount between two accounts and adds one to
-// a counter. Balances are decimal and may be negative, and an absent key counts as zero.
+// Transfer is one transaction of the bank workload. It moves an amount between two accounts. It also increments a
+// counter, so that the test can count the applied transfers. A balance is an integer stored as text, and may be
+// negative. An absent key counts as zero.
 type Transfer struct {
 	From, To, Counter string
 	Amount            int64
@@ -29,8 +30,9 @@ type Teller struct {
 	Overwrite func(ctx context.Context, keys []string, balances []int64) error
 }
 
-// OpenTellers connects the clients of the bank workload. It returns one for each transaction API of the named
-// protocols, such as MULTI or scripts for Redis. The returned function closes their connections.
+// OpenTellers connects the tellers, which are the clients of the bank workload. Each named protocol gets a teller for
+// each way of running a transaction. For example, one Redis teller uses MULTI and another uses scripts. The returned
+// function closes all connections.
 func OpenTellers(ctx context.Context, names []string, at Addrs) (tellers []Teller, closeAll func(), _ error) {
 	var closers []func() error
 	closeAll = func() {

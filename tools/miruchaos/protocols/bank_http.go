@@ -16,9 +16,8 @@ type httpOperation struct {
 	Delta int64  `json:"delta,omitempty"`
 }
 
-// teller returns the bank workload's HTTP client. This client reads balances in a transaction. It sends some
-// transfers as a transaction and the others as an atomic batch, to test both APIs. The choice depends on whether
-// Transfer.Amount is even.
+// teller returns the bank workload's HTTP client. The client reads balances in a transaction. To test two APIs, it
+// transfers even amounts with an atomic batch, and odd amounts with a transaction.
 func (d httpClient) teller() Teller {
 	return Teller{Name: "HTTP", Read: d.readBalances, Transfer: d.transfer}
 }

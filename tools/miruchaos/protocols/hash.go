@@ -73,8 +73,8 @@ local values = {}
 for i = 0, ARGV[1] - 1 do values[#values + 1] = redis.call('HGET', KEYS[1], 'field' .. i) or nil end
 return values`)
 
-// Sample reads a few fields of the hash with a Lua script, which runs in the router. A large hash is stored in many
-// records, so the router must fetch several of them one by one.
+// Sample reads a few fields of the hash with a Lua script. The script runs in the router, which fetches the parts of
+// a large hash one by one. So Sample tests that these separate reads give a consistent result.
 func (h Hash) Sample(ctx context.Context, r Redis) ([]string, error) {
 	values, err := sampleFields.Run(ctx, r.client, []string{string(h)}, SampledFields).StringSlice()
 	return values, classify(err)

@@ -22,9 +22,9 @@ import (
 type Consumer struct {
 	Queue      Queue
 	Addr, Name string
-	// Abrupt makes the consumer close both directions of its connection when it disconnects. A reply in flight is
-	// then lost. Set Abrupt only for a queue that keeps each element until it is acknowledged. Such a queue must not
-	// lose an element even if the reply is lost.
+	// Abrupt makes the consumer close both directions of its connection when it disconnects, which loses any reply in
+	// flight. Set Abrupt only for a queue that keeps each element until it is acknowledged. In other queues, the
+	// element would be lost with the reply.
 	Abrupt bool
 
 	// These fields are nil while the consumer is not connected.

@@ -84,9 +84,9 @@ func (d httpClient) readEvents(ctx context.Context, prefix string, source *event
 	return source.read(answer.Body)
 }
 
-// eventSource reads server-sent events, and applies each exactly once. Only some events carry an ID. After a
-// reconnect, the server repeats all events since the last ID. So eventSource buffers events until the next ID
-// arrives, and applies them only then. A real client gets the same result by saving its state and the ID in one step.
+// eventSource reads server-sent events, and applies each exactly once. Only some events carry an ID, and after a
+// reconnect the server repeats all events since the last ID. To avoid duplicates, eventSource holds events back until
+// the next ID arrives.
 type eventSource struct {
 	apply  func(client.Event)
 	lastID string

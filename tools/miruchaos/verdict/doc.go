@@ -1,7 +1,11 @@
-// Package verdict holds the checkers of miruchaos. They judge what clients have seen, and never talk to a
-// cluster themselves: package protocols makes the calls, and package chaos injects the faults. The check of
-// linearizability is in tools/internal/history.
+// Package verdict holds the checkers of miruchaos. They judge what clients have seen, and never talk to a cluster
+// themselves: package protocols makes the calls, and package chaos injects the faults. The check of linearizability
+// is in tools/internal/history.
 //
-// A [Mirror] checks one watch, and a [Lock] the grants of one mutex. [CheckSum] and [Ledger] check the bank's
-// transfers, [Queue] and [Hash] the collections, and [Pipeline] the order of commands.
+// Each checker covers one feature:
+//   - [Mirror] checks the events of a watch.
+//   - [Lock] checks a distributed mutex.
+//   - [CheckSum] and [Ledger] check transactions that move money between accounts.
+//   - [Queue] and [Hash] check Redis collections.
+//   - [Pipeline] checks the order of pipelined commands.
 package verdict

@@ -8,14 +8,13 @@ import (
 // growthWindows is the number of equal periods into which the leak check divides its samples of a resource's use.
 const growthWindows = 4
 
-// Growth detects a leak in the samples of one resource under a constant load.
+// Growth detects a leak of one resource, such as memory. It works on samples taken under a constant load.
 //
-// It compares the minimum of each quarter of the samples, which ignores the sawtooth of compactions and garbage
-// collections. It reports a leak only if each quarter's minimum exceeds that of the previous quarter. A single jump
-// therefore passes, and so does a cache that is full by the middle of the run.
+// It divides the run into quarters, and takes the minimum of each. The minimum hides the ups and downs of compactions
+// and garbage collections. Growth reports a leak only if the minimum rises in every quarter. So it tolerates a single
+// jump, or a cache that stops growing by the middle of the run.
 type Growth struct {
-	// Noise is the largest rise that does not count as growth. Check divides the samples into four periods, and
-	// compares each period's minimum with the previous one.
+	// Noise is how much the usage may rise from one quarter of the run to the next without counting as growth.
 	Noise float64
 	// Budget is how much of the resource may be used freely. Growth up to this amount never counts as a leak.
 	Budget float64

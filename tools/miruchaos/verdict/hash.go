@@ -77,9 +77,9 @@ func (h *Hash) Read(fields int, read func() ([]string, error)) error {
 	return nil
 }
 
-// mayShow reports whether a read may return the value of the write with the given number. When the read began, the
-// write with the number "floor" had certainly taken effect. So older writes are stale. The exception is a write with
-// an unknown outcome, which may take effect late.
+// mayShow reports whether a read may return the value of the given write. Writes are numbered in order. "floor" is
+// the newest write that had certainly taken effect when the read began. The read must not return an older
+// acknowledged write. It may return any write with an unknown outcome, because such a write can take effect late.
 func (h *Hash) mayShow(floor, number int) bool {
 	outcome := h.writes[number-1].outcome
 	return outcome == unknown || outcome == acknowledged && number >= floor

@@ -5,9 +5,11 @@ import (
 	"time"
 )
 
-// Lifetime records when a client created and removed one item, which is a key or an element of a collection. Creating
-// and Removing are when the calls began, and Created and Removed are when they were acknowledged. A time is zero if
-// that has not happened. An item is created only once.
+// Lifetime records when a client created and removed one item, which is a key or an element of a collection. An item
+// is created only once.
+//
+// The fields Creating and Removing say when the two calls began. Created and Removed say when they were acknowledged.
+// Each field is zero until its event has happened.
 type Lifetime struct {
 	Name                                 string
 	Creating, Created, Removing, Removed time.Time

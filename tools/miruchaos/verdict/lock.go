@@ -22,15 +22,17 @@ type Lock struct {
 	violation error
 }
 
-// Grant records that a client has acquired the mutex, and checks this against the previous holder. It ignores a
-// client that has already lost the mutex again. That client's successor may already be recorded, so the check would
-// raise a false alarm.
+// Grant records that a client has acquired the mutex. It checks that the previous holder has lost the mutex, and that
+// the fencing number has risen.
+//
+// Grant does nothing if the client no longer holds the mutex. The next holder may already be recorded by then, so the
+// checks could raise a false alarm.
 func (l *Lock) Grant(c Claim) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// Check whether two clients hold the mutex at once. Ask the previous holder first, and the new holder second. If
-	// both say yes, the new holder already had the mutex when the previous holder answered. In the opposite order,
-	// the new holder could have lost the mutex between the two questions.
+	// Ask the previous holder and then the new holder whether they still have the mutex. The order matters: the new
+	// holder's yes also covers the earlier moment at which the previous holder answered. So if both say yes, they
+	// have really held the mutex at the same time.
 	lastValid := l.last != nil && l.last.Err() == nil
 	if l.violation != nil || c.Err() != nil {
 		return

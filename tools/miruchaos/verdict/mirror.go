@@ -40,8 +40,8 @@ type entry struct {
 // Counts holds statistics about the events that a watch has delivered.
 type Counts struct {
 	Changes int // the changes received after the watch had sent all existing keys
-	// HistoryGone counts how often the watch had to start over and send all keys again. A restart does not count if
-	// the watch was still sending the existing keys.
+	// HistoryGone counts how often an established watch had to start over and send all keys again. A watch is
+	// established once it has sent all existing keys.
 	HistoryGone int
 }
 

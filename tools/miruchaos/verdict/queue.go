@@ -13,10 +13,10 @@ import (
 
 // Queue checks that each element of a queue is delivered exactly once. It is safe for concurrent use.
 //
-// Producers push unique elements, and no call is retried. At the end each element must be in one place: with a
-// consumer, waiting in the queue, or held for an acknowledgement. A reliable queue holds a delivered element until
-// the consumer acknowledges it, and must not lose any. Any other queue loses an element if the reply that carries it
-// is lost (C20). The check therefore allows one undelivered element for each pop with an unknown outcome.
+// Producers push unique elements, and no call is retried. At the end, each element must be either with one consumer
+// or still in the queue. A reliable queue keeps a popped element until the consumer acknowledges it, and must not
+// lose any. Other queues lose an element if the reply to its pop is lost (C20). The check therefore allows one
+// undelivered element for each pop with an unknown outcome.
 type Queue struct {
 	Reliable bool
 

@@ -20,10 +20,10 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// An exported access policy is the protobuf JSON of an AccessPolicy. In that form a grant's key prefix is base64, and
-// a missing prefix means all keys. A small mistake in a hand-edited file could thus grant the wrong keys, or all of
-// them. So the export adds readable fields: "prefixText" if the prefix is text, and "all" if the grant covers all
-// keys.
+// These JSON fields say which keys a grant (permission entry) covers in an exported access policy. Protobuf's own
+// field "prefix" is base64, and leaving it out means all keys. With that field alone, a small editing mistake could
+// give access to the wrong keys. So the export adds readable fields: "prefixText" for a prefix that is text, and
+// "all" for all keys.
 const (
 	fieldPrefix     = "prefix"
 	fieldPrefixText = "prefixText"
@@ -128,9 +128,11 @@ func objectsIn(list any) (objects []jsonObject) {
 	return objects
 }
 
-// scopeOf returns the key prefix that an imported grant covers. It fails if the grant's fields contradict each other,
-// or do not say which keys are meant. If "optional" is true, a grant that names no keys covers all keys, with a
-// warning. A prefix that is not readable text also causes a warning.
+// scopeOf returns the key prefix that an imported grant (permission entry) covers. It fails if the grant's fields
+// contradict each other. It warns if the prefix is not readable text.
+//
+// A grant that names no keys is normally an error. If "optional" is true, such a grant covers all keys, and only
+// causes a warning.
 func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error) {
 	for _, field := range []string{fieldPrefix, fieldPrefixText} {
 		value, given := grant[field]

@@ -33,17 +33,17 @@ type Cluster struct {
 	Dial dial.Func
 	// Credentials returns the caller's login. It is called before each connection, and may prompt at the first call.
 	Credentials func() (access.Credentials, error)
-	// Selection is the namespace and database in which the kv commands work. If it is nil, keys are used as given,
-	// including any namespace prefix.
+	// Selection is the namespace and database for commands such as `miructl kv get`. If it is nil, keys are used as
+	// given, including any namespace prefix.
 	Selection *plainkeys.Selection
-	// Warnings, if set, receives the log of the client that talks to the routers. That log reports the outages during
-	// which the client waits.
+	// Warnings, if set, receives the log of the client that talks to the routers. The log tells the user when the
+	// client is waiting for an outage to end.
 	Warnings io.Writer
 
 	// found is set once the placement drivers are discovered.
 	found bool
-	// drivers holds the discovered addresses of the placement drivers. With them, a command that polls can go on even
-	// after its only endpoint has stopped.
+	// drivers holds the addresses of all placement drivers, once they have been discovered. A long-running command
+	// can then go on even if the servers in c.Endpoints stop.
 	drivers atomic.Pointer[[]string]
 	// cluster is the ID of the first cluster that answered. The command refuses the servers of any other cluster,
 	// such as a placement driver that has started again with an empty directory.
@@ -69,9 +69,8 @@ func (c *Cluster) AskPD(ctx context.Context, fn func(context.Context, *pdclient.
 	return fn(ctx, pd)
 }
 
-// takeoverTimeouts, multiplied by --timeout, is how long a command waits for a new leader of the placement drivers to
-// become ready. An election takes 5 s. If a store has died along with the old leader, the new leader then waits up to
-// 15 s for that store.
+// takeoverTimeouts, multiplied by --timeout, is how long a command waits for a new leader of the placement drivers.
+// The election takes 5 s. If a store has died too, the new leader needs up to 15 s more before it is ready.
 const takeoverTimeouts = 3
 
 // TakingOver is the phase in which a newly elected placement driver waits for the stores to report to it.
@@ -198,8 +197,9 @@ func (c *Cluster) expectsRouters(ctx context.Context, failure error, waited time
 	if !errors.Is(failure, pdclient.ErrNoRouter) || waited/takeoverTimeouts >= c.Timeout {
 		return false
 	}
-	// Ask whether the placement driver is still taking over, or knows a router by now. Ignore an error here, because
-	// the caller then reports the original failure.
+	// Another search for routers is worthwhile if a newly elected placement driver is still starting, or if the
+	// driver now lists a router. Ignore an error from this query. The result then stays false, and the caller reports
+	// the original failure.
 	_ = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)
 		expected = status.GetPhase() == TakingOver || len(status.GetRouters()) > 0

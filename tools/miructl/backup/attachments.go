@@ -19,8 +19,8 @@ type Attachments map[string][]byte
 const (
 	SettingsAttachment = "settings"
 	UsersAttachment    = "users"
-	// NamespacesAttachment names the file that describes the cluster's namespaces. A backup omits it if there is
-	// nothing to describe: no named namespaces, and no keyspace events in the root namespace.
+	// NamespacesAttachment names the file that describes the cluster's namespaces. The file also holds the root
+	// namespace's setting for keyspace events. A backup omits the file if it would be empty.
 	NamespacesAttachment = "namespaces"
 	// StringsAttachment names the file that says how many collections were left out because of Options.StringsOnly. A
 	// backup has this file only if some were left out.
@@ -42,9 +42,9 @@ func attachmentName(name string) string { return "miruvor-" + name + ".json" }
 // Names returns the names of the attachments in sorted order.
 func (a Attachments) Names() []string { return slices.Sorted(maps.Keys(a)) }
 
-// sums returns the contents of the backup's checksum file. The file covers the data files, the manifest, and the
-// attachments (metadata such as settings and users). The manifest's checksum ties the file to this backup. So a
-// reader notices if the attachments and the checksum file were both copied from another backup.
+// sums returns the contents of the backup's checksum file. It lists the checksums of the data files, the attachments
+// (metadata such as settings and users) and the manifest. Including the manifest lets a reader notice a checksum file
+// that belongs to another backup.
 func (m Manifest) sums(attached Attachments) (text []byte) {
 	for _, f := range m.Files {
 		text = fmt.Appendf(text, "%s  %s\n", f.SHA256, f.Name)

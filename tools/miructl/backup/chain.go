@@ -47,8 +47,8 @@ type Chain struct {
 	identities Identities
 }
 
-// Base is a full backup within a continuous backup. It was made from the same consistent snapshot (cut) as one of the
-// incremental backups, and has that backup's number and time.
+// Base is a full backup within a continuous backup. Each base shares its snapshot with one delta (incremental
+// backup). Number and Time are those of this delta.
 type Base struct {
 	Number   uint64
 	Time     time.Time
@@ -119,12 +119,12 @@ func readChains(ctx context.Context, at Location, ids Identities,
 	return chains, nil
 }
 
-// read fills c with the newest chain, an unbroken series of incremental backups (deltas). "epochs" lists the
-// directories to search, the oldest first. Starting in the newest directory, read follows the deltas' links to their
-// predecessors.
+// The method "read" fills c with the newest chain, an unbroken series of incremental backups (deltas). It starts at
+// the newest delta, and follows each delta's link to its predecessor. The argument "epochs" lists the directories to
+// search, the oldest first.
 //
-// It returns the directories that are older than the chain. It leaves c.Last nil if the newest directory has no
-// readable delta.
+// The result lists the directories that are older than the chain. If the newest directory has no readable delta,
+// c.Last stays nil.
 func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochFiles, err error) {
 	t, earlier := epochs[len(epochs)-1], epochs[:len(epochs)-1]
 	newestFirst, err := t.lastDeltas(ctx, c.at)
@@ -163,8 +163,9 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 	return earlier, c.readBases(ctx)
 }
 
-// firstReadable tries the incremental backups with the given numbers in order, and returns the first whose manifest
-// is intact, or nil. It adds an error to c.Damage for each damaged manifest that it meets.
+// firstReadable tries the given deltas (incremental backups) in order, and returns the first one with an intact
+// manifest. It records each corrupt manifest in c.Damage. If no delta is readable, it returns nil, with errListAll if
+// the directory was only partly listed.
 func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint64) (*Delta, error) {
 	for _, n := range numbers {
 		d, err := readDelta(ctx, c.at, t.name, n, c.identities)
@@ -251,8 +252,8 @@ func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
 	return readDelta(ctx, c.at, c.epochOf(number), number, c.identities)
 }
 
-// has reports whether the incremental backup l is part of c. It also returns true for the backup just before c.First,
-// because a reader can continue from there with c.
+// The method "has" reports whether the incremental backup l belongs to c. The predecessor of c.First counts too,
+// because a reader that has processed it can go on with c.First.
 func (c *Chain) has(l Link) bool {
 	return l == c.First.Previous || c.First.Number <= l.Number && l.Number <= c.Last.Number && c.epochOf(l.Number) == l.Epoch
 }
@@ -262,8 +263,8 @@ func (c *Chain) savesUsers() bool {
 	return c.Last.SavesUsers || len(c.Bases) > 0 && c.Bases[len(c.Bases)-1].hasUsers
 }
 
-// Check fails if a full backup, or the manifest of an incremental backup, is missing or corrupt. It is no error if
-// the first full backup is not complete yet.
+// Check fails if the chain has a missing or corrupt backup. Of an incremental backup, only the manifest is checked. A
+// new chain whose first full backup is still being written passes the check.
 func (c *Chain) Check() error {
 	if err := c.errNoBase(); len(c.Bases) == 0 && errors.Is(err, ErrDamaged) {
 		return err

@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// An epoch is the period in which one backup process writes to a location. Each epoch has its own directory (B11). It
-// holds full backups and incremental backups, which are called deltas. The directory's name begins with "term":
+// An epoch is the period in which one backup process writes to a location. Each epoch has its own directory (B11).
+// The directory holds bases (full backups) and deltas (incremental backups). The directory's name begins with "term":
 //
 //	term-000002-k3j2m5qa.claim
 //	term-000002-k3j2m5qa/delta-000000042.json    the manifest, written last (delta.go)
@@ -22,9 +22,8 @@ import (
 //
 // No file is ever written twice or by two processes, so S3 needs no conditional write. A backup process first writes
 // a .claim file with a higher number than any that it sees, and then looks for the delta to continue from. After each
-// delta it looks for a .claim file with a higher number, and stops if there is one. A process that takes over can
-// therefore miss only the last delta of the old process. Readers skip a missed delta, because each delta names its
-// predecessor.
+// delta it looks for a .claim file with a higher number, and stops if there is one. So the old process writes at most
+// one delta that the new process does not see. No later delta links to it, so readers skip it.
 var (
 	epochName     = regexp.MustCompile(`^term-(\d{6})-[a-z2-7]+$`)
 	deltaManifest = regexp.MustCompile(`^delta-(\d{9,18})\.json$`)
@@ -64,8 +63,8 @@ func epochOf(entry string) string {
 var errSuperseded = errors.New("another follower has taken over")
 
 // claimEpoch takes over a location for this backup process, and returns the name of the process's new directory (its
-// epoch). It reserves that name with a .claim file. The name has a higher number than all existing ones, which makes
-// earlier processes stop.
+// epoch). It reserves the name by writing a .claim file with a higher number than all existing ones. Any earlier
+// process stops when it sees this file.
 func claimEpoch(ctx context.Context, at Location) (string, error) {
 	epochs, err := listEpochs(ctx, at)
 	if err != nil {

@@ -15,11 +15,11 @@ import (
 //
 // The numbers are the time of that full backup and the expiry of the hold, in ms since 1970. They are in the name
 // because the backup process may run as a user that cannot read the file. A running restore replaces its hold well
-// before the expiry. A killed restore delays pruning only by holdLife.
+// before the expiry. A killed restore delays pruning by at most holdLife.
 //
-// Prune does not see a hold that is written after Prune has listed the holds. That race normally ends with ErrPruned
-// and an untouched cluster, because Prune removes the full backup first, and a restore reads all files before its
-// first write.
+// A hold can come too late for a Prune that is already running. Prune removes the full backup first, and a restore
+// verifies all files before it writes. So the restore then normally fails with ErrPruned before it has changed the
+// cluster.
 var (
 	holdFile = regexp.MustCompile(`^restore-(\d{1,15})-until-\d{1,15}-[a-z2-7]+\.hold$`)
 	holdEnd  = regexp.MustCompile(`-until-(\d{1,15})-`)
@@ -37,8 +37,8 @@ const (
 )
 
 // Hold keeps this restore point's files from being pruned, until the returned function is called. It does so by
-// writing a .hold file. If that write fails, Hold warns, unless the point uses the newest full backup, which is never
-// pruned.
+// writing a .hold file, and warns if the write fails. There is no warning if the point uses the newest full backup,
+// because that backup is never pruned.
 func (p *Point) Hold(ctx context.Context) (release func()) {
 	h := &hold{at: p.chain.at, base: p.Base.Time}
 	if err := h.renew(ctx); err != nil && p.Warn != nil && p.hasNewerBase() {
@@ -100,10 +100,10 @@ func holdName(base, end time.Time) string {
 }
 
 // oldestHeld returns the earliest time that must remain restorable. This is normally the argument "oldest". But a
-// running restore may need an older full backup, which it announces in a .hold file.
+// running restore can ask for an earlier time by writing a .hold file.
 //
-// oldestHeld also removes expired .hold files. It removes a file that expires more than maxHold from now too, because
-// a wrong clock can produce such a file.
+// oldestHeld also removes .hold files that have expired or are invalid. A file is invalid if its expiry is more than
+// maxHold ahead, which can happen with a wrong clock.
 func oldestHeld(ctx context.Context, at Location, oldest, now time.Time) (time.Time, error) {
 	files, err := at.List(ctx, holdFile.MatchString)
 	for name := range files {

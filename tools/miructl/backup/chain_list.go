@@ -8,9 +8,11 @@ import (
 	"slices"
 )
 
-// Listing a week of incremental backups takes 130 requests in S3. So the code in this file lists only the beginning
-// and the end of each directory. The first page of names has the full backups and the oldest incremental backups. A
-// binary search finds the last page, which has the newest.
+// This file finds the backups in a directory without listing all its files. After a week of incremental backups, a
+// complete listing would take 130 S3 requests.
+//
+// The first page of the listing has the full backups and the oldest incremental backups. The newest incremental
+// backups are on the last page, which a binary search finds.
 
 const (
 	// firstStride is the first step size in the search for the highest-numbered incremental backup in a directory. It

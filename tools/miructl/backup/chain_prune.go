@@ -11,13 +11,12 @@ import (
 	"time"
 )
 
-// Prune removes old files of a continuous backup, and returns their number. "oldest" is the earliest time that must
-// remain restorable. Prune finds the last full backup at or before that time, and removes all older files that no
-// running restore needs. "epoch" names the directory of the calling backup process. Incomplete full backups in the
-// directories of earlier processes are removed too.
+// Prune removes old files of a continuous backup, and returns how many it has removed. It keeps what is needed to
+// restore the time "oldest" or any later time, and what running restores need. It also removes the incomplete full
+// backups of earlier backup processes. The argument "epoch" names the directory of the calling process.
 //
-// Prune removes a full backup before the incremental backups that follow it, and a full backup's manifest before its
-// data. So if Prune is interrupted, each remaining backup is either restorable or ignored by readers.
+// Prune first removes a full backup's manifest, then its data, and then the incremental backups that build on it. So
+// if Prune is interrupted, each remaining backup is either restorable or ignored by readers.
 func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (removed int, err error) {
 	chains, err := ReadChains(ctx, at, nil)
 	if err != nil {

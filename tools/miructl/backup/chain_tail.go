@@ -17,9 +17,9 @@ var (
 
 // Tail reads incremental backups (deltas) one by one, while a backup process is still writing them.
 //
-// Another backup process may take over without having seen the newest delta. It then writes a different delta with
-// the same number (B11). So Tail checks for a takeover after reading each delta, which costs one short listing. After
-// a takeover, Tail reads the location again, and returns only the deltas that the new process builds on.
+// The newest delta can become invalid. A second backup process may take over without having seen it, and write
+// another delta with the same number (B11). So Tail checks for a takeover after reading each delta. After a takeover,
+// it reads the location again, and skips any delta that the new process has replaced.
 type Tail struct {
 	At         Location
 	Identities Identities
@@ -38,10 +38,10 @@ type Tail struct {
 	misses int
 }
 
-// missesPerListing limits the cost of polling for the next incremental backup. A miss is a call of Tail.Next that
-// does not find this backup. Only a directory listing can tell whether the backup is lost or just not written yet.
-// The directory is listed after the first miss, and then once every missesPerListing misses. For a standby cluster,
-// that is once in three backup intervals.
+// missesPerListing limits the cost of polling for the next incremental backup. A miss is a poll that does not find
+// this backup. Only a costly directory listing can tell whether the backup is lost or just not written yet. So Tail
+// lists the directory at the first miss, and then only once every missesPerListing misses. A standby cluster takes
+// three backup intervals to poll this often.
 const missesPerListing = 3 * standbyPolls
 
 // Next returns the incremental backup after t.After, or an error that wraps ErrNoDelta or ErrChainEnded.

@@ -12,9 +12,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// A backup collects scanned records in a buffer, called a window, so that it can fetch several collections
-// concurrently. The window is written out when it reaches any of these limits. Each fetch of a collection's first
-// elements takes about 1 MiB of memory, and at most 4 MiB.
+// A backup collects scanned records in a buffer, called a window, and fetches the window's collections concurrently.
+// The window is written out when it reaches any of these limits. windowCollections is low because each concurrent
+// fetch takes about 1 MiB of memory, and at worst 4 MiB.
 const (
 	windowCollections = 16
 	windowRecords     = 1024
@@ -122,10 +122,9 @@ func (c *creation) warnOfHalfLoaded(key []byte) {
 	c.options.Warn(fmt.Sprintf("key %.80q is left out, because a restore or an import has loaded only a part of it", key))
 }
 
-// dumpWithoutCut backs up a collection when there is no cut (consistent snapshot). A client may change the collection
-// during the read, and the elements read so far must then be discarded. So they go to a temporary file, and reach the
-// backup only once all have been read. After such a change, the method returns a retryable error, and the scan
-// resumes at this key.
+// dumpWithoutCut backs up a collection when there is no cut (consistent snapshot). It first reads all elements into a
+// temporary file, and then copies them to the backup. If a client changes the collection during the read, the method
+// discards the file and returns a retryable error. The scan then resumes at this key.
 func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned client.Record) error {
 	key := scanned.Key
 	spool, err := bulk.NewSpool()

@@ -15,26 +15,26 @@ import (
 
 // keyState accumulates the effect of consecutive incremental backups on one key.
 //
-// For a large collection, an incremental backup stores only an edit: the positions at which elements were removed and
-// inserted, followed by the inserted elements (B10). Applying the edits one by one would rewrite the collection each
-// time. Instead, keyState.accept combines them, and stores the inserted elements in a temporary file. keyState.emit
-// then reads the old collection only once. A record that is not an edit overrides all earlier records.
+// Each backup may replace the key, delete it, or edit it. An edit lists the elements that were inserted into or
+// removed from a large collection (B10). Applying the edits one by one would rewrite the collection each time. So
+// keyState.accept merges all edits into one, and keyState.emit applies the result in a single pass. The inserted
+// elements wait in a temporary file.
 type keyState struct {
-	// version is the key's version after the backup records that have been processed so far. It is zero while the key
-	// does not exist.
+	// version is the key's version after all changes that have been processed so far. It is zero while the key does
+	// not exist.
 	version uint64
-	// The record "last" comes from the latest incremental backup that has changed the key. If that backup has several
-	// records for the key, only the first is kept here.
+	// The field "last" describes the latest change to the key. If this change spans several records of a backup, the
+	// field holds the record that begins it.
 	last *kvpb.Record
-	// whole is true if the record in "last" describes the key completely. It is then a string, a deletion, or a
-	// collection that fits into one record.
+	// The flag "whole" is true if the record s.last alone gives the key's state. This is the case for a string, a
+	// deletion, or a collection that fits into one record.
 	whole bool
 	// replaced is true if an incremental backup has replaced the key's whole value. The key's earlier value is then
 	// ignored. The insertions and removals in s.edits start from an empty collection.
 	replaced bool
 	edits    edit.Series
-	// An incremental backup may need several records for the elements that it inserts into a collection. The first
-	// record announces their total number. "missing" is how many of them have not been read yet.
+	// The counter "missing" is how many inserted elements remain to be read. An incremental backup first announces
+	// how many elements it inserts into a collection. The elements then follow in one or more records.
 	missing uint64
 	// elements holds the elements that the incremental backups insert into the collection.
 	elements *elementSpool
@@ -51,8 +51,8 @@ func (s *keyState) accept(r *kvpb.Record) error {
 	return s.addPiece(r)
 }
 
-// begin handles an incremental backup's first record for the key. If the record replaces or deletes the key, begin
-// drops all earlier changes. If it describes insertions and removals, begin adds them to s.edits.
+// The method "begin" processes the first record of a change to the key. A change that replaces or deletes the key
+// discards all earlier changes. A change that inserts and removes elements is added to s.edits.
 func (s *keyState) begin(r *kvpb.Record) error {
 	if r.Edit == nil {
 		*s = keyState{version: r.Version, last: r, whole: extentOf(r).Last, replaced: true, elements: s.elements}
@@ -91,9 +91,10 @@ func (s *keyState) addPiece(r *kvpb.Record) error {
 	return tempError(s.elements.add(p.Elements))
 }
 
-// emit computes the key's value after all incremental backups, and passes its records to the second callback. The
-// backups may only have inserted and removed elements of a collection. In that case emit needs the collection's
-// earlier value. The callback "former" must supply this value, one record per call, and then nil.
+// emit computes the key's value after all incremental backups, and passes its records to the second callback.
+//
+// If the backups merely insert and remove elements of a collection, the result depends on the old collection. The
+// callback "former" must supply the old collection's records, one per call, and then nil.
 func (s *keyState) emit(former func() (*kvpb.Record, error), emit func(*kvpb.Record) error) error {
 	switch {
 	case s.last.Deleted:
@@ -123,9 +124,9 @@ type formerElements struct {
 	piece collection.Piece
 }
 
-// copy reads the collection's value from before the incremental backups. It passes the elements at the positions
-// [from, from+count) to the callback. The range may extend beyond the collection's end. So a caller that does not
-// know the length can pass a huge count.
+// copy passes elements of the old collection to the callback. The old collection is the key's value before any
+// incremental backup is applied. The elements are those at the positions [from, from+count). The range may extend
+// beyond the collection's end.
 func (f *formerElements) copy(from, count uint64, add func(collection.Element) error) error {
 	for rank := from; rank < from+count; {
 		if i := rank - f.piece.Offset; i < uint64(len(f.piece.Elements)) {
@@ -170,8 +171,8 @@ func (w *pieceWriter) flush(last bool) error {
 	return w.emit(&kvpb.Record{Key: w.like.Key, Value: collection.AppendPiece(nil, &p), Version: w.like.Version, ExpiryMs: w.like.ExpiryMs, Type: w.like.Type})
 }
 
-// elementSpool is a temporary file of collection elements, which are numbered from 1 and can be read in any order. It
-// stores them in small groups, so that it must remember only one file offset for each group.
+// elementSpool is a temporary file of collection elements. The elements are numbered from 1, and can be read in any
+// order. To save memory, they are stored in small groups, with one file offset per group instead of one per element.
 type elementSpool struct {
 	// spool is the temporary file. It is created only when the first group of elements is full, and is nil until
 	// then.
@@ -182,9 +183,9 @@ type elementSpool struct {
 	open []collection.Element
 }
 
-// groupElements is how many elements an elementSpool writes and reads as one unit. It keeps one file offset in memory
-// for each unit. With this value the offsets cost a quarter of a byte per element, and reading one element is still
-// cheap.
+// groupElements is how many elements an elementSpool (a temporary file) writes and reads as one group. Each group
+// needs an 8-byte file offset in memory. Larger groups would save memory, but would make reading a single element
+// more expensive.
 const groupElements = 32
 
 // next returns the number that the next added element will get.

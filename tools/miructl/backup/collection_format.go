@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// A backup divides a collection into pieces of consecutive elements, and stores each piece as one record (C22). These
-// records are consecutive, although they may span several files, and have the same key, type, version and expiry. The
-// value of each is the encoded piece.
+// A backup divides a collection into pieces of consecutive elements, and stores each piece as the value of one record
+// (C22). All records of a collection have the same key, type, version and expiry. They follow each other directly,
+// and may continue in the next file.
 
 // isPiece reports whether a backup record holds elements of a collection, as opposed to a string.
 func isPiece(r *kvpb.Record) bool { return r.Type != kvpb.ValueType_VALUE_TYPE_STRING }
@@ -45,8 +45,8 @@ func pieceOf(r *kvpb.Record) client.Piece {
 	return p
 }
 
-// extentOf returns where a record's elements lie within their collection, which may span several records. A string
-// has a single record, so its result has the offset 0 and Last set.
+// extentOf says which part of a key's value the record holds. A collection may span several records. A string has
+// only one record, which counts as both the first part (Offset 0) and the last.
 func extentOf(r *kvpb.Record) collection.Extent {
 	if !isPiece(r) {
 		return collection.Extent{Last: true}

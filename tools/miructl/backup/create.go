@@ -48,8 +48,8 @@ type Options struct {
 	// Recipients are the public keys for which the backup is encrypted. Without recipients, the backup is not
 	// encrypted.
 	Recipients Recipients
-	// Warn, if set, receives warnings for the user. For example, the backup may be waiting for the cluster, or skip a
-	// collection that an import has left incomplete.
+	// Warn, if set, receives warnings for the user. For example, it is called when the backup has to wait for the
+	// cluster, or skips a half-imported collection.
 	Warn func(message string)
 
 	// warnAfter is how long the scan may make no progress before the user is warned. It is 5 s, except in tests.
@@ -74,12 +74,14 @@ func (o Options) withDefaults(to Location) Options {
 	return o
 }
 
-// Create writes every key to a location that holds no backup. It removes its files on an error.
+// Create writes a full backup to a location that holds no backup yet. On an error, it removes the files that it has
+// written.
 //
-// With a cut (a consistent snapshot of all shards), the backup holds the keys of one moment, and starts over if the
-// cut is lost. Without a cut, each page of the scan is read at a different time: every record was current at some
-// time between Started and Ended, and a key that existed throughout appears exactly once. In both cases, all elements
-// of a collection are from the same moment.
+// With a cut (a consistent snapshot of all shards), the backup shows all keys at one moment. If the stores lose the
+// snapshot, the backup starts over.
+//
+// Without a cut, each key is read at some moment between Manifest.Started and Manifest.Ended. A key that exists
+// throughout this period appears exactly once. All elements of one collection are still from the same moment.
 func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
 	return createWith(ctx, to, o, done, func(c *creation) error { return c.scanCut(ctx, from) })
 }
@@ -131,8 +133,8 @@ type creation struct {
 	options     Options
 	rateLimiter *rateLimiter
 	done        *bulk.Progress
-	// written lists the files that may exist, in the order of their creation. The first is the claim file, which
-	// reserves the location for this backup.
+	// The slice "written" lists the files that this backup has written or tried to write, in order. The first is the
+	// .claim file, which reserves the location for this backup.
 	written []string
 	attempt
 }
@@ -301,11 +303,11 @@ func (c *creation) writeFile(ctx context.Context, name string, data []byte) erro
 // runs even after Ctrl-C.
 const removeTimeout = 10 * time.Second
 
-// removeFiles removes this backup's files in reverse order of creation, except for the first "keep" files. It stops
-// at the first error.
+// removeFiles removes this backup's files, the newest first, and stops at the first error. The argument "keep" is how
+// many of the oldest files stay.
 //
-// The manifest is thus removed first, so a partly removed backup never looks complete. The .claim file, which keeps
-// other backups out of the location, is removed last.
+// The order matters. The manifest goes first, so a partly removed backup never looks complete. The .claim file goes
+// last, because it keeps other backups out of the location.
 func (c *creation) removeFiles(ctx context.Context, keep int) error {
 	if c.part != nil {
 		c.part.abandon()

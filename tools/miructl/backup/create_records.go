@@ -9,10 +9,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// CreateFrom writes a full backup of the given records, instead of scanning a cluster. `miructl kept backup` uses it.
-// The records must ascend by key, and a collection may span several records. If a collection's last records are
-// missing, it is saved with the elements that it has. The options that select keys or ask for a consistent snapshot
-// have no effect.
+// CreateFrom writes a full backup of the given records, instead of scanning a cluster. It ignores the options that
+// select keys or ask for a consistent snapshot.
+//
+// The records must ascend by key. A collection may span several records. If its last records are missing, the backup
+// holds the shortened collection.
 func CreateFrom(ctx context.Context, records iter.Seq2[*kvpb.Record, error], to Location, o Options, done *bulk.Progress) (Manifest, error) {
 	return createWith(ctx, to, o, done, func(c *creation) error {
 		// Write each record only when the next one has arrived. Only then is it known whether the record is the last

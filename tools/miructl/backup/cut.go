@@ -61,8 +61,8 @@ func (a Attachments) Cut() *Cut {
 const maxRestarts = 2
 
 // afterLoss decides whether a backup starts over after it has lost its snapshot (cut), and returns the options for
-// the next attempt. After maxRestarts restarts, the next attempt uses no cut, or the backup fails if a cut is
-// required.
+// the next attempt. The backup tries a new cut up to maxRestarts times. After that, it gives up if o.Required is set,
+// and otherwise starts over without a cut.
 func (o CutOptions) afterLoss(restarts int, cause error) (next CutOptions, again bool) {
 	switch {
 	case restarts < maxRestarts:
@@ -120,9 +120,11 @@ const releaseTimeout = 2 * time.Second
 // snapshot for four times as long.
 const renewCutEvery = 30 * time.Second
 
-// holdCut keeps a consistent snapshot (cut) from expiring, until the returned function is called. Any scan of all
-// shards renews the cut (B5), so holdCut periodically scans one key. The backup's own scan is not enough. It may
-// stall on a slow upload or a rate limit, and the router then ends that scan and stops renewing the cut.
+// holdCut keeps a consistent snapshot (cut) from expiring, until the returned function is called. It periodically
+// runs a scan with a limit of one key. Even such a scan reaches all shards, and so renews the cut (B5).
+//
+// The backup's own scan is not enough. If it stalls on a slow upload or a rate limit, the router ends it and stops
+// renewing the cut.
 func holdCut(ctx context.Context, from Source, token []byte, renewEvery time.Duration) (stop func()) {
 	holding, cancel := context.WithCancel(ctx)
 	var renewing sync.WaitGroup

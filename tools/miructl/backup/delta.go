@@ -29,11 +29,11 @@ const (
 // Delta is the manifest of one incremental backup, which holds the changes between two consistent snapshots (cuts).
 //
 // For each key that was written between the cuts, the delta's data files hold its state at the later cut, or its
-// deletion. For a large collection they may hold only the insertions and removals. The first delta of a series has no
-// changes, and only records where each shard's history stood at its cut. Each full backup in the series is made from
-// the cut of a delta, and has that delta's number.
+// deletion. For a large collection they may hold only the insertions and removals. Deltas form an unbroken series,
+// called a chain. The first delta of a chain has no changes, and only marks the starting point. Each full backup in
+// the chain is made from the cut of a delta, and has that delta's number.
 //
-// The manifest is written after all other files of the delta, so a delta that has one is complete. It contains the
+// The manifest is written after all other files of the delta, and so marks the delta as complete. It contains the
 // checksums of these files and of the previous manifest, so a reader notices a missing, damaged or replaced file. No
 // file is ever changed.
 type Delta struct {
@@ -63,9 +63,8 @@ type Delta struct {
 	// Excluded are the namespaces whose keys are left out. Changing them starts a new chain (unbroken series) of
 	// incremental backups.
 	Excluded Excluded `json:"excluded_namespaces,omitempty"`
-	// Positions records the point in each shard's history of writes that this backup has reached. The next
-	// incremental backup reads the changes from there. An entry holds the first and last hash of the shard's range,
-	// its generation and its version.
+	// Positions says how far this backup covers the writes of each shard. The next incremental backup continues from
+	// there. Each element describes one shard as [first hash, last hash, generation, version].
 	Positions [][4]uint64 `json:"positions"`
 	// Batches lists the groups of data files that hold the changed keys. Each group is sorted by key. A key may
 	// appear in several groups, always with the same record.
@@ -90,8 +89,8 @@ type Link struct {
 	SHA256 string `json:"sha256"`
 }
 
-// Batch is a group of an incremental backup's data files, in which the keys ascend. The files have the same format as
-// those of a full backup, and their names begin with Prefix.
+// Batch is a group of data files in an incremental backup. Together these files hold one sorted sequence of keys.
+// They have the same format as the files of a full backup, and their names begin with Prefix.
 type Batch struct {
 	Prefix string `json:"prefix"`
 	Files  []File `json:"files"`
@@ -106,11 +105,11 @@ type deltaFile struct {
 
 func deltaName(number uint64) string { return fmt.Sprintf("delta-%09d.json", number) }
 
-// deltaPrefix matches the file names of an incremental backup. For a metadata file it matches the whole name, and for
-// a data file only the prefix.
+// deltaPrefix matches two kinds of names in an incremental backup: the name of a metadata file, and the common prefix
+// of some data files (Batch.Prefix).
 //
-// Each attempt to write the backup puts new random letters into the names. S3 may still complete a write after its
-// attempt has failed. The letters keep that write from replacing a file of a later attempt.
+// The part [a-z2-7]+ is random, and differs for each attempt to write the backup. Without it, a delayed S3 write from
+// a failed attempt could replace a file of a later attempt.
 var deltaPrefix = regexp.MustCompile(`^delta-\d{9,18}-[a-z2-7]+-[a-z0-9]+\.(json)?$`)
 
 // Link returns the directory, number and checksum that identify this incremental backup.
@@ -312,9 +311,8 @@ func (d *Delta) Attachments(ctx context.Context) (Attachments, error) {
 	return attached.mapSecrets(d.identities.decrypt)
 }
 
-// prefixed is a Location that puts a prefix before each file name. Incremental backups use the same code for data
-// files as full backups, with names such as part-000001. Many of them share one directory, so the names would collide
-// without a prefix.
+// prefixed is a Location that puts a prefix before each file name. It lets many incremental backups share one
+// directory. Without a prefix their data files would collide, because each backup starts with the name part-000001.
 type prefixed struct {
 	Location
 	prefix string

@@ -26,9 +26,9 @@ type DeltaSink interface {
 //  3. Write the changed keys and the edited copies.
 //  4. Delete the keys that the delta deletes, and those that have expired.
 //
-// Writing a whole key can be repeated, but an edit must be applied exactly once. In its first delta and after a
-// failure, the applier cannot know whether a collection already has the edit. It then rebuilds the collection from
-// the backup files, which requires reading an entire full backup.
+// Writing a whole key can be repeated, but an edit must be applied exactly once. After a restart or a failed Apply,
+// the applier cannot know whether an earlier attempt has already applied an edit. It then rebuilds the collection
+// from the backup files, which requires reading an entire full backup.
 type Applier struct {
 	To DeltaSink
 	// Editor, if set, lets the applier insert and remove single elements of the cluster's collections. Without it,

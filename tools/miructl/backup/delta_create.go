@@ -20,9 +20,8 @@ import (
 )
 
 const (
-	// An incremental backup reads its changes separately for each span (range of key hashes). spansAtOnce is how many
-	// spans it reads concurrently. Each keeps one page of changes in memory. A page holds 2 MiB, or a single larger
-	// record.
+	// spansAtOnce is how many spans (ranges of key hashes) an incremental backup reads concurrently. For each of
+	// these spans, the backup keeps one page of changes in memory. A page holds 2 MiB, or a single larger record.
 	spansAtOnce = 8
 	// deltaBatchBytes is how many bytes of records are sorted in memory and written as one batch.
 	deltaBatchBytes = 16 << 20
@@ -44,8 +43,8 @@ type deltaCreation struct {
 	// pending holds the records that wait to be sorted and written, and "bytes" estimates their memory.
 	pending []*kvpb.Record
 	bytes   int64
-	// batches tracks the data files written so far, and "files" lists the metadata files. If the incremental backup
-	// fails, all these files are removed.
+	// These fields record what to remove if the incremental backup fails. "batches" has the groups of data files
+	// written so far, and "files" has the metadata files.
 	batches []*creation
 	files   []string
 }
@@ -143,9 +142,9 @@ func (c *deltaCreation) writeBatch(ctx context.Context) error {
 // These must be read separately.
 func lacksElements(r *kvpb.Record) bool { return isPiece(r) && len(r.Value) == 0 }
 
-// windowLength returns how many of the first records to write together, as one window. Some records name a collection
-// but lack its elements. The missing elements are fetched from the cluster, concurrently for the whole window. So a
-// window may have at most windowCollections such records.
+// windowLength returns how many of the first records to write together, as one window. The record of a large
+// collection lacks its elements, which must be fetched from the cluster. All fetches of a window run at once. To
+// bound their number, a window has at most windowCollections such records.
 func windowLength(records []*kvpb.Record) (n int) {
 	for collections := 0; n < len(records) && collections < windowCollections; n++ {
 		if lacksElements(records[n]) {
@@ -198,8 +197,8 @@ type pieceReader struct {
 	err   error
 }
 
-// begin fetches the first chunk of the elements to back up. If the backup stores only the collection's changes, these
-// are the newly inserted elements. Otherwise they are all its elements.
+// begin works out which elements of the collection to back up, and fetches the first chunk. If the record describes a
+// partial change (Edit), only the inserted elements are needed. Otherwise all elements are needed.
 func (r *pieceReader) begin(ctx context.Context) {
 	var e edit.Edit
 	if e, r.err = edit.Parse(r.record.Edit.GetRuns()); r.err != nil {

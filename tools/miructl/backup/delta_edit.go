@@ -41,8 +41,9 @@ type inPlaceEdit struct {
 	bytes int64
 }
 
-// add processes the collection's next record from the incremental backup, and buffers the elements to insert. If
-// their total size exceeds inPlaceBytes, it stops buffering, because the collection will be rewritten instead.
+// add takes the collection's next record from the incremental backup, and buffers the elements to insert. It buffers
+// at most inPlaceBytes in total. A larger change needs no buffer, because it is applied by rewriting the whole
+// collection.
 func (e *inPlaceEdit) add(r *kvpb.Record) (err error) {
 	if e.first == nil {
 		e.first, e.change.Type = r, collection.Type(r.Type)
@@ -101,9 +102,9 @@ var errEditLost = errors.New("the collection has expired or differs from the pri
 
 // write applies a batch of ops exactly once. The result "uncertain" is true if any attempt had an unknown outcome.
 //
-// The request is conditional on the key's current version, so a retry cannot apply the ops twice. After an unknown
-// outcome, a retry may find a different version. This counts as success, because only the earlier attempt can have
-// changed the key.
+// The request is conditional on the key's version, so a retry cannot apply the ops twice. After an unknown outcome, a
+// retry may find that the version has changed. The cluster has no other writer, so the earlier attempt must have
+// succeeded.
 func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
 	held, err := e.dump(ctx, 0, 0)
 	if err != nil {
@@ -127,8 +128,8 @@ func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, 
 	return uncertain, err
 }
 
-// check reads back the inserted elements, and verifies that they are at the expected positions. It must notice a
-// missing key even if nothing was inserted. So it adds an empty span to the read, which forces at least one request.
+// check verifies that the collection still exists, and that the inserted elements are at the expected positions. It
+// adds an empty range to the read, so that the key is read even if nothing was inserted.
 func (e *inPlaceEdit) check(ctx context.Context) error {
 	got, err := e.read(ctx, append([]replay.Span{{}}, e.change.InsertedSpans()...))
 	isSame := func(a, b collection.Element) bool { return slices.EqualFunc(a, b, bytes.Equal) }

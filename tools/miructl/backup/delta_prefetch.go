@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// ReadsAtOnce is how many files of incremental backups are read concurrently. By default a day has 8,640 such
-	// backups, and in S3 each file costs a round trip.
+	// ReadsAtOnce is how many files of incremental backups are read concurrently. Reading them one by one from S3
+	// would be slow, because by default there are 8,640 such backups per day.
 	ReadsAtOnce = 32
 	// prefetchBytes limits the total size of the prefetched files. Prefetching more would gain little: it only hides
 	// the latency of requests, and with more data the transfer time dominates.
@@ -35,9 +35,9 @@ func prefetchAll(ctx context.Context, deltas []*Delta, files func(*Delta) []File
 	}
 }
 
-// prefetch loads files of the first few deltas (incremental backups) into memory. The callback selects the files.
-// prefetch returns a copy of each of these deltas, and always at least one. A copy reads the loaded files from
-// memory.
+// prefetch loads the files of the first few deltas (incremental backups) into memory. The callback selects the files.
+// The result has at least one Delta. Use the returned Deltas in place of the originals, because only they know the
+// loaded files.
 //
 // prefetch skips a file that does not fit or cannot be read. Such a file is later opened as usual, and any error is
 // reported then.

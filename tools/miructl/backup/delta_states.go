@@ -62,9 +62,9 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 			return err
 		}
 		for i, a := range answers {
-			// The backup has only the changes to this collection, so they can be applied only if the key exists. The
-			// key may have expired in this cluster before a backup could extend its TTL. It then stays in the set
-			// "unknown", and is rebuilt from the backup files below.
+			// If the collection exists in the cluster, the backup's insertions and removals can be applied to it.
+			// Otherwise it stays in the set "unknown", and is rebuilt from the backup files below. A collection can
+			// be missing because it expired here before a backup extended its TTL.
 			if a.Found {
 				s.held[string(batch[i].Key)] = true
 				delete(unknown, string(batch[i].Key))
@@ -97,9 +97,11 @@ func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) err
 	return nil
 }
 
-// editInPlace applies the incremental backup to the collections listed in s.held, by inserting and removing single
-// elements in the cluster. Small changes run concurrently. Afterwards s.held lists only the collections that could
-// not be changed this way, and must be rewritten as a whole.
+// editInPlace applies the incremental backup to the cluster's collections, by inserting and removing single elements.
+// Small changes run concurrently.
+//
+// s.held lists the collections that still need their changes, and editInPlace removes each one that it has updated.
+// The caller must rewrite the remaining collections as a whole.
 func (s *deltaStates) editInPlace(ctx context.Context, editor Editor) error {
 	group, reading := errgroup.WithContext(ctx)
 	group.SetLimit(batchesInflight)
@@ -179,8 +181,8 @@ func (s *deltaStates) editCopy(ctx context.Context, key []byte, state *keyState)
 }
 
 // rebuild computes the new values of the given collections from the full and incremental backups, and stores them in
-// s.edited. It keeps reading after it has found all keys, because a file's checksum is compared only at the end of
-// the file.
+// s.edited. It reads the backup files to the end, even after it has found all keys. Stopping early would skip the
+// verification of a file's checksum.
 func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 	chains, err := ReadChains(ctx, s.from, s.delta.identities)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 )
 
 // Each file of data, settings or users is encrypted separately, with the library filippo.io/age. Manifests are not
-// encrypted, because they hold only names, counts, times and the checksums of the encrypted files. A writer that has
-// no secret key can therefore still resume, verify and prune.
+// encrypted. They hold only names, counts, times and the checksums of the encrypted files. So a backup process needs
+// no secret key to continue an existing backup, verify its checksums or prune it.
 
 // ErrEncrypted says that a backup is encrypted, and that none of the given secret keys can decrypt it.
 var ErrEncrypted = errors.New("the backup is encrypted")

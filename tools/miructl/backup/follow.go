@@ -61,9 +61,9 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 	}
 }
 
-// backupProcess is the state of one call of Follow, whose goroutine owns it.
+// backupProcess is the state of one call of Follow. Only Follow's goroutine uses it.
 //
-// Each step writes one incremental backup (delta):
+// The process writes each incremental backup (delta) as follows:
 //
 //  1. If the process has no directory of its own yet, it reserves one and finds the newest delta
 //     (follow_takeover.go).
@@ -71,7 +71,7 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 //  3. It writes the changes since the previous delta's cut. If the stores no longer have them, it begins a new series
 //     of deltas.
 //  4. It writes the manifest, and then checks that no other process has taken over.
-//  5. It hands the cut to maintenance if a full backup is due, and otherwise releases it.
+//  5. If a full backup is due, it starts one from the same cut. Otherwise it releases the cut.
 //
 // No file name is ever used twice. If the write of a manifest fails, the file may still appear later, so the process
 // gives up its directory and reserves a new one. Full backups, checks of the files and pruning run on another
@@ -85,14 +85,14 @@ type backupProcess struct {
 	// epoch names the directory to which this process writes. It is empty if the process must reserve a new directory
 	// before its next write.
 	epoch string
-	// head is the newest incremental backup, on which the next one will build. An earlier backup process may have
-	// written it. It is nil in an empty location.
+	// head is the location's newest incremental backup, or nil if there is none. The next backup builds on it. It may
+	// stem from an earlier backup process.
 	head *Delta
-	// attached holds the settings, namespaces and users that were last saved in the current backup directory,
-	// p.epoch. The next incremental backup saves only those that differ from this copy.
+	// The field "attached" holds the metadata files (settings, namespaces and users) that this process last saved in
+	// its current directory. An incremental backup saves a metadata file only if the file differs from this copy.
 	attached Attachments
-	// known has the settings, namespaces and users as they were last read from the cluster. Backups use these values
-	// while no placement driver answers.
+	// The field "known" holds the settings, namespaces and users that were last read from the cluster. If no
+	// placement driver answers, backups fall back on these values.
 	known Attachments
 
 	// began is when the last attempt to write an incremental backup began.
@@ -217,8 +217,8 @@ func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached
 // writeDelta writes a delta (incremental backup), and stores it in p.head. The delta normally holds the changes
 // between the previous delta and the given cut (consistent snapshot).
 //
-// The delta starts a new series if there is no previous one, or if brokenBy gives a reason to start over. It then
-// holds no changes, and only marks the point from which later deltas continue.
+// If there is no previous delta, or brokenBy is not empty, the delta starts a new chain of deltas. brokenBy says why
+// the old chain has ended. The first delta of a chain holds no changes, and only marks the starting point.
 func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
 	d := &Delta{
 		Cluster: p.options.Cluster, Excluded: p.options.Excluded, Number: 1, Time: cut.Time.UTC(), IntervalMs: p.options.Every.Milliseconds(),

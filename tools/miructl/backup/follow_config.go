@@ -12,8 +12,9 @@ const (
 	DefaultEvery     = 10 * time.Second
 	DefaultKeep      = 7 * 24 * time.Hour
 	DefaultBaseEvery = 24 * time.Hour
-	// minEvery is the shortest interval between incremental backups. Each backup takes a snapshot, which briefly
-	// pauses writes. Shards limit these pauses: after one of 5 ms, a shard refuses further snapshots for 95 ms (B5).
+	// minEvery is the shortest interval between incremental backups. Each backup takes a snapshot, and shards limit
+	// how often they pause writes for snapshots. For example, after a 5 ms pause, a shard refuses further snapshots
+	// for 95 ms (B5).
 	minEvery = 100 * time.Millisecond
 	// maxEvery is the longest interval between incremental backups. It is well within the time for which shards keep
 	// their history of changes (B8).
@@ -43,12 +44,12 @@ const (
 	// S3 lists 1,000 files per request, so the checks average one request in 5 s, however large the location is.
 	checkIntervals    = 3
 	checkPausePerName = 5 * time.Millisecond
-	// checksumBytesPerSecond is the average rate at which a backup process downloads its own files to verify their
-	// checksums. It amounts to 5.3 GiB a day. Each file also counts as one extra second, so at most one file per
-	// second is downloaded on average.
+	// checksumBytesPerSecond limits how fast a backup process downloads its own files to verify their checksums. The
+	// limit amounts to 5.3 GiB a day. The process also waits one extra second per file, which limits the requests for
+	// small files.
 	checksumBytesPerSecond = 64 << 10
-	// A backup process downloads its files at a limited rate to verify their checksums. After a pause, it may catch
-	// up in one burst. maxChecksumCredit is the most time that it may make up for.
+	// A backup process downloads its files at a limited rate to verify their checksums. Time without downloads earns
+	// credit, which the process may spend in one burst. maxChecksumCredit caps this credit.
 	maxChecksumCredit = 15 * time.Minute
 )
 
@@ -76,11 +77,12 @@ type FollowOptions struct {
 	// Attach, if set, reads the settings and users before each incremental backup. Anything missing from its result
 	// counts as unchanged.
 	Attach func(context.Context) Attachments
-	// AccessRevision, if set, returns a revision of the access policy to record in the incremental backup. The users
-	// and namespaces that FollowOptions.Attach has returned must be at least as new as that revision.
+	// AccessRevision, if set, says how current the users and namespaces from FollowOptions.Attach are. They must
+	// include all changes up to the returned revision of the access policy. Each incremental backup records this
+	// revision.
 	AccessRevision func() uint64
-	// Report, if set, receives the status after each incremental backup and each failure. It is also called during a
-	// long wait between two backups, if a restore has become possible or impossible (Status.HasBase).
+	// Report, if set, receives the status after each incremental backup and each failure. During a long wait between
+	// two backups, it is also called when Status.HasBase changes, for example when the first full backup completes.
 	Report func(context.Context, Status)
 	// Idle, if set, is called every 10 s while the process waits for its next incremental backup, or for another
 	// backup process to stop.

@@ -6,28 +6,28 @@ import (
 	"time"
 )
 
-// inventory lists the files that a restore to the present needs: those of the newest full backup, and of the
-// incremental backups (deltas) since then.
+// inventory lists the files needed to restore the newest state. They are the files of the newest full backup, and of
+// the incremental backups (deltas) since then.
 //
 // An S3 lifecycle rule, a script or a bad disk may remove or change one of these files, which makes all later deltas
 // useless. The backup process therefore compares the inventory with the location regularly, and writes a new full
 // backup if a file is lost.
 //
-// A check reads the manifest of each new delta, and lists each directory once to find missing and truncated files. It
-// also compares the checksums of some files at a limited rate, and the next check continues where it has stopped.
-// During a check, the goroutine that runs it owns the inventory.
+// A check reads the manifest of each new delta, and lists each directory once to find missing and truncated files.
+// Checksums are verified at a limited rate, so each check covers only the next few files. While a check runs, only
+// its goroutine may use the inventory.
 type inventory struct {
 	root Location
 	base Base
-	// epochs maps each epoch (the directory of one backup process) to the files of its incremental backups. It has
-	// only the backups up to the number in.last.
+	// epochs holds the files of the incremental backups that have been added to this inventory so far. They are
+	// grouped by epoch, which is the directory of one backup process.
 	epochs map[string][]File
 	// last is the number of the newest incremental backup whose files have been added to this inventory.
 	last uint64
 	// unread has the files whose checksums are still to be compared in the current pass over all files.
 	unread []neededFiles
-	// readUntil is when the downloads so far would end if they ran at the permitted rate. The next file may be
-	// downloaded to verify its checksum only after this time. Each file adds 1 + size/checksumBytesPerSecond seconds.
+	// readUntil limits the rate at which files are downloaded to verify their checksums. The next download may start
+	// only after this time. Each download advances the time by 1 + size/checksumBytesPerSecond seconds.
 	readUntil time.Time
 }
 
@@ -41,8 +41,9 @@ func newInventory(root Location, base Base) *inventory {
 	return &inventory{root: root, base: base, epochs: map[string][]File{}, last: base.Number - 1, readUntil: time.Now()}
 }
 
-// check verifies the files that are needed to restore the newest state. It fails with ErrDamaged if one is missing or
-// changed. It returns how many file names it has listed.
+// check verifies the files that are needed to restore the newest state. It fails with ErrDamaged if a file is missing
+// or changed. The result "listed" measures the cost of the check: it is the number of names in the directory
+// listings.
 func (in *inventory) check(ctx context.Context, newest Link) (listed int, err error) {
 	if err := in.checkBase(ctx); err != nil {
 		return 0, err

@@ -16,12 +16,12 @@ import (
 // maintenance does the background work of a backup process: it writes full backups, checks for lost files, and prunes
 // old files.
 //
-// A full backup may take hours, and the incremental backups must go on meanwhile. So the work runs as a job on its
-// own goroutine, one job at a time. After each incremental backup, startDueJob collects the result of the last job
-// and starts the next one that is due.
+// A full backup may take hours, and the incremental backups must go on meanwhile. So the work runs on a separate
+// goroutine, a maintenanceJob. Only one runs at a time. After each incremental backup, startDueJob starts any work
+// that is due.
 //
-// The goroutine of the backup process owns all fields that change. A job does not write them, but returns a function
-// that records its result, and collect calls that function.
+// Only the main goroutine of the backup process changes the fields. A maintenanceJob delivers its result as a
+// function, which the main goroutine then calls.
 type maintenance struct {
 	from    FollowSource
 	to      Location
@@ -31,12 +31,12 @@ type maintenance struct {
 	job *maintenanceJob
 	// chainBegin is when the current chain (unbroken series of incremental backups) began.
 	chainBegin time.Time
-	// inventory lists the files needed to restore from the newest full backup. baseTime is the time of that full
-	// backup. Both are zero while there is no usable full backup, or a needed file is lost.
+	// inventory lists the files needed to restore from the newest full backup (base), and baseTime is that backup's
+	// time. Both fields are zero if there is no full backup yet. They are also cleared when a needed file is lost.
 	inventory *inventory
 	baseTime  time.Time
-	// ownKeysFrom is the number of the first incremental backup since the encryption keys last changed. That backup
-	// and all later ones are encrypted for this process's public keys.
+	// ownKeysFrom says which incremental backups are encrypted for this process's own public keys: all with this
+	// number or a higher one. Earlier backups may use former keys.
 	ownKeysFrom uint64
 	// stale is true if the encryption keys have changed since the newest full backup. A new full backup is then due.
 	stale bool
@@ -49,8 +49,10 @@ type maintenance struct {
 	// pruned is when pruning was last started.
 	pruned time.Time
 
-	// damage is the error for a missing or corrupt backup file. It stays set until a new full backup makes that file
-	// unnecessary. checkErr is the error that kept the last check of the files from completing.
+	// These errors come from the regular check of the backup's files:
+	//   - "damage" reports a missing or corrupt file. It stays set until a new full backup makes that file
+	//     unnecessary.
+	//   - checkErr says why the last check could not finish.
 	damage, checkErr error
 	// checkAfter is the earliest time at which the next check for missing or corrupt backup files may begin.
 	checkAfter time.Time
@@ -65,13 +67,13 @@ type maintenanceJob struct {
 	// result delivers the outcome of the full backup or of the check for lost files. The outcome is a function that
 	// updates the fields of "maintenance". Only the main goroutine of the backup process may call it.
 	result chan func()
-	// ended is closed when the background goroutine exits. That can be later than its result, because the goroutine
-	// may go on to prune old files.
+	// The channel "ended" is closed when the background goroutine exits. The goroutine may deliver its result well
+	// before then, because it prunes old files afterwards.
 	ended chan struct{}
 }
 
-// adopt resets m so that it writes full backups and checks files for the given chain. A chain is an unbroken series
-// of incremental backups. The backup process calls adopt when it continues an existing chain or begins a new one.
+// adopt makes c the chain (unbroken series of incremental backups) that m maintains. All further full backups and
+// file checks apply to c. The backup process calls adopt when it continues an existing chain or begins a new one.
 func (m *maintenance) adopt(c *Chain) {
 	m.chainBegin, m.baseAfter = c.First.Time, time.Time{}
 	m.inventory, m.baseTime = nil, time.Time{}
@@ -96,10 +98,10 @@ func (m *maintenance) useBase(b Base) {
 func (m *maintenance) hasBase() bool { return m.inventory != nil }
 
 // startDueJob is called after each incremental backup. Unless background work is already running, it starts what is
-// due: a full backup, a check for lost files, or pruning.
+// due: a base (full backup), a check for lost files, or pruning.
 //
-// It returns true if it has started a full backup. The full backup then owns the given cut (snapshot), and will
-// release it. If the result is false, the caller must release the cut.
+// It returns true if it has started a base. The background goroutine then releases the given cut (snapshot) when the
+// base is done. Otherwise the caller must release the cut.
 func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) (writesBase bool) {
 	m.collect()
 	if m.job != nil {

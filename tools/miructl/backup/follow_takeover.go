@@ -93,9 +93,9 @@ func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	interval := c.Last.Interval()
 	patience := interval + min(interval, time.Minute) + time.Second + p.extraWait
 	wait := min(patience, time.Until(c.Last.Time.Add(patience)))
-	// The wait above is counted from the last backup's timestamp, so a wrong clock can make it too short. If another
-	// process has already taken over from this one (extraWait > 0), do not rely on the timestamp. Count the wait from
-	// now instead.
+	// Normally the wait before a takeover is counted from the last backup's timestamp, so a wrong clock can shorten
+	// it. If this process has already lost the location to another one (extraWait > 0), play safe and wait the full
+	// time from now.
 	if p.extraWait > 0 {
 		wait = patience
 	}

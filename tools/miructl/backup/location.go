@@ -32,8 +32,8 @@ type Location interface {
 	Create(name string) (Writer, error)
 	// Remove removes a file, if it exists.
 	Remove(ctx context.Context, name string) error
-	// Sub returns the location of a subdirectory. A caller that gets the name from List should note that in S3 the
-	// name ends with a slash.
+	// Sub returns the location of a subdirectory. The name must not end with a slash. In S3, List returns directory
+	// names with a trailing slash, which the caller must remove.
 	Sub(name string) Location
 }
 

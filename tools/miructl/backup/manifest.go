@@ -140,8 +140,8 @@ func (m Manifest) lowestFormat() uint32 {
 	return formatOfStrings
 }
 
-// check validates a parsed manifest. It compares the totals with the list of files, so that a lost entry is noticed,
-// and rejects file names that could lead out of the directory.
+// check validates a parsed manifest. It compares the manifest's totals with the sums over m.Files, to notice a file
+// that is missing from the list. It also rejects file names that could lead out of the directory.
 func (m Manifest) check() error {
 	if m.Collections < 0 || m.Collections > m.Keys || m.Format != m.lowestFormat() {
 		return fmt.Errorf("%w: the manifest of format %d claims %s", ErrDamaged, m.Format, plural.Of(m.Collections, "collection"))

@@ -28,8 +28,8 @@ const (
 	maxBlockBytes = blockBytes + command.MaxValue + 3<<20
 )
 
-// checksum returns the CRC-32C of a block. It covers the two lengths in the block's header as well as the compressed
-// bytes, so that a reader detects a damaged length before it decompresses.
+// checksum returns the CRC-32C of a block's header and compressed bytes. The header holds the block's compressed and
+// uncompressed length. So a reader detects a corrupt length before it decompresses.
 func checksum(head, packed []byte) uint32 {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	return crc32.Update(crc32.Checksum(head, table), table, packed)

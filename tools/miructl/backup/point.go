@@ -67,8 +67,8 @@ func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error)
 
 // pointAt returns the newest restorable state in c at or before the given time.
 //
-// There may be corrupt incremental backups after c.Last, and they might hold the requested state. In that case,
-// pointAt fails for any time after c.Last.
+// c.Last is the newest readable incremental backup. If corrupt backups follow it, pointAt fails for any later time,
+// because they might hold the requested state.
 func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
 	p, err := c.point(ctx, c.Last.Number, at)
 	if err == nil && c.damagedEnd != nil && at.After(c.Last.Time) {
@@ -108,8 +108,8 @@ func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, e
 	return p, c.explainPruned(ctx, base, err)
 }
 
-// pointFrom builds a restore point from the given full backup and the incremental backups after it. It includes no
-// backup with a higher number or a later time than the given ones.
+// pointFrom builds a restore point from a full backup (base) and the incremental backups after it. It stops at the
+// backup number "last" or at the time "at", whichever comes first. Both limits are inclusive.
 func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.Time) (*Point, error) {
 	p := &Point{Base: base, chain: c}
 	for d, err := range c.deltas(ctx, p.Base.Number, last) {
@@ -301,8 +301,8 @@ func (p *Point) olderBase() (_ Base, found bool) {
 }
 
 // verifyMerged checks that the incremental backups can be applied to the full backup, by reading all resulting
-// records. It also collects sample keys of collections in "probes". The restore later uses them to test whether the
-// cluster supports collections.
+// records. It also passes the key of each collection to probes.Note. The restore later uses some of these keys to
+// test whether the cluster supports collections.
 func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
 	for r, err := range p.records(ctx) {
 		if err != nil {

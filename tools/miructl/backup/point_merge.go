@@ -68,11 +68,11 @@ func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Rec
 	if base.isAt(key) {
 		state.version = base.record.Version
 	}
-	// An edit (a partial change of a collection) applies to one particular version of the key. If the key has another
-	// version, the backup is corrupt.
+	// An edit (a partial change of a collection) applies to one particular version of the key. A version mismatch
+	// normally means that the backup is corrupt.
 	//
-	// There is one exception. If a later record replaces the whole key, sorting may have dropped some of the earlier
-	// records. So remember a mismatch, and report it only if no such record follows.
+	// But the input may omit changes that a later record overwrites, which also causes a mismatch. So report a
+	// mismatch only if no later record replaces the whole key.
 	var mismatch error
 	for changes.isAt(key) {
 		r := changes.pop()

@@ -24,9 +24,9 @@ const (
 	recordBytes = 160
 )
 
-// sorter is an external merge sort for the records of incremental backups. It orders them by key, and keeps the
-// records of one key in the order in which they were added. It writes sorted runs to a temporary file, and merges the
-// runs again for each reader.
+// sorter is an external merge sort for the records of incremental backups. It sorts by key, and records with the same
+// key keep their order. It writes sorted batches to a temporary file. The merged result is not stored, so each pass
+// over the records merges the batches as it reads.
 type sorter struct {
 	limit int64
 	// pending holds the records that wait to be sorted and written to the temporary file. "bytes" estimates their

@@ -52,8 +52,8 @@ type RestoreOptions struct {
 	// Checked, if set, runs after all checks and before the first write, also in a dry run. Its
 	// error ends the restore.
 	Checked func(context.Context) error
-	// Differs, if set, makes the restore compare the existing keys that it skips with the backup. It is called for
-	// each key whose value differs. The calls may be concurrent.
+	// Differs, if set, applies to keys that the restore skips because they already exist. It is called for each such
+	// key whose value differs from the backup. The calls may be concurrent.
 	Differs func(key []byte)
 	// Selected, if set, is called for each record that matches Selection. It gets the key after any renaming. A
 	// restore may read the backup several times, so the same key may be passed repeatedly. All calls come from one
@@ -81,8 +81,8 @@ func (o RestoreOptions) Replaces() bool { return o.Merge && o.Existing == Overwr
 // checks which of its keys already exist in the cluster.
 func (o RestoreOptions) surveys() bool { return o.DryRun || o.Existing == Fail }
 
-// The method "compares" reports whether the restore must compare the values of existing keys with the backup. It must
-// do so if it skips these keys, and o.Differs asks for the differences.
+// The method "compares" reports whether the restore must compare existing keys with the backup. The comparison finds
+// skipped keys with a different value, which are then passed to the callback o.Differs.
 func (o RestoreOptions) compares() bool { return o.Differs != nil && o.Existing == Skip }
 
 // Passes returns how many times Restore reads the whole backup: once to verify it, once to look for existing keys if
@@ -164,8 +164,8 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 //  3. It writes the keys.
 //
 // In the last two passes one goroutine reads the backup. It groups strings and small collections into batches, which
-// run concurrently, so the counters are atomic. If a collection spans several records, that goroutine handles them
-// itself and in order. It therefore owns the fields whose names begin with "large".
+// other goroutines process concurrently. A large collection spans several records, which must stay in order, so the
+// reading goroutine processes them directly. Only this goroutine uses the fields whose names begin with "large".
 //
 // The types Applier and Standby also use a restoration, for its batches and retries.
 type restoration struct {
@@ -175,8 +175,9 @@ type restoration struct {
 	// A large collection spans several records of the backup. The field "large" holds the progress of the one that is
 	// currently being written.
 	large *bulk.CollectionLoad
-	// largeExists is true if the cluster already holds the large collection whose records are being read. It is set
-	// in the pass that looks for existing keys.
+	// largeExists is used while the restore checks which keys of the backup already exist in the cluster. A large
+	// collection spans several records, but is looked up only for the first. largeExists keeps the answer for the
+	// remaining records.
 	largeExists bool
 	// largeDigest is a running hash of the large collection that is being read from the backup. The restore may skip
 	// the collection because the cluster already has its key. It then uses the hash to tell whether the two values
@@ -376,8 +377,8 @@ func keysOf(records []*kvpb.Record) [][]byte {
 // Contents is the data that a restore writes. Manifest.In provides it for a single full backup, and Point provides it
 // for one moment of a continuous backup.
 type Contents interface {
-	// verify reads and checks all files. It also collects sample keys of collections in "probes". The restore uses
-	// them to test whether the cluster supports collections.
+	// verify reads and checks all files. It also passes the keys of collections to probes.Note. The restore later
+	// uses some of these keys to test whether the cluster supports collections.
 	verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error
 	recordSource
 }

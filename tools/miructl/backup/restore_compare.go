@@ -12,18 +12,20 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// The code in this file tells the user which existing keys differ from the backup. Suppose that keys were deleted by
-// mistake. Applications create their busiest keys again at once. A restore with `--existing skip` keeps these new
-// keys, so their old contents stay lost. The restore therefore compares each kept key with the backup. It ignores a
-// key's expiry, which applications renew without changing any data.
+// A restore with `--existing skip` keeps the keys that already exist. This file reports which of those keys differ
+// from the backup.
+//
+// The report matters after an accidental deletion. An application may already have recreated a deleted key, and the
+// restore would then silently skip the old contents. Expiries are not compared, because applications renew them
+// without changing any data.
 
 // valuesAtOnce bounds how many values are read from the cluster in one call, to be compared with the backup. It is
 // small because the reply's size cannot be predicted: a value in the cluster may be far larger than in the backup.
 const valuesAtOnce = 32
 
-// With `--existing skip`, a restore keeps the keys that already exist in the cluster. compareKept compares such keys
-// with the backup, and calls r.options.Differs for each key that differs. It handles strings, and collections that
-// fit into one record.
+// compareKept takes the backup's records that a restore has skipped because their keys already exist. It calls
+// r.options.Differs for each key that has a different value in the cluster. It handles strings and small collections;
+// compareKeptPiece handles large ones.
 func (r *restoration) compareKept(ctx context.Context, kept []*kvpb.Record) error {
 	if !r.options.compares() {
 		return nil
@@ -54,11 +56,10 @@ func (r *restoration) compareKept(ctx context.Context, kept []*kvpb.Record) erro
 	})
 }
 
-// compareKeptPiece checks whether a large collection in the cluster differs from the backup. It is used when the
-// restore skips an existing key.
+// compareKeptPiece compares a large collection in the backup with an existing key that the restore has skipped.
 //
-// The backup stores the collection in pieces, one per record. Each call adds one piece to a checksum, and the last
-// call does the comparison. All calls come from the goroutine that reads the backup.
+// The backup stores such a collection in several pieces, which one goroutine must pass in order. Each piece is added
+// to a checksum. At the last piece, that checksum is compared with the collection in the cluster.
 func (r *restoration) compareKeptPiece(ctx context.Context, record *kvpb.Record) error {
 	if !r.options.compares() {
 		return nil

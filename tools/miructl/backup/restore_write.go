@@ -91,12 +91,11 @@ func moreSevere(a, b error) error {
 	return a
 }
 
-// resolveExisting handles a write that was not applied because its key already exists. An earlier attempt with an
-// unknown outcome may have created the key. resolveExisting reports whether that happened, by reading the key and
-// comparing it with the record.
+// resolveExisting handles a write that was not applied because its key already exists. It reports whether this
+// restore created the key, in an earlier attempt with an unknown outcome. To find out, it compares the key with the
+// backup's record.
 //
-// The client's own detection of duplicate writes does not help here. It treats each attempt of the restore as a new
-// write.
+// The client library cannot recognize such a retry, because the restore sends each attempt as a new write.
 func (r *restoration) resolveExisting(ctx context.Context, p pendingWrite) (ours bool, err error) {
 	if p.uncertain {
 		answers, err := r.readKeys(ctx, []*kvpb.Record{p.Record}, client.WithTypes())

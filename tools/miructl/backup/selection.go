@@ -15,11 +15,12 @@ import (
 // Selection says which keys of a backup are restored, and under which names. The zero value restores all keys
 // unchanged.
 type Selection struct {
-	// Prefix selects the keys to restore. ToPrefix takes the place of Prefix in the restored keys. In a restore into
-	// a named namespace, both apply to the key names within each Redis database.
+	// Prefix selects the keys to restore, and ToPrefix replaces that prefix. For example, "a/" and "b/" restore the
+	// key "a/x" as "b/x". If Selection.To is a named namespace, keys are matched without their namespace and database
+	// prefixes.
 	Prefix, ToPrefix []byte
-	// From is the name of the source namespace in the backup. Only its keys are restored. An empty name means the
-	// root namespace. The field is ignored if the destination (Selection.To) is the root namespace.
+	// From names the one namespace of the backup whose keys are restored; "" is the root namespace. If Selection.To
+	// is the root namespace, this field is ignored, and the restore covers all namespaces.
 	From string
 	// To is the namespace that receives the keys. If it is the root namespace, keys stay in the namespaces that they
 	// have in the backup.
@@ -90,8 +91,9 @@ func (s Selection) targets() [][]byte {
 	return all
 }
 
-// probes returns the keys that a restore reads to test whether the cluster supports collections. It puts one of the
-// restore's destination prefixes before each given key, because the user may lack permission to read keys elsewhere.
+// Before a restore writes collections, it reads some sample keys to test whether the cluster supports them. This
+// method moves the sample keys under a prefix to which the restore will write. The user may lack permission to read
+// keys elsewhere.
 func (s Selection) probes(keys [][]byte) (moved [][]byte) {
 	targets := s.targets()
 	for _, key := range keys {

@@ -27,9 +27,11 @@ const (
 // Outcome says what a restore has done with a setting, user, role or quota.
 type Outcome string
 
-// These are the values of Outcome. In a dry run, Applied means that a real restore would try to apply the item.
-// NotApplied and Unknown make a restore incomplete. Skipped marks an item that the caller did not ask for, or that a
-// restore never changes.
+// These values say what a restore did with an item of the backup, such as a setting or a user:
+//   - Applied: the item was restored. In a dry run, a real restore would try it.
+//   - NotApplied: the item could not be restored, so the restore is incomplete.
+//   - Unknown: the item may or may not be restored. This also makes the restore incomplete.
+//   - Skipped: the caller did not ask for the item, or restores never change it.
 const (
 	Applied    Outcome = "applied"
 	NotApplied Outcome = "not applied"

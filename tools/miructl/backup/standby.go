@@ -76,13 +76,13 @@ type StandbyStatus struct {
 // Standby keeps a read-only cluster up to date by applying the deltas (incremental backups) of another cluster, under
 // the rules B12 to B15. Only one goroutine may use it.
 //
-// The miructl process that runs it may be killed at any time, and a second process may be started by mistake. So the
-// progress is stored in each shard's mode, the record that says who may write to the shard. Any process can continue
-// from there. If a shard loses its data, it loses the progress too, so the two always agree.
+// Each shard has a mode, a record that says who may write to the shard. The mode also stores how much of the backup
+// the shard has applied. So if miructl is killed, a new process can continue from there. A shard that loses its data
+// loses its mode too, so it never claims progress that it lacks.
 //
-// Each change of the mode increments a counter, the mode epoch. Each write carries the last epoch that this process
-// has set on all shards, and a shard refuses a write with an outdated epoch. That stops the writes of every earlier
-// process, and this process's own delayed writes. The steps are:
+// Each change of the mode increments a fencing token, the mode epoch. Each write carries the last epoch that this
+// process has set on all shards, and a shard refuses an outdated epoch. That stops delayed writes, and the writes of
+// a former process that is still running. The steps are:
 //
 //  1. Standby.claim reads the modes, and sets a mode that names this process as the owner.
 //  2. finishLoad loads all keys from the backup, unless that was done before (standby_load.go).
@@ -95,16 +95,16 @@ type StandbyStatus struct {
 type Standby struct {
 	from    Location
 	options StandbyOptions
-	// owner is this process's random ID. The process stores it in the shards together with the standby's progress, to
-	// show which process controls the standby.
+	// owner is a random ID for this miructl process. Only one process at a time may write to the standby cluster, and
+	// each shard stores the ID of that process.
 	owner string
 	sink  *standbySink
 
 	// hasClaimed is set once this process has recorded itself in the shards as the standby's owner. If the shards
 	// later name a different owner, another process has taken over.
 	hasClaimed bool
-	// note says how far the standby has got in applying the backup. It is this process's latest copy of the record
-	// that the shards store.
+	// note says how far the standby cluster has got in applying the backup. Each shard stores such a note, and this
+	// field is the local copy.
 	note standbyNote
 	tail *Tail
 }
@@ -131,8 +131,8 @@ func (s *Standby) Follow(ctx context.Context) error {
 			return err
 		}
 		stopped := errors.Is(err, ErrDiverged) || errors.Is(err, ErrNoStandby)
-		// If the cluster is not a standby yet and a retry cannot help, give up without calling s.report. The user may
-		// have run the command by mistake. A reported error would then stay visible in `cluster health`.
+		// If the cluster is not a standby yet and a retry cannot help, give up without reporting the error to the
+		// cluster. Otherwise a command that was run by mistake would leave an error in `cluster health`.
 		if s.note.Primary == "" && !bulk.Retryable(err) {
 			return err
 		}
@@ -203,8 +203,9 @@ func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	return nil
 }
 
-// advanceOrReload applies the next incremental backup. It loads all keys instead if that backup is lost, or if a full
-// load is still unfinished. It fails with ErrNoDelta if there is nothing new to apply yet.
+// advanceOrReload applies the next delta (incremental backup) to the standby cluster. It returns ErrNoDelta if there
+// is no new delta yet. If the delta is missing or corrupt, or a full load is unfinished, it loads all keys from the
+// backup instead.
 func (s *Standby) advanceOrReload(ctx context.Context) error {
 	if !s.note.Seeded {
 		return s.finishLoad(ctx)
@@ -223,9 +224,9 @@ func (s *Standby) advance(ctx context.Context) error {
 		return err
 	}
 	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, Checked: func(ctx context.Context) error { return s.touch(ctx, d) }}
-	// The incremental backup d can contain edits of collections, and each edit must be applied exactly once. On the
-	// first attempt, tell the applier that the cluster matches d.Previous, so that it applies the edits directly. On
-	// later attempts, it rebuilds those collections from the backup files instead.
+	// The incremental backup d can contain edits of collections, and no edit may be applied twice. If this is the
+	// first attempt at d, let the applier use the edits directly. After a failed attempt, some edits may already be
+	// applied, so the applier rebuilds those collections from the backup files.
 	if d.Number > s.note.Touched {
 		applier.applied = d.Previous
 	}
@@ -235,10 +236,11 @@ func (s *Standby) advance(ctx context.Context) error {
 	return s.complete(ctx, d)
 }
 
-// touch prepares the standby for the keys of the incremental backup d. It first applies d's users and namespaces. It
-// then stores two facts in the shards:
-//   - The writing of d has begun.
-//   - Future key versions must be higher than any version in d.
+// touch runs before the keys of a delta (incremental backup) are written to the standby cluster. It first copies the
+// delta's users and namespaces to the cluster.
+//
+// If the delta has keys, touch then records in the shards that writing has begun. It also raises the shards' key
+// versions above those in the delta, so that no version of the primary is reused.
 func (s *Standby) touch(ctx context.Context, d *Delta) error {
 	if err := s.attach(ctx, d.Attachments); err != nil || len(d.Batches) == 0 {
 		return err

@@ -13,16 +13,17 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// A new standby loads the newest state of the primary's backup. If an incremental backup is lost later, the standby
-// reloads, which means that it loads all keys again (B15). A reload:
+// A new standby cluster loads all keys from the primary's backup, and then applies incremental backups. If one of
+// those is missing, the standby must load all keys again (B15). Such a reload has four steps:
 //
-//   1. reads all files first, so that a corrupt backup leaves the cluster as it is;
-//   2. marks all shards as reloading, so that a mixture of old and new data is not promoted by accident;
-//   3. deletes the keys that the backup lacks, copies the users, and writes all keys;
-//   4. records the progress in the shards, which removes the mark.
+//  1. Read all files, so that a corrupt backup is found before the cluster changes.
+//  2. Mark all shards as reloading. The mark keeps a mixture of old and new data from being made writable by
+//     accident.
+//  3. Delete the keys that the backup lacks, copy the users, and write all keys.
+//  4. Record the progress in the shards, which removes the mark.
 //
-// Step 3 has the same result whatever the cluster holds. So a process that finds the mark on any shard starts the
-// reload again, with the backup's newest state at that time.
+// If miructl finds the mark of an interrupted reload, it starts over with the backup's newest state. That is safe,
+// because the result of step 3 does not depend on the cluster's old data.
 
 // Reload replaces the contents of a standby or a read-only cluster with the newest state of the backup. Afterwards
 // the cluster is a standby that follows this backup.
@@ -50,9 +51,11 @@ func (s *Standby) Reload(ctx context.Context) error {
 	})
 }
 
-// readReplaceable reads the state of the shards, and checks that the cluster's keys may be replaced from a backup. It
-// fails if any shard accepts writes from clients. The exception is a standby's shard that has lost its data. Such a
-// shard is writable only because it has forgotten that it belongs to a standby.
+// readReplaceable reads the state of the shards before all keys are replaced with those of a backup. It fails if any
+// shard accepts writes from clients.
+//
+// The exception is a shard of a standby cluster that has lost its data. The loss has reset that shard to the default,
+// which is writable.
 func (s *Standby) readReplaceable(ctx context.Context) (standbyState, error) {
 	modes, err := s.sink.SetMode(ctx, nil, 0)
 	if err != nil {
@@ -84,9 +87,9 @@ func (s *Standby) firstPoint(ctx context.Context) (*Point, error) {
 	return chain.newestPoint(ctx)
 }
 
-// newestPoint returns the newest restore point that is certain to stay in the backup. The last incremental backup may
-// still be replaced when a new backup process takes over (B11). So newestPoint chooses the second-to-last one, or the
-// newest base (full backup), whichever is later.
+// newestPoint returns the newest state of the backup that is final. The last incremental backup is not final, because
+// a backup process that takes over may replace it (B11). So the result is the incremental backup before the last, or
+// the newest base (full backup) if that is later.
 func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	if len(c.Bases) == 0 {
 		return nil, c.errNoBase()
@@ -94,8 +97,9 @@ func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	return c.Point(ctx, max(c.Last.Number-1, c.Bases[len(c.Bases)-1].Number))
 }
 
-// firstNote returns the initial progress record for a cluster that becomes a standby. It first checks that the backup
-// can be decrypted and that the cluster is empty, so that a wrong command does not make a cluster read-only.
+// firstNote returns the initial note, in which a new standby cluster records its progress. It fails if the backup
+// cannot be decrypted, or if the cluster is not empty. These mistakes must be caught now, because the cluster will
+// refuse clients' writes once it is a standby.
 func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	point, err := s.firstPoint(ctx)
 	if err != nil {
@@ -111,12 +115,12 @@ func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	return standbyNote{Primary: point.Last.Cluster}.at(point.Last), nil
 }
 
-// finishLoad copies all keys from the backup to the standby, possibly after an interrupted attempt.
+// finishLoad copies all keys from the backup to the standby cluster. An earlier attempt may have been interrupted.
 //
-// Normally it uses the restore point that is saved in the shards. The keys from the interrupted attempt are then
-// still correct. It starts over with the newest restore point in two cases:
+// Normally finishLoad loads the backup as of s.note.At, like the earlier attempt, so the keys already written stay
+// correct. In two cases it starts over with the backup's newest state:
 //   - A newer full backup exists.
-//   - The interrupted attempt was a reload, which replaces the standby's existing data.
+//   - The earlier attempt was a reload, which replaces the standby's existing data.
 func (s *Standby) finishLoad(ctx context.Context) error {
 	chains, err := s.chainsOfPrimary(ctx)
 	if err != nil {
@@ -189,13 +193,13 @@ func newestWithBase(chains []*Chain) *Chain {
 	return nil
 }
 
-// primaryMayLackWrites reports whether the primary may have lost writes that the standby has. That can happen if the
-// primary was recovered or rolled back since the standby's last update.
+// primaryMayLackWrites reports whether the primary may have lost writes that the standby has. It looks for two signs
+// of a recovery or rollback since the standby's last update:
+//  1. The backup has started a new chain (a series of incremental backups), and Delta.BrokenBy gives data loss as the
+//     reason.
+//  2. The value of Delta.recoveries has changed, as it does with every recovery.
 //
-// Such an event starts a new chain (an unbroken series of incremental backups). The method looks for two signs of it:
-//  1. A new chain's first file names such a cause in Delta.BrokenBy. This sign can be missing: BrokenBy describes
-//     only one shard, and old files get deleted.
-//  2. Delta.recoveries has changed. This fingerprint changes with every recovery.
+// The first sign alone is not reliable, because BrokenBy describes only one shard, and old backup files get deleted.
 func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) bool {
 	newest, at := chains[len(chains)-1], s.note.At
 	// If the primary loses writes, its backup starts a new chain (an unbroken series of incremental backups). So if
@@ -227,8 +231,9 @@ func (s *Standby) reload(ctx context.Context, chain *Chain) error {
 	return s.load(ctx, point, func(ctx context.Context) error { return s.setNote(ctx, s.note.reloading(point.Last)) })
 }
 
-// load writes all keys of the given restore point to the standby cluster. It calls mark() after verifying the
-// backup's files and before changing the cluster, so that the caller can record that the load has begun.
+// load copies all keys to the standby cluster, as the backup has them at the given point. It first verifies the
+// backup's files, then calls mark(), and only then changes the cluster. mark() lets the caller record that the load
+// has begun.
 func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Context) error) error {
 	o := RestoreOptions{Merge: true, Existing: Overwrite}
 	o.Checked = func(ctx context.Context) error {
@@ -249,8 +254,8 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 		return s.attach(ctx, func(context.Context) (Attachments, error) { return attached, nil })
 	}
 	restored, err := Restore(ctx, s.sink, point, o, s.options.Progress)
-	// If a key in the backup expires during the restore, the restore skips it. The cluster may still hold an older
-	// value of that key. Sweep again to delete such values.
+	// If a key in the backup has expired during the restore, the restore has skipped it. The cluster may then still
+	// hold an older value of that key. A second call of s.sweep deletes such values.
 	if err == nil && restored.Expired > 0 {
 		err = s.sweep(ctx, point)
 	}
@@ -261,12 +266,13 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	return s.complete(ctx, point.Last)
 }
 
-// Standby.sweep scans the cluster to find the keys that the backup lacks. sweepKeys is the number of keys per scan.
-// Each scan finishes before its keys are compared with the backup, so no scan stays open for long.
+// Before a standby reloads its data, Standby.sweep deletes the keys that the backup lacks. sweepKeys is how many of
+// the cluster's keys it lists at a time. It compares them with the backup only afterwards, so no scan stays open for
+// long.
 const sweepKeys = 8192
 
-// sweep deletes from the cluster each key that the given restore point lacks, or has only as an expired record. It
-// does nothing during a standby's first load, which starts with an empty cluster.
+// sweep deletes the standby cluster's obsolete keys. A key is obsolete if it is missing or expired in the backup at
+// the given point. A standby's first load needs no sweep, because it starts with an empty cluster.
 func (s *Standby) sweep(ctx context.Context, point *Point) error {
 	if !s.note.Reloading {
 		return nil

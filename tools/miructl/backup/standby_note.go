@@ -15,9 +15,9 @@ import (
 // These are the format versions of standbyNote, the record of a standby's progress.
 const (
 	noteFormat = 1
-	// reloadFormat is used during a reload, in which a standby replaces all of its data from the backup. Its purpose
-	// is to stop miructl 0.4, which refuses unknown versions. If that release continued a reload, it would not delete
-	// the keys that the backup lacks.
+	// reloadFormat is the format of a standbyNote while the standby reloads all keys from the backup. miructl 0.4
+	// refuses this format, and that is its purpose. If that release continued a reload, it would not delete the keys
+	// that the backup lacks.
 	reloadFormat = 2
 )
 
@@ -33,8 +33,8 @@ type standbyNote struct {
 	Owner string `json:"owner,omitempty"`
 	// Promoting is true once a process has begun to turn the standby into a writable cluster.
 	Promoting bool `json:"promoting,omitempty"`
-	// At identifies the last incremental backup that was applied to the shard. During a full load (Seeded is false),
-	// it identifies the incremental backup at which the load will end.
+	// At identifies the last incremental backup that was applied to the shard. While the shard is still loading all
+	// keys (Seeded is false), At identifies the state that is being loaded.
 	At Link `json:"at"`
 	// Seeded says that the standby has finished loading a full copy of the primary's data.
 	Seeded bool `json:"seeded,omitempty"`
@@ -49,8 +49,9 @@ type standbyNote struct {
 	// Reloading says that all keys are being loaded again from the backup, so the shard may hold a mixture of old and
 	// new data.
 	Reloading bool `json:"reloading,omitempty"`
-	// Recoveries is a fingerprint that changes whenever a shard of the primary is recovered. If a newer backup has a
-	// different fingerprint, the primary may have lost writes. Release 0.4 leaves the field zero.
+	// Recoveries is a number that changes whenever a shard of the primary is recovered. It comes from the last
+	// applied incremental backup. If a later backup has another number, the primary may have lost writes. Release 0.4
+	// leaves the field zero.
 	Recoveries uint64 `json:"recovery_sum,omitempty"`
 }
 
@@ -70,8 +71,8 @@ func (n standbyNote) reloading(d *Delta) standbyNote {
 	return n
 }
 
-// isBehind compares the progress records of two shards, and reports whether n shows less progress. A shard that is
-// reloading all keys from the backup counts as behind any shard that is not.
+// isBehind reports whether the shard with note n has applied less of the backup than the shard with the other note. A
+// shard that is reloading all keys counts as behind any shard that is not.
 func (n standbyNote) isBehind(other standbyNote) bool {
 	if n.Reloading || other.Reloading {
 		return !other.Reloading
@@ -90,25 +91,27 @@ func (n standbyNote) status() StandbyStatus {
 	return s
 }
 
-// standbyState summarizes what the shards store in kvpb.Mode: who may write, and the standby's progress. The shards
-// can disagree if a process has died while it updated them, or if a shard was recovered from an older state.
+// standbyState summarizes the modes of all shards. A shard's mode says who may write to the shard, and how much of
+// the backup it has applied as a standby. The modes can differ if miructl was killed during an update, or if a shard
+// was recovered from an older state.
 type standbyState struct {
-	// modeEpoch is the highest Mode.Epoch of any shard. That counter grows each time the standby saves its progress.
-	// It also grows when a shard becomes writable or read-only.
+	// modeEpoch is the highest Mode.Epoch of any shard. Mode.Epoch is the version number of a shard's kvpb.Mode. It
+	// grows whenever the standby saves its progress, or the shard becomes writable or read-only.
 	modeEpoch uint64
-	// note is the progress record of the shard that is furthest behind. As an exception, note.Touched and
-	// note.Version are the maximum over all shards.
+	// note says how much of the backup all shards have applied, so it comes from the shard that is furthest behind.
+	// Only its fields Touched and Version are upper bounds, and hold the maximum over all shards.
 	note standbyNote
-	// Each shard stores the ID of the miructl process that controls the standby. owners collects these IDs from the
-	// shards with the highest Mode.Epoch. The IDs can differ if two processes have competed for the standby.
+	// Each shard stores the ID of the miructl process that controls the standby. "owners" lists these IDs for the
+	// most recently updated shards. The IDs can differ if two processes have competed for the standby.
 	owners []string
-	// promoting is true if a process has begun to turn the standby into a writable cluster. Only the most recently
-	// updated shards are consulted, and one of them is enough.
+	// promoting is true if a process has begun to turn the standby into a writable cluster. It is set if any of the
+	// most recently updated shards says so.
 	promoting bool
 	// promoted is true if some shard has stopped being a standby. "following" is true if some shard still is one.
 	promoted, following bool
-	// lostData says that some shard seems to have lost the standby's data. Either the shard has no progress record
-	// although the backup was already loaded, or two shards name different primary clusters.
+	// lostData is true if some shard of the standby cluster seems to have lost its data. One sign is a shard that has
+	// no standbyNote, although the backup was already loaded. The other sign is that two shards name different
+	// primary clusters.
 	lostData bool
 }
 
@@ -160,10 +163,11 @@ func (d *Delta) highestVersion() (version uint64) {
 	return version
 }
 
-// recoveries returns a number that changes whenever a shard of the primary is recovered, and does not change when a
-// shard splits. It is the sum of 2^-generation over all shards, modulo a prime. A recovery raises one generation, and
-// so changes the sum. A split replaces a shard of generation g with two shards of generation g+1, which add up to the
-// same value.
+// recoveries computes a number that changes whenever a shard of the primary is recovered, but not when a shard
+// splits. The number is the sum of 2^-generation over all shards, modulo a prime.
+//
+// A recovery raises one shard's generation, and so changes the sum. A split replaces a shard with two shards of the
+// next generation. Each contributes half as much, so the sum stays the same.
 func (d *Delta) recoveries() uint64 {
 	prime := new(big.Int).SetUint64(1<<64 - 59)
 	half := new(big.Int).ModInverse(big.NewInt(2), prime)

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// errModeDiffers says that another process has changed a shard's mode, the record of who may write to the shard. The
-// shard therefore does not have the mode that this process has sent.
+// errModeDiffers says that a shard does not have the mode that this process has set, because another process has
+// changed it. A shard's mode says whether it is writable, read-only or part of a standby.
 var errModeDiffers = errors.New("another process has changed the mode of the cluster")
 
 // standbySink writes the keys of a backup to a standby cluster. Its reads are ordinary client reads. Each write
@@ -30,23 +30,22 @@ type standbySink struct {
 	// mu guards the next three fields. Each write holds a read lock while it is in flight, so that the fencing token
 	// (mode.Epoch) cannot change meanwhile. The shards would refuse a write with an outdated token.
 	mu sync.RWMutex
-	// mode is the record that this process has last stored in all shards. It says who may write to them, and holds
-	// the standby's progress.
+	// mode is the value of the last successful SetMode request to all shards. It says whether the shards are
+	// writable, read-only or a standby, and how much of the backup they have applied.
 	mode *kvpb.Mode
-	// floor is the highest key version that the primary is known to have assigned. Each SetMode request passes it to
-	// the standby's shards. They then assign only higher versions, and so do not reuse the primary's.
+	// floor is the highest key version that the primary is known to have assigned. Each SetMode request tells the
+	// standby's shards to assign only higher versions. So the standby does not reuse a version of the primary.
 	floor uint64
-	// checked is when this process last wrote or read the shards' mode. A takeover of the standby by another process
-	// would have been noticed then.
+	// checked is the last time at which this process checked that it still controls the standby. Setting or reading
+	// the shards' kvpb.Mode counts as such a check.
 	checked time.Time
 	// hasUncertainWrite says that a write had an unknown outcome, and may still take effect. It is cleared once the
 	// shards have a new fencing token, which makes them refuse that write.
 	hasUncertainWrite atomic.Bool
 }
 
-// begin sets the starting value of Mode.Epoch, the fencing token of the standby's writes. The sink will next send
-// modeEpoch+1, and a shard accepts only a token higher than its own. So pass the highest token that any shard has. No
-// write may be in flight.
+// begin initializes Mode.Epoch, the fencing token of the standby's writes. Pass the highest token that any shard has.
+// The next token will be modeEpoch+1, which all shards then accept as new. No write may be in flight.
 func (s *standbySink) begin(modeEpoch uint64) { s.mode = &kvpb.Mode{Epoch: modeEpoch} }
 
 // setMode puts all shards into the given mode, such as standby or read-write, and stores the note (the standby's
@@ -62,18 +61,18 @@ func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note stan
 	return s.raiseModeEpoch(ctx, kind, text)
 }
 
-// forgetPromotion lets a promoted cluster become a standby again. Its shards still have the progress record from
-// their time as a standby. While that record exists, they refuse to become a standby (B12). So forgetPromotion
-// removes the record, and leaves the shards read-only. No write may be in flight.
+// forgetPromotion lets a former standby cluster become a standby again. After a promotion to a writable cluster, each
+// shard keeps its old standbyNote. A shard with such a note refuses to return to standby mode (B12). forgetPromotion
+// removes the notes, and leaves the shards read-only. No write may be in flight.
 func (s *standbySink) forgetPromotion(ctx context.Context) error {
 	return s.raiseModeEpoch(ctx, kvpb.ModeKind_MODE_KIND_READ_ONLY, nil)
 }
 
-// raiseModeEpoch increments Mode.Epoch, the fencing token of the standby's writes, on all shards. The shards also
-// store the two arguments: who may write, and a note with the standby's progress.
+// raiseModeEpoch increments Mode.Epoch, the fencing token of the standby's writes, on all shards. With the token, the
+// shards store "kind", which says who may write, and "note", which holds the standby's progress.
 //
-// After a failure, a retry sends the same token again. If the token grew with each retry, it could overtake the token
-// of a process that has taken over. Only Standby.claim may take control from another process.
+// If the call fails, the next call sends the same token. Another process may have taken over with a higher token. If
+// each retry raised the token, this process would eventually take control back by accident.
 func (s *standbySink) raiseModeEpoch(ctx context.Context, kind kvpb.ModeKind, note []byte) error {
 	next := &kvpb.Mode{Kind: kind, Epoch: s.mode.Epoch + 1, Note: note}
 	if err := setMode(ctx, s.Client, next, s.floor); err != nil {
@@ -100,9 +99,9 @@ func expectMode(want *kvpb.Mode, modes []*kvpb.Mode, err error) error {
 	return err
 }
 
-// checkIfIdle fails if another process has promoted the standby or taken it over. A busy process needs no such check,
-// because the shards refuse its writes. So the shards are asked only if this process is idle. Idle means that it has
-// not written or read their mode for 2*interval. No write may be in flight.
+// checkIfIdle fails if another process has promoted the standby or taken it over. A busy process would notice that
+// anyway, because the shards would refuse its writes. So checkIfIdle asks the shards only if s.checked is at least
+// two intervals ago. No write may be in flight.
 func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) error {
 	if time.Since(s.checked) < 2*interval {
 		return nil
@@ -112,9 +111,9 @@ func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) e
 	return expectMode(s.mode, modes, err)
 }
 
-// write lets the callback write to the standby cluster. The requests carry the current fencing token (Mode.Epoch). If
-// the outcome of any request is unknown, the next call first increments the token, so that the request cannot take
-// effect late.
+// write runs the callback, whose requests to the standby cluster carry the current fencing token (Mode.Epoch). If a
+// request has an unknown outcome, it might still arrive late. The next call therefore increments the token first, so
+// that the shards would refuse the late request.
 func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter) ([]client.Outcome, error)) ([]client.Outcome, error) {
 	if err := s.fenceUncertainWrites(ctx); err != nil {
 		return nil, err
@@ -131,8 +130,8 @@ func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter)
 // isUncertain reports whether a write that has ended with the given error may still have taken effect.
 func isUncertain(err error) bool { return err != nil && !errors.Is(err, client.ErrRefused) }
 
-// fenceUncertainWrites keeps earlier writes with an unknown outcome from taking effect late. If there are any, it
-// increments the fencing token (Mode.Epoch), so that the shards refuse all writes with the old token.
+// A write with an unknown outcome may still be on its way. If there was such a write, fenceUncertainWrites increments
+// the fencing token (Mode.Epoch). The shards then refuse the late write, because it has the old token.
 func (s *standbySink) fenceUncertainWrites(ctx context.Context) error {
 	if !s.hasUncertainWrite.Load() {
 		return nil

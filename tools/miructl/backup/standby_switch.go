@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// promoteAttempts bounds how often a promotion tries to take over the standby. An attempt can fail because a
-	// running `miructl standby follow` records its progress in the shards at the same time.
+	// promoteAttempts is how many times a promotion tries to take control of the standby cluster. A running `miructl
+	// standby follow` keeps updating the same record in the shards, so an attempt can lose a race with it.
 	promoteAttempts = 10
 	// switchPoll is how often a planned switchover to the standby checks whether the primary's last writes have
 	// reached the backup.
@@ -27,12 +27,12 @@ type PromoteOptions struct {
 	// Delta, unless it is zero, is the number of an incremental backup. The promotion waits until that backup exists
 	// and is applied.
 	Delta uint64
-	// Force, if not nil, lets the promotion succeed even if the remaining incremental backups cannot be applied. The
-	// function receives the error that is being ignored. An unforced promotion may load a newer full backup to get
-	// past a lost file; a forced one does not.
+	// Force, if not nil, makes the standby writable even if the remaining incremental backups cannot be applied. The
+	// function receives the ignored error. With Force, the standby also does not try to catch up from a newer full
+	// backup.
 	Force func(why error)
-	// HalfLoaded allows a forced promotion in the middle of a reload that cannot finish. A reload replaces all of the
-	// standby's data from the backup. The promoted cluster therefore has a mixture of old and new data.
+	// HalfLoaded lets a forced promotion succeed even if the standby is stuck halfway through reloading all keys from
+	// the backup. The cluster then becomes writable with a mixture of old and new data.
 	HalfLoaded bool
 }
 
@@ -93,8 +93,9 @@ func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
 	return ctx.Err()
 }
 
-// An interrupted promotion can leave only some shards writable. finishPromotion makes the others writable too.
-// Clients may already have written new values. To avoid overwriting them, it applies nothing more from the backup.
+// finishPromotion completes an interrupted promotion, which has made only some shards of the standby writable. It
+// makes the other shards writable too. It applies nothing more from the backup, because that could overwrite new
+// values from clients.
 func (s *Standby) finishPromotion(ctx context.Context) error {
 	found, err := readStandby(ctx, s.sink.Client)
 	if err != nil {
@@ -108,9 +109,9 @@ func (s *Standby) finishPromotion(ctx context.Context) error {
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
 }
 
-// release cleans up after a failed promotion, so that `miructl standby follow` can continue. It clears Owner and
-// Promoting in the progress record of each shard. It ignores errors, because `miructl standby follow` will report an
-// unfinished promotion.
+// release gives up control of the standby after a failed promotion, so that `miructl standby follow` can continue. It
+// clears Owner and Promoting in each shard's standbyNote. An error is ignored here, because `miructl standby follow`
+// would then report the unfinished promotion.
 func (s *Standby) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
@@ -172,15 +173,16 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 		if m.Kind == kvpb.ModeKind_MODE_KIND_STANDBY {
 			return ErrIsStandby
 		}
-		// Make the new epoch higher than that of any shard, and keep the Note of the most recent mode. In a former
-		// standby, the note holds the last progress record. A leftover `miructl standby follow` process needs it to
-		// recognize that the cluster was promoted.
+		// Mode.Epoch is the version number of a shard's mode. Choose a number above that of every shard, and keep the
+		// Note of the newest mode. If this cluster was a standby, the Note tells a leftover `miructl standby follow`
+		// process that the cluster was promoted.
 		if m.Epoch >= next.Epoch {
 			next.Epoch, next.Note = m.Epoch+1, m.Note
 		}
 	}
-	// A new mode needs a higher epoch than all earlier modes, including the one that the placement driver remembers.
-	// But if all shards have lost their data, the loop above yields 1. So use the current time as a minimum.
+	// Use at least the current time as Epoch, the version number of the new mode. If all shards have lost their data,
+	// the loop above yields only 1. But the number must also exceed the last Epoch that the placement driver
+	// remembers.
 	next.Epoch = max(next.Epoch, uint64(time.Now().UnixMilli()))
 	if err := setMode(ctx, kv, next, 0); err != nil {
 		return fmt.Errorf("%w: %w", ErrPartlyChanged, err)
@@ -202,9 +204,8 @@ func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, erro
 }
 
 // AwaitDelta waits until the continuous backup has caught up with the cluster. It returns a delta (incremental
-// backup) that meets two conditions:
-//   - It covers all writes made before the call. This test compares key versions, and so needs no clock.
-//   - It has at least the given revision of the access policy.
+// backup) that includes all writes made before the call, judging by key versions rather than clocks. That delta also
+// has at least the given revision of the access policy.
 //
 // The search starts at the delta "known", which must come from NewestDelta.
 func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delta, accessRevision uint64) (*Delta, error) {
@@ -237,9 +238,9 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 
 // hasAccess reports whether the delta (incremental backup) d has at least the given revision of the access policy.
 //
-// A delta of release 0.4 records no revision, so its number decides. When the caller read the revision, the last
-// finished delta had the number "newest". Delta newest+1 may already have been in progress. Only later deltas are
-// certain to have the revision.
+// A delta of release 0.4 records no revision, so it qualifies only if it certainly began after the caller read the
+// revision. "newest" is the number of the last delta that was finished at that time. Delta newest+1 may already have
+// begun, so only later deltas qualify.
 func (d *Delta) hasAccess(revision, newest uint64) bool {
 	if d.AccessRevision == nil {
 		return d.Number > newest+1

@@ -10,13 +10,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// MirrorPolicy changes a standby's access policy, "into", to match the policy in its primary's backup. It also
-// removes users and roles, so that revoked secrets stop working on the standby. The user who runs the command, and
-// that user's roles, stay unchanged. If hasUsers is false, it copies only the namespaces and the root namespace's
-// setting for keyspace events.
+// MirrorPolicy edits "into", the access policy of a standby, to match "saved", the policy in the primary's backup.
+// Users and roles that the backup lacks are removed, so that revoked secrets stop working on the standby. The calling
+// user and that user's roles stay unchanged.
 //
-// Dropping a namespace takes two calls, because the namespace must first be marked as being removed. If "complete" is
-// false, the caller must store the policy and call MirrorPolicy again.
+// If hasUsers is false, MirrorPolicy copies only the namespaces and the setting for keyspace events.
+//
+// Removing a namespace takes several calls. While "complete" is false, the caller must store the policy and call
+// MirrorPolicy again.
 func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) (changes []Change, complete bool) {
 	complete = mirrorNamespaces(into, saved)
 	into.KeyspaceEvents = saved.KeyspaceEvents
@@ -38,9 +39,9 @@ func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) 
 	return changes, complete
 }
 
-// mirrorNamespaces replaces the standby's namespaces by the saved namespaces of the primary. A namespace that the
-// primary no longer has is first marked as being removed, and is dropped in the next call. mirrorNamespaces reports
-// whether no further call is needed.
+// mirrorNamespaces makes the standby's namespaces match those in the primary's backup. If the primary no longer has a
+// namespace, one call marks it as being removed, and the next call drops it. The result is false if another call is
+// needed.
 func mirrorNamespaces(into, saved *pdpb.AccessPolicy) (complete bool) {
 	complete = true
 	next := slices.Clone(saved.Namespaces)

@@ -75,9 +75,10 @@ func MergeUsers(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller
 	return m.changes, m.conflict
 }
 
-// MergeTokens copies the tokens of the given users from a backup to the cluster's users with the same names. It
-// changes nothing else. Removing a namespace also removes the tokens for it, so a restore of that namespace uses
-// MergeTokens to bring them back.
+// MergeTokens restores access tokens, and changes nothing else. "holders" are users from a backup. Each holder's
+// tokens go to the cluster's user with the same name.
+//
+// The restore of a removed namespace needs this, because the removal has also deleted the tokens for that namespace.
 func MergeTokens(into *pdpb.AccessPolicy, holders []*pdpb.User, existing Existing) ([]Change, error) {
 	m := &merge{existing: existing}
 	for _, holder := range holders {
@@ -147,8 +148,9 @@ func (m *merge) admit(what string, exists bool) bool {
 	return false
 }
 
-// A restore never changes the user who runs it. keepCaller lists that user as skipped in the restore's report. It
-// also lists each of the user's tokens that is not restored, because an application may depend on it.
+// keepCaller handles the user who is running the restore. That user is never changed, and is listed as skipped in the
+// restore's report. If the backup has other tokens for that user, the report lists them too, because applications may
+// depend on them.
 func (m *merge) keepCaller(what string, own, saved *pdpb.User) {
 	m.changes = append(m.changes, Change{what, Skipped, "you are this user, so it keeps its present secrets and rights"})
 	for _, token := range saved.Tokens {
@@ -215,9 +217,8 @@ func (m *merge) mergeEvents(of string, own **string, saved *string) {
 	}
 }
 
-// keptCertificates returns the client certificate names that are already taken, each mapped to its user. It leaves
-// out the users that the restore will replace. A restored user must not get a taken name, because a name can identify
-// only one user.
+// keptCertificates maps client certificate names to their users. It covers the cluster's users that the restore will
+// not replace. A restored user must not get any of these names, because a name can identify only one user.
 func keptCertificates(into, saved *pdpb.AccessPolicy, existing Existing, caller Caller) map[string]string {
 	holders := map[string]string{}
 	for _, user := range into.Users {

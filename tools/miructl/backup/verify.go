@@ -186,8 +186,9 @@ func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Reco
 // errStopped ends the reading of records when the consumer of an iterator has stopped.
 var errStopped = errors.New("the caller stopped reading")
 
-// explain adds the file's name to an error from reading a data file. Decryption fails in the same way for a corrupt
-// file and for a wrong key, so explain compares the checksum of an encrypted file to tell the two apart.
+// explain improves an error from reading a data file, by adding the file's name. A decryption error can mean a wrong
+// key or a corrupt file. So an encrypted file is also checked against its checksum in the manifest, and a mismatch is
+// reported instead.
 func (m Manifest) explain(ctx context.Context, at Location, f File, err error) error {
 	if m.EncryptedFor != "" {
 		if damaged := f.compareSum(ctx, at); errors.Is(damaged, ErrDamaged) {

@@ -14,9 +14,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-// Small collections are written and read in batches, because the overhead of a request is far larger than the cost of
-// their data. A batch handles only the common cases. A key that it leaves unresolved is retried with requests of its
-// own. If the cluster does not support batches, all keys are handled in that way.
+// Small collections are written and read in batches, because one request per collection would be mostly overhead. A
+// batch handles only the common cases. Any other key is retried separately. If the cluster does not support batches,
+// every key gets separate requests.
 
 const (
 	// batchWords bounds the total number of strings (fields, values, members and scores) in one request that writes
@@ -106,16 +106,16 @@ func loadBatch(ctx context.Context, batch []WholeLoad) error {
 	return keepExisting(ctx, existing)
 }
 
-// isDenied reports whether a batch was refused for lack of permission. The caller then gives up. A retry key by key
-// would write the permitted keys, and so leave the batch partly written.
+// isDenied reports whether a batch was refused for lack of permission. The caller then gives up, instead of retrying
+// each key separately. Separate retries would write only the permitted keys, and leave the batch partly written.
 func isDenied(err error) bool {
 	failed, ok := errors.AsType[*client.Error](err)
 	return ok && failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED
 }
 
-// keepExisting handles the loads that wrote nothing because their keys already existed. It sets their Outcome to
-// Kept. But a key may be gone by now, or hold a half-written collection. The Outcome then stays Unfinished, so that
-// the load is repeated.
+// keepExisting handles the collections that were not written because their keys already existed. It looks at each key
+// again. If the key holds a complete value, the Outcome becomes Kept. If the key is gone or holds a half-written
+// collection, the Outcome stays Unfinished, and the caller tries again.
 func keepExisting(ctx context.Context, loads []WholeLoad) error {
 	if len(loads) == 0 {
 		return nil

@@ -37,11 +37,12 @@ const (
 )
 
 const (
-	// maxTakeovers is how many times a load tries to take over a key by writing the first chunk of a collection to
-	// it. That write is conditional, and fails if another write has changed the key meanwhile.
+	// maxTakeovers is how many times a CollectionLoad tries to write the first chunk of its collection. That write
+	// takes the key over from any previous value. It fails if another client has just changed the key.
 	maxTakeovers = 16
-	// clockSlack is how far the cluster's clock may be ahead of this machine's. A collection can thus expire earlier
-	// than a load expects. If it vanishes at most clockSlack before its expiry time, the load counts it as expired.
+	// clockSlack is how far the cluster's clock may be ahead of this machine's. It matters if a collection vanishes
+	// while it is being written. If the collection was due to expire within clockSlack, it counts as expired rather
+	// than as an error.
 	clockSlack = time.Minute
 )
 
@@ -50,9 +51,9 @@ var errDisturbed = errors.New("another client wrote the key while it was loaded"
 // CollectionLoad writes one collection in pieces, which are chunks of its elements. It does not keep written pieces
 // in memory.
 //
-// Each piece is written on condition that the key still has the version from the previous piece. A piece can
-// therefore be sent again after an unknown outcome, and an attempt that arrives late has no effect. The expiry is
-// sent with the first piece, so that the key expires even if the load is abandoned.
+// Each write is conditional: the key's version must not have changed since the previous piece was written. So a piece
+// is never applied twice, and can safely be sent again after an unknown outcome. The first piece sets the expiry, so
+// the key expires even if the load is abandoned.
 type CollectionLoad struct {
 	To     Collections
 	Key    []byte
@@ -156,8 +157,9 @@ func (l *CollectionLoad) proceed(ctx context.Context, p client.Piece) error {
 		l.Outcome = Expired
 		return nil
 	case inDoubt && held.Type == p.Type && held.HalfLoaded() != p.Last:
-		// An earlier attempt to write this chunk had an unknown outcome. Assume that it succeeded. If it did not, the
-		// store will refuse the next chunk for its wrong offset. The last chunk has no such check.
+		// An earlier attempt to write this chunk had an unknown outcome, and the key looks as if it succeeded.
+		// Continue on that assumption. If the chunk is missing after all, the store will notice the gap when the next
+		// chunk arrives. For the last chunk, the assumption stays unchecked.
 		l.version = held.Version
 		return nil
 	}
@@ -187,17 +189,17 @@ func (l *CollectionLoad) inspect(ctx context.Context) (Held, error) {
 type Held struct {
 	Found bool
 	client.Record
-	// first is the first chunk of the collection's elements. It is nil if the key holds no collection, or if a load
-	// of the collection has begun but not finished.
+	// first holds the leading elements of the collection, as Dump returns them. It is nil if the key holds no
+	// collection, or one that is only partly written.
 	first *client.Piece
 }
 
 // Inspect returns a key's type and version, and whether the key holds a partly loaded collection. It does not read a
 // string's value.
 //
-// Callers overwrite a partly loaded collection, on condition that it still has the returned version. Another load may
-// complete the collection at any moment. So Inspect reads the version first. A later completion then changes the
-// version, and the caller's write fails.
+// The caller may overwrite a partly loaded collection, on condition that the version is unchanged. So Inspect must
+// read the version before it looks at the collection. If another client completes the collection afterwards, the
+// version changes, and the caller's write fails.
 func Inspect(ctx context.Context, in Collections, key []byte) (Held, error) {
 	answer := in.BatchGet(ctx, [][]byte{key}, client.OmitValue())[0]
 	held := Held{Found: answer.Found, Record: answer.Record}
@@ -229,9 +231,9 @@ func (h Held) equals(whole client.Piece, expiry time.Time) bool {
 	return has == want
 }
 
-// Probes is a sample of keys for testing whether the cluster supports collections. A shard without that support
-// refuses a Dump of any key. After an upgrade, the shards gain the support one by one, so one key would not be
-// enough. The sample is large enough to reach every shard of most clusters.
+// Probes is a sample of keys for testing whether the cluster supports collections. The test calls Dump on each key,
+// and a shard without that support refuses the call. After an upgrade, the shards gain the support one by one. So the
+// sample is large enough to reach every shard of most clusters.
 type Probes [][]byte
 
 const maxProbes = 64

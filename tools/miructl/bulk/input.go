@@ -17,8 +17,8 @@ type Input struct {
 	Close   func()
 }
 
-// OpenInput opens a file, or stdin if the path is "-". It first parses a regular file to its end, so that a
-// malformed line is found before any write. It cannot do that for a pipe.
+// OpenInput opens a file of records, or stdin if the path is "-". If the input is a regular file, OpenInput checks
+// all its lines first, so that a malformed line is found before any write. A pipe cannot be checked in advance.
 func OpenInput(ctx context.Context, path string, stdin io.Reader, o kvtext.Options) (Input, error) {
 	o.Name = path
 	source, closeSource := stdin, func() {}

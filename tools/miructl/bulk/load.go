@@ -102,11 +102,11 @@ func (s *Stopped) Error() string { return s.Err.Error() }
 // Unwrap returns the cause.
 func (s *Stopped) Unwrap() error { return s.Err }
 
-// Load writes every record that has not expired. It retries a write with an unknown outcome, which is safe as long as
-// no other client writes the key.
+// Load writes every unexpired record of a file to the cluster. It retries a write with an unknown outcome, which is
+// safe as long as no other client writes the key.
 //
-// Every error is a *Stopped. If a line fails, Load still writes all earlier lines. When ctx ends, no further write
-// starts.
+// If a record fails, Load still writes all records before it. When ctx ends, no further write starts. Any error has
+// the type *Stopped, which says at which line to resume.
 func Load(ctx context.Context, to Writer, from Records, o Options, done *Progress) error {
 	l := &load{to: to, options: o.withDefaults(), done: done, room: semaphore.NewWeighted(waitingBytes)}
 	calls, cancel := withGrace(ctx)
@@ -174,8 +174,9 @@ func (r numbered) expiry() []client.WriteOption {
 	return nil
 }
 
-// dispatch reads the records, and sends each to the channel (lane) of one writer goroutine. All records of one key go
-// to the same goroutine. The goroutines keep receiving after a failure, so a send never blocks for ever.
+// dispatch reads the records, and distributes them over the lanes. A lane is the input channel of a writer goroutine.
+// Records with the same key take the same lane. A send cannot block forever, because the writers drain their lanes
+// even after a failed write.
 func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered) {
 	seed := maphash.MakeSeed()
 	for !l.stoppedBefore(from.Line() + 1) {
@@ -196,8 +197,8 @@ func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered
 	}
 }
 
-// put writes one record, with retries. It starts no attempt after ctx has ended. The attempts use the context
-// "calls", which ends gracePeriod after ctx, so that a write in flight can finish.
+// put writes one record, with retries. It starts no attempt after ctx has ended. The requests use the second context,
+// "calls". That context outlives ctx by gracePeriod, so that a write in flight can finish.
 func (l *load) put(ctx, calls context.Context, r numbered) {
 	// Skip an expired record. Writing it would delete any newer value that the cluster holds under its key.
 	if r.Expiry.Passed(time.Now()) {

@@ -168,8 +168,8 @@ func (b *batch) readOnce(ctx context.Context, from Reader, o Options, open []int
 // file, only the last line counts.
 type differences struct {
 	byKey map[string]int
-	// all lists the differences. An entry with Line == 0 no longer counts, because a later line of the file has the
-	// same key.
+	// The field "all" has each difference found so far. If a later line of the input has the same key, the earlier
+	// difference is cancelled by setting its Line to 0.
 	all   []Difference
 	count int
 }

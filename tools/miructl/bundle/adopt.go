@@ -23,11 +23,12 @@ type Found struct {
 	Description Description
 }
 
-// Adopt rebuilds the directory that `cluster init` writes, using the machines of a running cluster. It creates a new
-// encryption key for the backup, and begins a rotation to a new CA.
+// Adopt creates a new setup directory for a running cluster, like the one that `cluster init` writes. It takes the
+// settings from the given machines. It creates a new encryption key for the backup, and begins a rotation to a new
+// CA.
 //
-// It also writes a new bundle (setup file) for each machine. After installing its new bundle, a machine refuses the
-// former directory's bundles as outdated.
+// Adopt also writes a new bundle (setup file) for each machine. Once a machine has installed that bundle, it refuses
+// bundles from the former directory.
 func (d Dir) Adopt(machines []Found, password string, from authority.Dir) (Result, error) {
 	s, err := adoptedState(machines)
 	if err != nil {

@@ -41,9 +41,9 @@ func (d Dir) RotateBackupKey() (Result, error) {
 	})
 }
 
-// recipient returns the public key for which the backup is encrypted. It takes the key from the previous backup
-// settings, or else from the secret key file, or else creates a key pair. An existing backup thus keeps its key even
-// if the administrator has moved the secret key file elsewhere.
+// recipient returns the public key for encrypting the backup. If a backup was already configured, it keeps its key,
+// even if the administrator has moved the file backup.key away. A new backup uses the first key in that file, or else
+// a new key pair.
 func (d Dir) recipient(former *Backup) (string, error) {
 	if former != nil {
 		return former.Recipient, nil
@@ -69,8 +69,8 @@ func (d Dir) addBackupKey() (recipient string, err error) {
 	return key.Recipient().String(), durable.WriteFile(d.BackupKey(), text, 0o600)
 }
 
-// checkBackupKey fails if the directory has a file of secret keys, but none of them can decrypt the given backup.
-// Without this check, an administrator would rely on a file that is useless for a restore.
+// checkBackupKey fails if no secret key in the file backup.key can decrypt the given backup. Otherwise an
+// administrator would rely on a file that is useless for a restore. A missing file is not an error.
 func (d Dir) checkBackupKey(b *Backup) error {
 	if b == nil {
 		return nil

@@ -164,9 +164,9 @@ func (p *Plan) retire(at int) error {
 	return nil
 }
 
-// leadsTo reports whether the disks that were once at the address "from" may now be at the address "to". It follows
-// the recorded moves and replacements of machines. Replacements count because a lost machine's data disk may be found
-// again and put into the new machine.
+// leadsTo reports whether a data disk from the machine at address "from" may now be at address "to". That is possible
+// if the machine was moved or replaced, perhaps several times. Even a replacement machine may have been given the old
+// machine's disk.
 func (p *Plan) leadsTo(from, to string) bool {
 	hosts := []string{from}
 	for _, d := range p.Departures {

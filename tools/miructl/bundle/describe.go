@@ -94,8 +94,8 @@ func (t *Target) readSetup(ctx context.Context, r record) (*Setup, error) {
 	if err != nil {
 		return nil, fmt.Errorf("a plan cannot describe this machine yet. Change %s, and restart the daemons:\n%w", configFile, err)
 	}
-	// Extract only the certificates from the two files. Copying the files as they are could pass on a private key
-	// that one of them contains.
+	// Parse and re-encode the machine's certificate and the CA certificates, instead of copying their files. A file
+	// might also contain a private key, which must not be passed on.
 	s.Certificate, s.Access.CA = string(authority.Encode(t.certificates(nodeCertFile)...)), string(authority.Encode(t.certificates(caFile)...))
 	// If the password file cannot be read, leave the password empty. The administrator can supply it to `cluster
 	// adopt`.

@@ -30,8 +30,8 @@ const (
 //	node-HOST.*, backup-client.*      certificates and their keys
 //	HOST.bundle, profile.yaml         derived from the files above
 //
-// The secrets are written first, then cluster.json, and the bundles (the machines' setup files) last. So even after
-// an interruption, each existing file has the files that it depends on.
+// Each file is written after the files that it depends on, so an interruption leaves the directory usable. The
+// secrets come first, then cluster.json, and then the bundles (the machines' setup files).
 type Dir string
 
 // Options are the options of Dir.Init. If cluster.json already exists, a field that is zero leaves the saved value
@@ -207,9 +207,9 @@ func (d Dir) loadOrCreate(plan Plan) (State, error) {
 	return s, nil
 }
 
-// checkNoBundles is called when cluster.json is missing. It fails if d still has bundles (the machines' setup files),
-// because those may already be installed. A new cluster.json would get a new random ID. To the existing machines, it
-// would look like a different cluster.
+// checkNoBundles is called before a missing cluster.json is created. It fails if d still has bundles (the machines'
+// setup files), because those may already be installed. A new cluster.json would give the cluster a new random ID,
+// which the installed machines would not recognize.
 func (d Dir) checkNoBundles() error {
 	entries, err := os.ReadDir(string(d))
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".bundle" }) {

@@ -43,8 +43,8 @@ func (in *installation) withEdits(f file) (string, error) {
 	installed, err := in.read(f.path)
 	v, delivered := versions{in.record.Bases[f.path], installed, f.text}, in.record.Delivered[f.path]
 	// A three-way merge needs v.base, the file's text before the administrator's edits. The machine may have saved
-	// only a hash of that text. For backup.env, guess the text by dropping the extra lines and flags from the
-	// installed file. The hash then shows whether the guess is right.
+	// only a hash of that text. For backup.env, guess that the administrator has only added lines or flags, and strip
+	// the unrecognized ones. The hash then shows whether the guess is right.
 	if v.base == "" && f.path == backupEnvFile {
 		v.base = backupEnv{values: parseBackupEnv(installed).values}.String()
 	}

@@ -26,16 +26,19 @@ var plannedSettings = []string{
 // backupEnv is the parsed content of backup.env, the file with the backup service's arguments and environment
 // variables.
 type backupEnv struct {
-	// values holds the settings in backup.env by name. It has all environment variables, but only the flags that
-	// `cluster install` manages. A flag without a value is stored as "".
+	// values maps the name of each environment variable in backup.env to its values. It also holds those of the
+	// backup's command-line flags that `cluster install` manages. A flag without a value is stored as "".
 	values map[string][]string
 	// otherFlags and otherLines hold the rest of backup.env verbatim. `cluster install` does not manage these parts.
 	otherFlags, otherLines []string
 }
 
 // mergeBackupEnv does a three-way merge of backup.env, the settings file of the backup service. It combines the
-// administrator's edits with the version being installed, one setting at a time. Changes of the encryption keys
-// (--recipient) never conflict, because a backup can be encrypted for several keys.
+// administrator's edits with the newly generated file, one setting at a time.
+//
+// A setting that both sides have changed differently is an error. The exception is the list of encryption keys
+// (--recipient), to which both changes are applied. If v.base is unknown, any difference in plannedSettings is an
+// error.
 func mergeBackupEnv(v versions) (string, error) {
 	base, env, bundled := parseBackupEnv(v.base), parseBackupEnv(v.installed), parseBackupEnv(v.bundled)
 	if len(env.values[locationSetting]) != 1 {
@@ -57,8 +60,9 @@ func mergeBackupEnv(v versions) (string, error) {
 }
 
 // A three-way merge of backup.env needs the file's text before the administrator's edits. That text is unknown after
-// `cluster adopt` has taken over a running machine. adoptedBackupEnv returns a guess: the installed file with only
-// its first encryption key (--recipient). The merge then treats any further keys as edits, and keeps them.
+// `cluster adopt` has taken over a running machine, so adoptedBackupEnv guesses it. It assumes that the only edits
+// were additional encryption keys, and removes every --recipient but the first. The merge then keeps those additional
+// keys.
 func adoptedBackupEnv(installed string) string {
 	env := parseBackupEnv(installed)
 	recipients := env.values[recipientSetting]

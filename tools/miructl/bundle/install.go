@@ -17,8 +17,9 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
 
-// The system package ships a default miruvor.yaml for a one-machine cluster. oneMachineMark is a line that identifies
-// this default file. Even a configured machine can have it again, after the package was purged and reinstalled.
+// oneMachineMark is a line that identifies the default miruvor.yaml, which the system package ships for a one-machine
+// cluster. Purging and reinstalling the package brings that default file back, even on a machine that was set up
+// before.
 const oneMachineMark = " addr: 127.0.0.1:7610\n"
 
 // InstallOptions say on which address the installed daemons listen, and whether Target.Install starts them.
@@ -65,22 +66,21 @@ type Installed struct {
 // installation is one run of Install, which sets up a machine. The steps are:
 //  1. Do all checks.
 //  2. Write the machine's files.
-//  3. Write recordFile, which says what is installed. Until then, a new machine still counts as new if the run is
-//     interrupted and repeated.
+//  3. Write recordFile, which says what is installed.
 //  4. Start the services, and add them to recordFile once they have stayed up.
+//
+// If a machine's first installation is interrupted before step 3, the next run counts as the first again.
 type installation struct {
 	*Target
 	bundle  *Bundle
 	options InstallOptions
 	record  record
-	// first is true if the machine is being set up for this cluster for the first time. An earlier installation under
-	// a former address makes it false.
+	// first is true if the machine has never been set up for this cluster, neither under its current address nor
+	// under a former one.
 	first bool
-	// adopting is true if this installation takes over a running machine after `cluster adopt`. It is set only if the
-	// field "record" cannot say what was installed before. That is the case if:
-	//   - the machine has no record file,
-	//   - release 0.5 wrote that file, or
-	//   - the machine's address was changed by hand since.
+	// adopting is true if this installation takes over a running machine after `cluster adopt`, and cannot tell what
+	// was installed before. Normally recordFile has that information. But the file may be missing, may come from
+	// release 0.5, or may name an address that was later changed by hand.
 	adopting bool
 	// mode says whether the router will run in the store's process or in its own. The field "switches" is true if the
 	// router must move, which needs a restart of the services.
@@ -138,13 +138,11 @@ func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Inst
 	return in.result, nil
 }
 
-// recognize finds out which kind of installation this is:
-//   - The first one on this machine.
-//   - An update.
-//   - An adoption: the machine already runs, and `cluster adopt` has brought it under miructl's management. If
-//     in.record is missing, it is rebuilt from the running services.
+// recognize decides whether this is the machine's first installation, an update, or an adoption. An adoption takes
+// over a running machine after `cluster adopt`. If such a machine has no usable record of its last installation, one
+// is built from the running services.
 //
-// It also decides whether the router will run in the store's process.
+// The method also sets in.mode, which says whether the router will run in the store's process.
 func (in *installation) recognize(ctx context.Context) (err error) {
 	b, installed := in.bundle, in.certificates(nodeCertFile)
 	in.adopting = len(installed) > 0 && digest(installed[0].Raw) == b.machine().Adopted && (in.record.Bases == nil || !in.record.isFor(b))
@@ -168,9 +166,9 @@ func (in *installation) services() []string { return in.bundle.services(in.mode)
 
 func (in *installation) moves() bool { return !in.first && in.record.Host != in.bundle.Host }
 
-// configToKeep returns the text of the installed miruvor.yaml, if that file is to be kept. It returns nil for a first
-// installation, and if the file is missing or is the system package's default. The installation then generates a new
-// file.
+// configToKeep returns the text of the installed miruvor.yaml, or nil if a new file must be generated. A first
+// installation always generates one. A later installation does so if the file is missing, or is the system package's
+// default.
 func (in *installation) configToKeep() ([]byte, error) {
 	text, err := os.ReadFile(in.Root + configFile)
 	if in.first || errors.Is(err, fs.ErrNotExist) || strings.Contains(string(text), oneMachineMark) {
@@ -224,16 +222,17 @@ func (k KeyPair) files(certPath, keyPath string) []file {
 	return []file{{path: keyPath, text: k.Key, mode: 0o600, forDaemons: true}, {path: certPath, text: k.Cert, mode: 0o644}}
 }
 
-// keepsCertificate reports whether the machine keeps its installed certificate instead of taking the bundle's. It
-// does so in the first stage of a CA rotation, because some peers may not trust the new CA yet. The installed
-// certificate must still be valid for the given host name.
+// keepsCertificate reports whether the machine should keep its installed certificate instead of taking a new one.
+// That is necessary at the start of a CA rotation (TrustBoth), when some peers may not trust the new CA yet. The
+// installed certificate must still be valid for the given host name.
 func (in *installation) keepsCertificate(path, host string) bool {
 	return in.bundle.Stage == TrustBoth && !in.first && in.verifies(in.certificates(path), host, in.bundle.CA)
 }
 
 // listenAddress returns the IP address on which the daemons listen: --listen if given, or else the machine's address.
-// If that address is a DNS name, the result is 0.0.0.0. A name would not work: etcd needs an IP address, and the name
-// may resolve to a loopback address locally.
+//
+// If the machine is known by a DNS name, the result is 0.0.0.0. The name might resolve to a loopback address locally,
+// and the placement driver's embedded etcd needs an IP address anyway.
 func (in *installation) listenAddress() string {
 	if in.options.Listen != "" {
 		return in.options.Listen
@@ -262,9 +261,9 @@ func (in *installation) apply(ctx context.Context, files []file, texts map[strin
 		}
 	}
 	delivered, bases := map[string]string{}, map[string]string{}
-	// Start with the saved hashes and texts of all files that were installed earlier. They reveal an administrator's
-	// edits. Keep them even for files that are not installed this time. For example, backup.env is needed again if
-	// the backup later returns to this machine.
+	// These maps remember the generated version of each file, so that the next installation can detect an
+	// administrator's edits. Carry over the old entries, even for files that are not installed this time. For
+	// example, the entry for backup.env is needed again if the backup returns to this machine.
 	maps.Copy(delivered, in.record.Delivered)
 	maps.Copy(bases, in.record.Bases)
 	for _, f := range files {
@@ -303,8 +302,8 @@ func (in *installation) noteOutdated(texts map[string]string) error {
 		in.record = record{}
 		return nil
 	}
-	// If miruvor.yaml must be generated again, the system package may have been purged. A purge also disables the
-	// services. So forget that they were started, which makes the installation enable and start them again.
+	// A missing or default miruvor.yaml suggests that the system package was purged, which also disables the
+	// services. In that case, mark all services as never started, so that this installation enables and starts them.
 	if in.keptConfig == nil {
 		in.record.Started = nil
 	}
@@ -360,9 +359,9 @@ func (in *installation) saveCopy(path string, text []byte) error {
 	return in.write(file{path: filepath.Join(in.result.Replaced, filepath.Base(path)), text: string(text), mode: 0o600})
 }
 
-// linkProfile makes miructl on this machine connect to the installed cluster by default. It creates in.DefaultProfile
-// as a symbolic link that points to ProfileFile. It does not replace an existing file. A failure only leaves
-// Installed.DefaultProfile false.
+// linkProfile makes miructl on this machine connect to the installed cluster by default. It creates a symbolic link
+// from in.DefaultProfile to ProfileFile, unless a file is already there. A failure is not an error;
+// in.result.DefaultProfile says whether the link exists.
 func (in *installation) linkProfile() {
 	if in.DefaultProfile == "" {
 		return

@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// prepareBackupDir creates the backup's directory, and makes the daemons' user its owner. A directory that already
-// has files keeps its owner, because those files may be unrelated to the backup.
+// prepareBackupDir creates the backup's directory, and gives it to the user that runs the daemons. If the directory
+// already has files, its owner is not changed, because those files may be unrelated to the backup.
 func (in *installation) prepareBackupDir() error {
 	dir := in.Root + in.bundle.Backup.Location
 	if err := makeReadableDir(dir); err != nil {
@@ -59,9 +59,9 @@ func (in *installation) backupIsLocal() bool {
 	return sameDevice(in.Root+backup.Location, in.Root+dataDir) || sameDevice(in.Root+backup.Location, in.Root+"/")
 }
 
-// The backup service can fail because its directory belongs to another user. backupOwnerHint then returns the advice
-// to run chown, and otherwise "". The installation does not change the owner itself, because the directory may hold
-// unrelated files.
+// backupOwnerHint returns advice to run chown if the backup's directory has the wrong owner, which can make the
+// backup service fail. Otherwise it returns "". Changing the owner is left to the administrator, because the
+// directory may hold unrelated files.
 func (in *installation) backupOwnerHint() string {
 	var stat syscall.Stat_t
 	backup := in.bundle.Backup

@@ -153,9 +153,9 @@ func (t *Target) checkVariables() error {
 // yet.
 func (in *installation) checkRenewal(cert *x509.Certificate) error {
 	installed := in.certificates(nodeCertFile)
-	// Refuse a certificate that is older than the installed one, judging by NotBefore. Skip this check during a CA
-	// rotation, because two CAs may choose NotBefore differently. The separate check of Bundle.Revisions still
-	// catches an outdated setup file.
+	// Refuse a certificate whose NotBefore is older than that of the installed certificate. Skip this check during a
+	// CA rotation, because two CAs may choose NotBefore differently. Skipping is safe, because the installation also
+	// checks the bundle's history of changes (Bundle.Revisions).
 	if len(installed) > 0 && in.bundle.Stage == "" && cert.NotBefore.Before(installed[0].NotBefore) && installed[0].NotBefore.Before(in.Now) {
 		return errors.New("this machine has a newer certificate than the bundle: copy the current bundle, or write one with miructl cluster renew")
 	}

@@ -16,8 +16,8 @@ const (
 	// stayUpTime is how long a service must run without a restart to count as started. A few seconds are enough,
 	// because a daemon that cannot use its files, its ports or its backup's location exits within a second or two.
 	stayUpTime = 5 * time.Second
-	// startTimeout bounds the wait until the started services run without crashing. It leaves time for a few restarts
-	// of the backup service, which systemd restarts 5 s after a failure.
+	// startTimeout is how long an installation waits for its services to stay up. It allows the backup service a few
+	// attempts, since systemd restarts that service 5 s after a failure.
 	startTimeout = 20 * time.Second
 	// reloadTimeout bounds the wait for the placement driver's embedded etcd to restart with a new ca.pem. It is long
 	// because the other drivers' etcd members may have to finish their restarts first.

@@ -23,24 +23,26 @@ const (
 
 // ModeState describes a machine's mode: whether its router runs in the store's process or separately.
 //
-// A single write of miruvor.yaml switches the mode. The systemd units of the store and of the router both read that
-// file. So a machine that reboots during a switch starts exactly one router.
+// Only miruvor.yaml decides which of the two systemd units runs the router, and a single write of that file switches
+// the mode. So even a machine that reboots during a switch starts exactly one router.
 type ModeState struct {
 	// Configured is the mode in miruvor.yaml: the router runs either in the store's process or separately.
 	// "Delivered" is the mode that the last installation asked for. They can differ after a manual edit.
 	Configured Mode `json:"configured"`
 	Delivered  Mode `json:"delivered,omitempty"`
-	// Unfinished says that a move of the router into or out of the store's process has begun, but the services are
-	// not yet known to run with the new configuration.
+	// Unfinished is true while the router is being moved into or out of the store's process. The move ends once the
+	// services have restarted successfully with the new configuration.
 	Unfinished bool `json:"unfinished,omitempty"`
 	// Obstacle is the reason why the machine would refuse to move its router into or out of the store's process, or
 	// "". Only Target.Describe sets this field.
 	Obstacle string `json:"obstacle,omitempty"`
 }
 
-// Switches reports whether an installation would move the router into or out of the store's process. Such a move
-// restarts the store. An unfinished move is always resumed. A new move begins only if the planned mode has changed
-// since the last installation. That preserves a move that an administrator has made by hand.
+// Switches reports whether an installation would move the router into or out of the store's process, which restarts
+// the store. "planned" says where cluster.json wants the router.
+//
+// An unfinished move is always resumed. A new move begins only if "planned" has changed since the last installation.
+// So repeating an installation does not undo a move that an administrator has made by hand.
 func (s ModeState) Switches(planned Mode) bool {
 	return s.Unfinished || planned != "" && planned != s.Delivered && planned != s.Configured
 }
@@ -80,8 +82,8 @@ func (p *Plan) allCombined() bool {
 	return !slices.ContainsFunc(p.Machines, func(m Machine) bool { return m.Mode != Combined })
 }
 
-// modeState reads from miruvor.yaml whether the router runs in the store's process. That file may be missing,
-// invalid, or the system package's default. modeState then uses r.Mode, which the last installation has saved.
+// modeState finds out whether the router runs in the store's process. It normally reads that from miruvor.yaml. If
+// the file is missing, invalid or the system package's default, it uses r.Mode from the last installation.
 func (t *Target) modeState(r record) ModeState {
 	s := ModeState{Configured: Separate, Delivered: r.Mode, Unfinished: r.Switching}
 	combined := r.Mode == Combined

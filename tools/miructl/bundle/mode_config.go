@@ -24,15 +24,15 @@ var (
 	commandLine = regexp.MustCompile(`MIRUVOR_FLAGS=|^ExecStart=`)
 	// routerVariable matches the variables that only a router reads.
 	routerVariable = regexp.MustCompile(`\b(MIRUVOR_ROUTER|OTEL)_\w+=`)
-	// processLimit matches the systemd settings that limit a whole process, such as MemoryMax or GOMEMLIMIT. They
-	// belong to the process rather than to the router. So checkUnitSettings ignores them when the router moves to
-	// another process.
+	// processLimit matches the systemd settings that limit a whole process, such as MemoryMax or GOMEMLIMIT. When the
+	// router moves into or out of the store's process, its settings must move to the other systemd unit too. These
+	// limits are exempt, because they belong to the process.
 	processLimit = regexp.MustCompile(`^(Memory|CPU|Allowed|OOM|Timeout)\w+=|^(Environment="?)?GO(MEMLIMIT|MAXPROCS|GC)=\S+$`)
 )
 
 // switchConfig edits miruvor.yaml to move the router into or out of the store's process, if necessary. It changes the
-// settings "memory" and "router-config" in the section "kvnode". The router reads the section "router" in either
-// process, so an administrator's edits there stay in effect.
+// settings "memory" and "router-config" in the section "kvnode". The section "router" need not move, because the
+// router reads that section wherever it runs.
 func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mode) error {
 	store := config.Section("kvnode")
 	switch file := store.Text(routerConfigKey); {
@@ -48,8 +48,8 @@ func (t *Target) switchConfig(ctx context.Context, config *yamledit.File, to Mod
 	}
 	routerShare := memoryOf(config, "router")
 	store.Set("memory", share.String())
-	// Write the router's memory setting back explicitly. It may be a YAML alias of the store's setting, and would
-	// then have changed along with it.
+	// Restore the router's memory setting. If that setting is a YAML alias of the store's setting, the line above has
+	// changed both.
 	config.Section("router").Set("memory", routerShare)
 	if to == Separate {
 		store.Delete(routerConfigKey)

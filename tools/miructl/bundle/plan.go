@@ -51,8 +51,9 @@ type Plan struct {
 	// Sentinel mode or in cluster mode. The field is false for clusters that were set up with release 0.5, because
 	// their firewalls may block that port.
 	MasterPort bool `json:"master_port,omitempty"`
-	// RouterZones is true if each router is configured with its machine's zone. It is false for clusters that were
-	// set up with release 0.5. After a downgrade to that release, the routers would refuse the setting.
+	// RouterZones is true if each router is configured with its machine's zone. The routers of release 0.5 refuse
+	// that setting. So the field is false for clusters that were set up with release 0.5, to keep a downgrade
+	// possible.
 	RouterZones bool `json:"router_zones,omitempty"`
 	// Departures lists the moves, replacements and removals of machines, the oldest first.
 	Departures []Departure `json:"departures,omitempty"`

@@ -37,8 +37,9 @@ type record struct {
 	// as the base of a three-way merge, to keep an administrator's edits. Files that cannot be merged have no entry.
 	// Release 0.5 does not write this field.
 	Bases map[string]string `json:"bases,omitempty"`
-	// Started lists the systemd units that an installation has started successfully. Later installations start such a
-	// unit again only if it is also in Outdated. An administrator may have stopped it on purpose.
+	// Started holds the systemd units that an installation has started successfully. Later installations leave these
+	// units alone, because an administrator may have stopped one on purpose. The exception is a unit that is also in
+	// Outdated, and so needs a restart.
 	Started []string `json:"started,omitempty"`
 	// Outdated lists the systemd units that need a restart, because they may still run with old settings.
 	Outdated []string `json:"outdated,omitempty"`

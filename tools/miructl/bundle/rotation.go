@@ -40,16 +40,16 @@ func (r Rotation) FormerNames() []string {
 	return each(r.former(), func(ca *x509.Certificate) string { return ca.Subject.String() })
 }
 
-// RotateCA begins to replace the cluster's CA, unless such a rotation is already under way. In both cases it rewrites
-// the machines' bundles (setup files). The new CA is taken from the given directory. If none is given, a new CA is
-// created.
+// RotateCA begins to replace the cluster's CA, and rewrites the machines' bundles (setup files). If a rotation is
+// already under way, it begins no second one. The new CA comes from the given directory, or is created if "from" is
+// empty.
 func (d Dir) RotateCA(from authority.Dir) (Result, error) {
 	return d.update(func(s *State) error { return d.rotate(s, from) })
 }
 
-// rotate begins a CA rotation. It first saves the rotation in cluster.json, and then adds the new CA to the directory
-// d. The order matters if the command is interrupted and repeated. In the opposite order, the second run would add
-// another CA.
+// rotate begins a CA rotation. It first records in cluster.json that a rotation is under way, and then adds the new
+// CA to d. In the opposite order, an interruption could leave the new CA unrecorded, and the next run would add a
+// second one.
 func (d Dir) rotate(s *State, from authority.Dir) error {
 	if s.Rotation.Stage == "" {
 		former, err := tlsconfig.ReadPEM(d.CA())

@@ -22,10 +22,9 @@ const maxHistory = 2000
 
 // State is the content of cluster.json. Each machine's bundle (setup file) is generated from it.
 //
-// Each change, except a renewal of certificates, gets a random ID, which is called a revision. A bundle lists the
-// revisions so far. A machine accepts a bundle only if the list includes the machine's latest revision. So an old
-// bundle cannot undo a change. A stale copy of cluster.json cannot either: even after further changes, it still lacks
-// that revision.
+// Each change, except a renewal of certificates, gets a random ID, which is called a revision. A bundle lists all
+// revisions so far. A machine accepts a bundle only if the list includes the last revision that the machine has
+// installed. So the machine refuses an old bundle, and also a new bundle made from an outdated copy of cluster.json.
 type State struct {
 	Format int     `json:"format"`
 	Plan   Plan    `json:"plan"`

@@ -75,9 +75,11 @@ func checkBackupRuns(f Facts, b *pdpb.BackupStatus) Result {
 	return pass("")
 }
 
-// hasProgressed reports whether a continuous backup has made progress since the check began. Normally that needs a
-// new incremental backup. If the backup interval exceeds maxAwaitedInterval, waiting for one would take too long. A
-// new status report from the backup process is then enough, unless the next backup is overdue.
+// hasProgressed reports whether a continuous backup has shown that it is working since `cluster check` began. The
+// normal proof is a new incremental backup.
+//
+// If the backup interval exceeds maxAwaitedInterval, that proof would take too long. A new status report from the
+// backup process is then enough, provided that no incremental backup is overdue.
 func hasProgressed(began *pdpb.ClusterStatusResponse, b *pdpb.BackupStatus) bool {
 	var before *pdpb.BackupStatus
 	for _, known := range began.GetBackups() {
@@ -105,8 +107,8 @@ func writerOf(b *pdpb.BackupStatus) *pdpb.BackupProcess {
 // checkBackupKeys checks that each backup process encrypts for the expected key. That includes the spare processes,
 // which can take over at any time.
 //
-// After a process restarts with another key, its old status report stays for a while. So if there are several
-// reports, a failure is marked as Pending (possibly temporary).
+// If there are several status reports, one may be left over from before a process restarted with another key. A
+// failure is then marked as Pending (possibly temporary).
 func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	writer := writerOf(b)
 	switch {
@@ -137,8 +139,8 @@ func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	return pass("runs, and the newest delta in %s is %v old%s; %s", b.Location, ageOf(b), without, plan.tested(writer))
 }
 
-// The method "tested" describes the backup's encryption for the output of `cluster check`. Examples are "it is not
-// encrypted" and "backup.key opens it". The text also says if the secret key was not tested.
+// tested returns the text with which `cluster check` describes the backup's encryption, such as "backup.key opens
+// it". If the check had no secret key, the text warns that the user's ability to decrypt the backup was not tested.
 func (p BackupPlan) tested(writer *pdpb.BackupProcess) string {
 	const untested = "not tested: whether you have its secret key (give --dir or --identity)"
 	switch {

@@ -32,9 +32,11 @@ func checkCertificates(f Facts) Result {
 	return f.ifAllReported(pass("the first expires on %s, and no CA before that", day(first)))
 }
 
-// checkTrust takes the certificate of one process, and fails unless all processes trust its CA. Open connections keep
-// working without that trust, so the problem could stay hidden until the next restart. A failure is marked as Pending
-// (possibly temporary), because the processes reload their CA files at different times.
+// checkTrust fails unless all processes trust the CA that issued the given process's certificate. Missing trust could
+// otherwise go unnoticed until the next restart, because open connections keep working.
+//
+// A failure is marked as Pending (possibly temporary), because the processes reload their CA files at different
+// times.
 func checkTrust(f Facts, of *pdpb.ProcessReport) Result {
 	chain := of.GetAuthorities().GetChain()
 	refusing := f.namesWhere(func(p *pdpb.ProcessStatus) bool {

@@ -28,15 +28,17 @@ type Facts struct {
 	Stores   []*pdpb.StoreStatus
 	Shards   []*pdpb.ShardStatus
 	Settings []*pdpb.Setting
-	// Began is the cluster's status at the start of `cluster check`. A process counts as running only if it has sent
-	// the placement driver a newer report than the one in this status.
+	// Began is the cluster's status at the start of `cluster check`. A process counts as running only if it has
+	// reported to the placement driver since then.
 	Began *pdpb.ClusterStatusResponse
 	Plan  BackupPlan
 
-	// Judge computes these two fields from the others:
-	//   - "processes" holds the status reports that have arrived since the check began.
-	//   - withoutKernel names a process that reports no kernel ID, or is "" if all report one. The checks use kernel
-	//     IDs to tell which processes share a machine.
+	// The function Judge fills in these two fields.
+	//
+	// "processes" holds the status reports that have arrived since the check began.
+	//
+	// To tell which processes share a machine, the checks compare the IDs of their operating system kernels.
+	// withoutKernel names a process that reports no such ID, or is "" if all report one.
 	processes     []*pdpb.ProcessStatus
 	withoutKernel string
 }

@@ -19,8 +19,9 @@ const (
 	// ReportPeriod is how long `cluster check` waits for every process to send a new report to the placement driver.
 	// Processes report every 10 s, so this leaves a margin.
 	ReportPeriod = 25 * time.Second
-	// `cluster check` normally waits for a new incremental backup, as proof that the backup runs. If the backup
-	// interval exceeds maxAwaitedInterval, a new status report from the backup process can be enough.
+	// maxAwaitedInterval is the longest backup interval for which `cluster check` waits to see a new incremental
+	// backup. With a longer interval, the check accepts a new status report from the backup process, unless a backup
+	// is overdue.
 	maxAwaitedInterval = 15 * time.Second
 
 	maxNamesShown = 3

@@ -97,9 +97,9 @@ func runs(shard *pdpb.ShardStatus, p *metapb.Peer) bool {
 	})
 }
 
-// checkDrivers fails if the loss of one machine or zone would leave the placement drivers without a majority. It
-// takes a driver's zone from a store on the same machine. Without such a store, it considers only the driver's
-// machine.
+// checkDrivers fails if the loss of one machine or zone would leave the placement drivers without a majority. A
+// driver is assumed to be in the same zone as the store on its machine. A machine without a known zone counts as a
+// zone of its own.
 func checkDrivers(f Facts) Result {
 	drivers := f.Status.Pds
 	if len(drivers) < minDrivers {
@@ -136,8 +136,10 @@ func checkDrivers(f Facts) Result {
 	return f.ifMachinesKnown(pass("%s reach each other, and no machine is needed for their majority", plural.Of(len(drivers), "placement driver")))
 }
 
-// checkLinks fails unless the given placement driver reaches all other drivers. It also fails unless "survivors" is a
-// majority of the drivers. That is the number still running if the machine or zone with the most drivers is lost.
+// checkLinks fails unless the given placement driver reaches all other drivers.
+//
+// "survivors" is how many drivers would still run after the worst loss of one machine or zone. The check also fails
+// unless they are a majority of all members, including members that are down.
 func checkLinks(f Facts, driver *pdpb.ProcessReport, survivors int) Result {
 	switch links := driver.DriverLinks; {
 	case links == nil && driver.Kernel == "":
@@ -185,8 +187,8 @@ func checkRouters(f Facts) Result {
 		return f.unreported([]string{"a router"})
 	case together == len(machines):
 		return fail("all %d routers run on one machine", routers).do(todo, minRouters).pendingIf(f.starting())
-	// A stopped router's report stays for a while, so there can be more reports than running routers. Suppose that
-	// two routers run, with two reports from machine A and one from B. Both routers may be on A, so give no verdict.
+	// Give no verdict if one machine has enough reports to account for all running routers. The reports from other
+	// machines may then be left over from routers that have just stopped.
 	case together >= routers:
 		return unknown("a router has just stopped, and the others may share a machine").do("repeat the check in a minute").pendingIf(true)
 	}

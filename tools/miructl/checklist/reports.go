@@ -9,8 +9,8 @@ import (
 )
 
 // The placement driver keeps a process's last status report for a while, even if the process has died or restarted.
-// So `cluster check` trusts only the reports that arrive while it runs. To tell new from old without a clock, it
-// remembers the reports that the driver had at the start.
+// So `cluster check` trusts only new reports. The command fetches all reports when it starts, and treats those as
+// old. That way it needs no clock.
 
 // The name of a process is one of these prefixes, followed by the address of the process.
 const (
@@ -58,9 +58,9 @@ func (f Facts) ifAllReported(r Result) Result {
 	return r
 }
 
-// unreported returns the result for a check that cannot be decided, because the named processes have sent no status
-// report. The result is marked as Pending, because the reports may still arrive. For example, they are missing for a
-// short time after a failover of the placement driver.
+// unreported builds the verdict Unknown for a check that lacks the status reports of the named processes. The result
+// is marked as Pending, because the reports may still arrive. For example, a placement driver has no reports just
+// after a failover.
 func (f Facts) unreported(names []string) Result {
 	if len(f.Status.Processes) == 0 {
 		return unknown("the placement driver does not report how the processes run").do(upgrade)
@@ -93,17 +93,18 @@ func (f Facts) machineOf(name string) string { return f.machine(f.reportOf(name)
 // machine identifies the machine of a process. Processes that fail together, such as the containers of one host,
 // get the same value.
 func (f Facts) machine(r *pdpb.ProcessReport) string {
-	// Prefer the kernel ID, which all containers on one machine share. Older releases report only a machine ID. If
-	// any process lacks a kernel ID, use the machine ID for all, because the two kinds cannot be compared.
+	// Identify the machine by its kernel ID, which is the same in all containers on that machine. Older releases
+	// report only a machine ID. The two kinds of ID cannot be compared, so if any process lacks a kernel ID, use
+	// machine IDs for all.
 	if f.withoutKernel != "" {
 		return r.GetMachine()
 	}
 	return r.GetKernel()
 }
 
-// ifMachinesKnown returns its argument if all processes report a kernel ID, which identifies their host even from
-// inside a container. Otherwise the verdict is Unknown, because processes that seem to be on different machines may
-// be containers on the same host.
+// ifMachinesKnown guards a result that relies on processes being on different machines. Only the ID of the operating
+// system's kernel proves that, because containers on one machine otherwise look like separate machines. If some
+// process reports no kernel ID, the verdict becomes Unknown.
 func (f Facts) ifMachinesKnown(r Result) Result {
 	if f.withoutKernel != "" {
 		return tooOld(f.withoutKernel, "whether it shares a host with other containers")

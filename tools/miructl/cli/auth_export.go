@@ -70,7 +70,8 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 				for _, u := range from.Users {
 					old := access.Find(p.Users, u.Name)
 					// Refuse to move an existing user from a named namespace to the root namespace. The move may be
-					// unintended, because a file from an older release does not list the users' namespaces.
+					// an accident: a file from an older release omits the users' namespaces, and an empty name means
+					// the root.
 					if u.Namespace == "" && old.GetNamespace() != "" {
 						return exit.Negative(fmt.Errorf("nothing was imported: user %s is in namespace %s, and the file has it in the root: "+
 							`add "namespace": %[2]q, or first run miructl user set %[1]s --no-namespace`, u.Name, old.Namespace))
@@ -118,8 +119,9 @@ func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Name
 	return nil
 }
 
-// importNamespaces adds the imported namespaces to a policy, or updates them. An existing namespace keeps its ID. Its
-// field Spread must not change either, but that check is left to the placement driver.
+// importNamespaces adds the imported namespaces to a policy, or updates those that exist. An existing namespace keeps
+// its ID. The import must not change whether a namespace is spread over all shards, but the placement driver checks
+// that.
 func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
 	for _, n := range imported {
 		switch old := access.Find(p.Namespaces, n.Name); {

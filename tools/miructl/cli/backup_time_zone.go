@@ -78,8 +78,9 @@ func parseZone(text string, now time.Time) (*time.Location, error) {
 	return nil, fmt.Errorf("the zone %.40q is unknown, or names several: write UTC, an offset such as +01:00, or a place such as Europe/Berlin", text)
 }
 
-// inZone interprets the date and time of day in "wall" as local time in the given zone. "wall" itself must be in UTC.
-// inZone fails if that local time does not exist or occurs twice, as at a change of daylight saving time.
+// inZone returns the moment at which the clocks in the given zone show the date and time in "wall". For example, to
+// ask for 14:00 local time, pass 14:00 UTC. inZone fails if the clocks skip or repeat that time, for example because
+// of daylight saving time.
 func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	var found []time.Time
 	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {

@@ -141,8 +141,9 @@ func gatherFacts(ctx context.Context, pd *pdclient.Client) (checklist.Facts, err
 	return checklist.Facts{Status: status, Stores: stores.Stores, Shards: shards.Shards, Settings: config.GetSettings()}, err
 }
 
-// awaited returns what `cluster check` should wait for, and why. The command waits for an unreachable cluster, or
-// else for the first pending check. Both results are empty if waiting would not help.
+// awaited says what `cluster check` should wait for, and why. If the cluster is unreachable, the subject is "the
+// cluster". Otherwise it is the first check that may still pass without help (Pending). The results are empty if
+// waiting would not help.
 func awaited(report checklist.Report, err error) (subject, cause string) {
 	if exit.IsUnreachable(err) {
 		return "the cluster", err.Error()

@@ -72,13 +72,13 @@ type modeView struct {
 	// "and".
 	Mode    string `json:"mode"`
 	Primary string `json:"primary,omitempty"`
-	// Delta is the number of an incremental backup. On a standby, it is the last one applied. In the output of
-	// `cluster mode read-only --backup`, it is the one that a standby must apply to have all of this cluster's
-	// writes.
+	// Delta is the number of an incremental backup. On a standby, it is the last one applied. After `cluster mode
+	// read-only --backup`, it is the one that completes the backup of this cluster's writes. A standby must reach
+	// that number before it takes over.
 	Delta uint64    `json:"delta,omitempty"`
 	Time  time.Time `json:"time,omitzero"`
-	// Reloading says that a standby is replacing all of its data from the primary's backup, and has not finished. The
-	// field Time then says when that backup was taken.
+	// Reloading is true while a standby is loading all keys again from the primary's backup. The field Time then says
+	// when the data being loaded was backed up.
 	Reloading bool `json:"reloading,omitempty"`
 	// Excluded are the namespaces whose keys the backup leaves out, and which a standby will therefore lack.
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`

@@ -48,9 +48,9 @@ func (c *planChange) rollout() *rollout.Rollout {
 	return r
 }
 
-// connect returns a client that uses the given endpoints, CA and password, unless flags override the endpoints or the
-// login. It ignores miructl's saved connection settings and environment variables, which may belong to another
-// cluster.
+// connect returns a client for the placement drivers, with the given endpoints, CA and password. Command-line flags
+// can override the endpoints and the login. Environment variables and miructl's saved connection settings are
+// ignored, because they may belong to another cluster.
 func (c *planChange) connect(a bundle.Access) rollout.Cluster {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(a.CA))

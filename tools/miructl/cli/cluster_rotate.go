@@ -61,9 +61,9 @@ func addFromFlag(cmd *cobra.Command) *authority.Dir {
 	return (*authority.Dir)(cmd.Flags().String("from", "", "`directory` with ca.pem and ca.key of the new CA (default: create one)"))
 }
 
-// continueRotation handles the point at which a CA rotation waits for the clients to get the new CA. At a terminal,
-// it asks the user whether the clients are ready, and if so finishes the rotation. Otherwise it prints what to do
-// next.
+// A CA rotation pauses until the clients have the new CA. continueRotation handles that pause. At a terminal, it
+// finishes the rotation if the user confirms that the clients are ready. Without that confirmation, it prints how to
+// finish the rotation later.
 func (c *planChange) continueRotation(o rollout.Outcome) error {
 	if !o.AwaitsClients {
 		return c.showOutcome(o, fmt.Sprintf("The machines use the new CA, and no longer trust the former one. Clients need only %s now.", c.dir.CA()))

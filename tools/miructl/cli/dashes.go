@@ -37,8 +37,8 @@ func execute(root *cobra.Command) (*cobra.Command, error) {
 	return cmd, errors.Join(err, misplaced)
 }
 
-// withDashes suggests a correction for a command line in which an argument with a leading dash was mistaken for a
-// flag. It returns the line with "--" before the positional arguments, or false if that line would be invalid too.
+// withDashes suggests a corrected command line when an argument was mistaken for a flag. For example, `kv put a -1`
+// becomes `kv put -- a -1`. The second result is false if inserting "--" would not help.
 func withDashes(cmd *cobra.Command, args []string) (string, bool) {
 	if !takesData.MatchString(cmd.Use) || slices.Contains(args, "--") {
 		return "", false

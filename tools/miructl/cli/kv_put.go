@@ -91,8 +91,8 @@ type putFlags struct {
 	keepTTL        bool
 	stdin, literal bool
 
-	// dashIsStdin makes the value "-" mean standard input even without --stdin. Only `kv put` sets it; the other kv
-	// commands store a dash. The difference must stay, because users' scripts rely on it.
+	// dashIsStdin makes the value "-" mean standard input, even without --stdin. It is true only for `kv put`. The
+	// other kv commands take "-" literally, and users' scripts rely on that difference.
 	dashIsStdin bool
 }
 
@@ -119,9 +119,8 @@ func (p *putFlags) expiry(cmd *cobra.Command) ([]client.WriteOption, error) {
 	return []client.WriteOption{client.TTL(p.ttl)}, nil
 }
 
-// The method "values" returns the bytes to store for each given argument, keyed by the argument. Normally they are
-// just the argument's text. For "-", they are read from standard input if --stdin or p.dashIsStdin is set. With
-// --literal, "-" is always a dash.
+// values maps each command-line argument to the value to store, which is normally the argument's text. The argument
+// "-" stands for standard input if --stdin or p.dashIsStdin is set, unless the user gives --literal.
 func (p *putFlags) values(cmd *cobra.Command, args ...string) (values map[string][]byte, err error) {
 	values = map[string][]byte{}
 	for _, arg := range args {

@@ -66,8 +66,8 @@ list the keys of every type.`,
 // it are valid.
 func (e *env) scan(cmd *cobra.Command, records iter.Seq2[client.Record, error], text kvtext.Options, keysOnly, stringsOnly bool) (err error) {
 	out := dataOutput(cmd)
-	// Buffer the output, unless it goes to a terminal. For a terminal, each Write call replaces invalid UTF-8 with
-	// escapes. A buffer could split a multi-byte character between two calls, and both halves would look invalid.
+	// Buffer the output, unless it goes to a terminal. On a terminal, "out" escapes any invalid UTF-8 in each write.
+	// A buffer could split a multi-byte character between two writes, and both halves would then be escaped.
 	if _, ok := terminalOf(out); !ok {
 		buffered := bufio.NewWriterSize(out, 64<<10)
 		out = buffered

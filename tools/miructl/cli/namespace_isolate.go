@@ -62,9 +62,9 @@ type isolationView struct {
 	Neighbours []string `json:"shares_shard_with,omitempty"`
 	Splits     uint32   `json:"splits"`
 	SplitsLeft uint32   `json:"splits_left"`
-	// Share is the fraction of the hash space that the namespace's shard owns after the last split. It shows how much
-	// foreign data stays in the shard. The root namespace and namespaces created with --spread use all shards. About
-	// this fraction of their keys therefore lands here.
+	// Share is the fraction of all key hashes that the namespace's shard owns after the last split. The root
+	// namespace, and namespaces created with --spread, have keys in every shard. About this fraction of their keys
+	// remains in the isolated shard.
 	Share float64 `json:"share_of_hashes"`
 	Waits string  `json:"waits,omitempty"`
 }
@@ -140,9 +140,9 @@ func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace) error {
 	return exit.AfterEffect(err, run.splits > 0)
 }
 
-// checkIsolationsKept makes sure that each isolated namespace keeps its shard to itself. It refuses a new namespace
-// whose name hashes into such a shard. That shard cannot be split again, so the two namespaces would share it
-// permanently.
+// checkIsolationsKept refuses a new namespace that would land in a shard which another namespace has to itself. The
+// hash of a namespace's name determines its shard. Such a shard cannot be split any further, so the two namespaces
+// would share it forever.
 func (e *env) checkIsolationsKept(ctx context.Context, n *pdpb.Namespace) error {
 	if n.Spread {
 		return nil

@@ -22,9 +22,9 @@ const (
 	// maxConfirmations is the maximum number of times that `namespace rm` asks the placement driver whether all
 	// routers know of the removal. Each time, the driver waits up to a second for the routers to confirm.
 	maxConfirmations = 5
-	// `namespace rm` deletes the namespace's keys in repeated passes (sweeps), until none is left. maxSweeps bounds
-	// the number of passes. The bound is needed because a client outside the namespace could keep writing keys with
-	// the namespace's prefix.
+	// `namespace rm` deletes the namespace's keys in repeated passes (sweeps), until none is left. maxSweeps limits
+	// the passes. Without a limit the command might never end, because a client of the root namespace can keep
+	// writing keys with the namespace's prefix.
 	maxSweeps = 5
 )
 

@@ -96,8 +96,8 @@ func newNamespaceShow(e *env) *cobra.Command {
 	}
 }
 
-// recount asks a router to count the keys of a namespace, and returns the namespace's view with that count. If the
-// call fails, the view has the last reported count.
+// recount describes a namespace for a command's output, with a fresh key count from a router. If no router can count
+// the keys, the output has the older count from "status".
 func (e *env) recount(cmd *cobra.Command, status *pdpb.NamespaceStatus) namespaceView {
 	view := viewNamespace(status)
 	if status.Namespace.Removing {

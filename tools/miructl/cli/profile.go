@@ -21,8 +21,8 @@ type profile struct {
 	login     login.Source
 }
 
-// readProfile reads the user's default connection settings from the file that MIRUVOR_PROFILE names. If that variable
-// is not set, it reads miruvor/profile.yaml in the user's config directory, if there is such a file.
+// readProfile reads the user's default connection settings from the file that MIRUVOR_PROFILE names. The default is
+// miruvor/profile.yaml in the user's config directory. That default file may be missing.
 func readProfile(warn func(string)) (p profile, err error) {
 	path, err := input.Path(os.Getenv("MIRUVOR_PROFILE"), warn)
 	if err != nil {
@@ -121,9 +121,9 @@ func (e *env) complete(p profile, warn func(string)) {
 		e.TLS = p.tls
 	case e.TLS.Cert != "":
 		e.TLS.CA = cmp.Or(e.TLS.CA, p.tls.CA)
-		// If the user gives a different client certificate and no login flags, the certificate should identify the
-		// user. A saved password or token would override it, so BesideCertificate drops those. Credentials in
-		// environment variables still override the certificate, and cause a warning.
+		// If the user gives a client certificate other than the saved one, and no login flags, log in with that
+		// certificate. BesideCertificate drops the saved password or token, which would take precedence. Credentials
+		// in environment variables still take precedence, and cause a warning.
 		if e.TLS.Cert != p.tls.Cert && e.login == (login.Source{}) {
 			e.profileLogin = login.BesideCertificate(p.login, warn)
 		}

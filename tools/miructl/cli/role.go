@@ -155,8 +155,8 @@ func narrowGrant(role *pdpb.AccessRole, g *pdpb.Grant) error {
 	return nil
 }
 
-// warnOfRemaining prints a warning for each remaining grant that still gives some of the rights that were just
-// revoked. Any one grant is enough for access, so revoking another may change nothing.
+// warnOfRemaining warns if revoking some grants has not fully removed the access. It prints each remaining grant that
+// overlaps a revoked one. For example, a grant to read "a" still covers the keys of a revoked grant to read "ab".
 func warnOfRemaining(cmd *cobra.Command, holder string, remaining []*pdpb.Grant, revoked ...*pdpb.Grant) {
 	for i, description := range access.DescribeGrants(remaining) {
 		g := remaining[i]

@@ -176,8 +176,9 @@ func (e *env) awaitOperator(cmd *cobra.Command, begun operatorView) error {
 	})
 }
 
-// After a failover, the new placement driver leader does not know how an earlier operation ended. checkLayout finds
-// out by looking at the shard. The operation has succeeded if the shard's replicas are as requested.
+// checkLayout finds out whether an operation on a shard has succeeded, by comparing the shard's replicas with the
+// goal, begun.To. It is needed after a failover of the placement driver, because the new leader has no record of
+// finished operations.
 func (e *env) checkLayout(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client, begun operatorView) (known bool, err error) {
 	answer, err := pd.ListShards(ctx, ident.ShardID(begun.Shard))
 	if err != nil {

@@ -54,11 +54,11 @@ started again or for 5 minutes. Asking again for the same store renews it.`,
 	return c
 }
 
-// awaitStoppable waits at most the given duration until a store may stop. The callback asks the placement driver, and
-// is repeated for as long as the driver says that the store must keep running.
+// awaitStoppable waits until the placement driver says that a store may stop, but no longer than "wait". It calls
+// "try" repeatedly to ask the driver.
 //
-// If the placement drivers are unreachable, awaitStoppable gives up after --timeout. That is long enough for the
-// drivers to elect a leader, and short enough not to hold up the shutdown of a whole cluster.
+// If the drivers are unreachable, awaitStoppable gives up after --timeout. That is long enough for the drivers to
+// elect a leader, and short enough not to hold up the shutdown of a whole cluster.
 func (e *env) awaitStoppable(cmd *cobra.Command, wait time.Duration, try func(context.Context, *pdclient.Client) error) error {
 	again := time.NewTicker(500 * time.Millisecond)
 	defer again.Stop()
@@ -97,8 +97,9 @@ func (e *env) tryStop(ctx context.Context, cmd *cobra.Command, pd *pdclient.Clie
 	return e.takeStopGrant(ctx, cmd, pd, id)
 }
 
-// checkStoppable asks whether a store can stop. Unlike takeStopGrant, it does not reserve the right to stop. The call
-// works with every release and with the role "monitor", and writes no line to the audit log.
+// checkStoppable asks the placement driver whether a store can stop, without taking the grant to stop. Unlike the
+// request for that grant, this query works with every release, needs only the role "monitor", and is not written to
+// the audit log.
 func (e *env) checkStoppable(ctx context.Context, pd *pdclient.Client, id uint64) error {
 	answer, err := pd.Placement().Why(ctx, &pdpb.WhyRequest{Store: id})
 	if err != nil {
@@ -147,9 +148,9 @@ func (e *env) releaseStop(cmd *cobra.Command, store string) error {
 	})
 }
 
-// resolveStore returns the ID of a store that is given by ID or by address. If several stores have had that address,
-// it picks the one that has reported to the placement driver most recently. That need not be the newest store,
-// because an older store comes back if its disk is mounted again.
+// resolveStore converts the user's argument, an ID or an address, to a store ID. If several stores have had the
+// address, it picks the one that last reported to the placement driver. Picking the newest store would be wrong if
+// the machine has gone back to an older store's disk.
 func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store string) (uint64, error) {
 	if !strings.Contains(store, ":") {
 		return storeID(store)
@@ -159,8 +160,8 @@ func (e *env) resolveStore(ctx context.Context, pd *pdclient.Client, store strin
 		return 0, e.Explain(err)
 	}
 	var last *pdpb.StoreStatus
-	// Find the store with this address that has reported most recently. The list is sorted by ID, so the highest ID
-	// wins a tie.
+	// Several stores may have had this address, so pick the one with the latest report. The list is sorted by ID, so
+	// the highest ID wins a tie.
 	for _, s := range answer.Stores {
 		if s.GetStore().GetAddr() == store && (last == nil || s.LastReportMsAgo <= last.LastReportMsAgo) {
 			last = s

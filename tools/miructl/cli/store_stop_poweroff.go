@@ -19,8 +19,8 @@ var (
 	powerOffJob = regexp.MustCompile(`\s(poweroff|halt)\.target\s+start\s`)
 )
 
-// untilPowerOff returns a context that is cancelled once systemd is powering the machine off. A store waits for
-// permission to stop only until then. A power-off can begin at any time, so systemd is asked again every
+// untilPowerOff returns a context that is cancelled once systemd has begun to power the machine off. The context ends
+// a store's wait for permission to stop. To detect the power-off, a goroutine polls systemd at the interval
 // powerOffWait.
 func untilPowerOff(parent context.Context, jobs func(context.Context) string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)

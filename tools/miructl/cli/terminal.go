@@ -51,9 +51,9 @@ func unescaped(w io.Writer) io.Writer {
 	return w
 }
 
-// terminalOf returns the file behind a writer, and reports whether that file is a terminal. Output that moves the
-// cursor, such as a progress bar, must go directly to the file, because the writer would escape its control
-// characters.
+// terminalOf returns the file behind a writer, and reports whether that file is a terminal. A command's usual writers
+// escape all control characters. So output that must move the cursor, such as a progress bar, has to go directly to
+// the file.
 func terminalOf(w io.Writer) (*os.File, bool) {
 	f, ok := unescaped(w).(*os.File)
 	return f, ok && term.IsTerminal(int(f.Fd()))

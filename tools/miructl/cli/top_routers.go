@@ -70,9 +70,9 @@ func warnOfMissing(cmd *cobra.Command, response any) {
 	}
 }
 
-// finalRouterError decides whether to give up after one router's error. An invalid argument or a denied access would
-// fail on every router, so for those it returns the error to report. It returns nil if another router is worth
-// trying.
+// finalRouterError looks at the error from one router, and returns nil if another router is worth trying. Otherwise
+// it returns the error to show to the user. Invalid arguments and denied access are final, because every router would
+// refuse them.
 func finalRouterError(err error) error {
 	switch d := kvpb.DetailOf(err); d.GetReason() {
 	case kvpb.Reason_REASON_INVALID_ARGUMENT:

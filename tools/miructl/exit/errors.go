@@ -69,8 +69,8 @@ func IsUnreachable(err error) bool { return errors.As(err, new(unreachable)) }
 // IsSilent reports whether the error was marked with Silent, and so should not be printed.
 func IsSilent(err error) bool { return errors.As(err, new(silent)) }
 
-// AfterEffect returns PartlyDone(err) if hadEffect is true, which means that the command had already changed the
-// cluster when it failed. Otherwise, or if err is nil, it returns err unchanged.
+// AfterEffect marks an error with PartlyDone if the command had already changed the cluster, as hadEffect says. The
+// mark keeps the exit code from promising that nothing was changed. A nil error stays nil.
 func AfterEffect(err error, hadEffect bool) error {
 	if err == nil || !hadEffect {
 		return err

@@ -25,8 +25,9 @@ func (s *Shortfalls) Addf(format string, args ...any) {
 	s.found = append(s.found, fmt.Sprintf(format, args...))
 }
 
-// Err returns an error that lists what is missing from the command's result. It returns nil if nothing is missing, or
-// with --allow-incomplete. The message starts with "outcome", which should say what the command did achieve.
+// Err returns an error that lists what is missing from the command's result. The argument should say what the command
+// did achieve, and begins the message. Err returns nil if nothing is missing, or if the user has given
+// --allow-incomplete.
 func (s *Shortfalls) Err(outcome string) error {
 	if len(s.found) == 0 {
 		return nil

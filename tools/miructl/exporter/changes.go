@@ -21,9 +21,9 @@ type Changes struct {
 // Changes finds the keys that were written or deleted in the cluster since the export read them, by comparing
 // versions. To show progress, it counts the checked keys in "done".
 //
-// An expired key does not count as changed, because it also expires in the target Redis. When a hash's field expires,
-// the hash gets a new version, which looks like a write. Changes therefore skips such hashes, and misses any real
-// writes to them.
+// Expiry does not count as a change, because the data expires in the target Redis too. But the expiry of a hash field
+// changes the key's version, just like a write. So a hash with an expired field is never reported, even if it was
+// also written.
 func (s *Snapshot) Changes(ctx context.Context, done *atomic.Int64) (found Changes, _ error) {
 	in := s.source.Namespace
 	next, stop := iter.Pull2(importer.ScanRanges(ctx, s.source.Cluster, in.Ranges(), client.Range{KeysOnly: true}))

@@ -19,9 +19,9 @@ type builder struct {
 	pendingGroup []byte
 }
 
-// passes returns the functions that turn a collection's elements into Redis commands. The caller feeds the whole
-// collection, chunk by chunk, to each function in turn. Only a stream needs two functions: one for its consumer
-// groups, and then one for its entries.
+// passes returns one function for each pass that the caller must make over a collection. Each function turns chunks
+// of elements into Redis commands. A stream needs two passes: the first for its consumer groups, and the second for
+// its entries. The other types need one.
 func (b *builder) passes(t client.Type) ([]func(client.Piece), error) {
 	switch t {
 	case client.TypeHash:
@@ -66,9 +66,9 @@ func (b *builder) addFields(p client.Piece) {
 // addGroups creates an empty stream with its consumer groups, their consumers and their pending IDs. The stream's
 // entries are added later.
 //
-// XCLAIM makes an ID pending only if the stream has an entry with that ID. The real entry may have been deleted or
-// trimmed. So addGroups adds a placeholder entry for each pending ID, and claims that. It removes the placeholders
-// after each group. Their IDs stay pending.
+// XCLAIM makes an ID pending only if the stream has an entry with that ID, but the real entry may have been deleted.
+// So addGroups adds a placeholder entry before each XCLAIM. It removes the placeholders after each group, which
+// leaves the IDs pending.
 func (b *builder) addGroups(p client.Piece) {
 	for _, e := range p.Elements {
 		switch string(e[0]) {
@@ -98,9 +98,9 @@ func (b *builder) addGroups(p client.Piece) {
 }
 
 // rewind empties the stream in the target Redis, and resets its last ID so that XADD accepts any ID again. It uses
-// XTRIM rather than XDEL, because XSETID refuses to go below an ID that XDEL has deleted.
+// XTRIM, because after XDEL the last ID could not be set below the deleted IDs.
 //
-// It also sets the stream's counter "entries-added" to its original value. Recent Redis versions cap each consumer
+// rewind also copies the counter "entries-added" from the exported stream. Recent Redis versions cap each consumer
 // group's "entries-read" at that counter, so a lower value would corrupt the groups' counts.
 func (b *builder) rewind() {
 	added := b.counters[2]

@@ -102,9 +102,9 @@ func nothingExported(ctx context.Context, err error) error {
 	return fmt.Errorf("nothing was exported: %w", exit.CauseOfStop(ctx, err))
 }
 
-// read copies the namespace into a Snapshot. It tries to read from a cut (a consistent snapshot of all shards).
-// Creating the cut can fail, for example if the user has access to only one namespace. In that case it reads the live
-// keys, which gives a consistent result if the clients have stopped writing.
+// read copies the namespace into a Snapshot, preferably from a cut (a consistent snapshot of all shards). Creating
+// the cut can fail, for example if the user has access to only one namespace. The export then reads the live keys,
+// and is consistent only if clients have stopped writing.
 func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (snapshot *Snapshot, err error) {
 	step := "reading the keys, without a consistent snapshot"
 	if cut, err := kv.CreateCut(ctx); err == nil {

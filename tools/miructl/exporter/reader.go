@@ -39,8 +39,8 @@ type reader struct {
 }
 
 // Take reads a namespace into a Snapshot, which the caller must close. For each key that the target Redis cannot
-// hold, it writes a line "reason<TAB>name" to the given writer. To show progress, it adds the keys and collection
-// elements that it reads to the counter "seen".
+// hold, it writes a line "reason<TAB>name" to "list". The counter "seen" shows the progress, in keys and collection
+// elements.
 func Take(ctx context.Context, from Source, target *Target, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
 	s, err := newSnapshot(from)
 	if err != nil {
@@ -191,9 +191,9 @@ func (r *reader) scanOne(ctx context.Context, key []byte) (_ client.Record, foun
 	return client.Record{}, false, nil
 }
 
-// add appends a key to the export's index, the temporary file that lists all keys read. It marks the key as omitted
-// if the target Redis cannot hold it. An omitted key must be listed too, or the later check for changes would report
-// that it was created during the export.
+// add appends a key to the index, a temporary file that lists the export's keys. If the target Redis cannot hold the
+// key, the key is still listed, but marked as omitted. At the end, the export compares the index with the cluster,
+// and would mistake an unlisted key for a new one.
 func (r *reader) add(e entry) error {
 	database, name, ok := r.Namespace.Split(e.Key)
 	switch {

@@ -23,17 +23,17 @@ type Outcome struct {
 	ExpiredSince int64 `json:"expired_since"`
 }
 
-// writer sends a snapshot to the target in batches. Each key appears there whole or not at all.
+// writer sends a snapshot to the target Redis in batches. Each key appears there whole or not at all. A batch has
+// three steps:
 //
-// A batch has two steps. The first step builds collections under temporary names; a large collection spans many
-// batches. The second step runs only if the whole first step has succeeded. It creates each final key with one
-// command: SET for a string, and RENAME for a complete collection. Unless overwriting is allowed, the writer uses SET
-// NX and RENAMENX, which also protect a key that another client has just written.
+//  1. Add elements to collections, which have temporary names. A large collection needs many batches.
+//  2. Check that all those commands succeeded, and that no temporary key can have been deleted meanwhile. A deleted
+//     key would have been created again without its first elements.
+//  3. Create each finished key with one command: SET for a string, or RENAME for a collection. Unless overwriting is
+//     allowed, SET NX and RENAMENX protect existing keys.
 //
-// A half-built temporary key can be deleted by an eviction, a FLUSHDB, or the cleanup of another export. The next
-// command would then create the key again, without its first elements. So between the two steps, the writer checks
-// that nothing was evicted. It also checks the marker that it has stored under the Redis key ownerKey, which a
-// FLUSHDB would delete and another export would overwrite.
+// Step 2 checks that Redis has evicted nothing, and that the Redis key ownerKey still holds this export's marker. A
+// FLUSHDB would delete the marker. Another export would overwrite the marker before it deletes temporary keys.
 type writer struct {
 	Outcome
 	from      *Snapshot
@@ -47,8 +47,8 @@ type writer struct {
 	database int        // the target's database that this export has marked as in use, or noDatabase
 	info     serverInfo // the latest reply to INFO from the target Redis
 
-	// These fields hold the next batch of commands for the target Redis. The first field queues the commands that
-	// build collections under temporary names.
+	// This group of fields holds the next batch for the target Redis. "building" queues the commands that add
+	// elements to collections. Each collection has a temporary name until it is complete.
 	building redis.Pipeliner
 	// builtFor[i] is the key that the i-th queued command belongs to. If the command fails, the error names that key.
 	builtFor [][]byte
@@ -172,9 +172,9 @@ func (w *writer) add(ctx context.Context, k readyKey) error {
 	return w.flushIfFull(ctx)
 }
 
-// skip reports whether a key need not be sent, because the key has expired or already exists in the target Redis.
-// Such a key is counted in the writer's Outcome. Only large keys are checked with EXISTS, because sending a small key
-// in vain is cheaper than the extra round trip.
+// skip reports whether the export can leave a key out, and if so counts the key in w.Outcome. An expired key is
+// always left out. A large key is also left out if it exists in the target Redis and must not be overwritten. For a
+// small key, asking EXISTS would cost more than sending the key in vain.
 func (w *writer) skip(ctx context.Context, k readyKey) (bool, error) {
 	if passed(k.ExpiryMs, time.Now()) {
 		w.ExpiredSince++

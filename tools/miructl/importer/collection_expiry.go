@@ -13,13 +13,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// When an imported hash is compared with its source, fields with less than soonExpired left to live are ignored. The
-// cluster's clock may be ahead of this machine's, so the cluster may already have removed them.
+// When an import verifies a hash, it ignores the fields that will expire within soonExpired. The cluster's clock may
+// be ahead of this machine's, so the cluster may already have removed those fields.
 const soonExpired = time.Minute
 
-// addFieldExpiries appends the expiry time, if any, to each hash field from one reply of HSCAN. It drops the fields
-// that no longer exist. It asks Redis for absolute times instead of TTLs, so that an import that is run again gets
-// exactly the same expiries.
+// addFieldExpiries takes the hash fields that HSCAN has returned, and asks Redis when they expire. It appends the
+// time to each field that has one, and drops the fields that no longer exist. It uses absolute times rather than
+// TTLs, so a repeated import gets exactly the same expiries.
 func (r *Redis) addFieldExpiries(ctx context.Context, key typedKey, elements [][]string) ([][]string, error) {
 	if key.typ != collection.Hash || len(elements) == 0 || !r.mayHaveFieldExpiries() {
 		return elements, nil

@@ -54,9 +54,9 @@ func (s *Snapshot) collections() iter.Seq2[spooled, error] {
 	}
 }
 
-// builder writes the elements of one collection to the snapshot's temporary file, in chunks that are called pieces.
-// The collection becomes part of the snapshot only when finish is called. A builder can therefore be abandoned, which
-// just leaves unused bytes in the file.
+// builder saves the elements of one imported collection in the snapshot's temporary file, in chunks that are called
+// pieces. Only builder.finish adds the collection to the snapshot. So it is safe to abandon a builder, which just
+// leaves unused bytes in the file.
 type builder struct {
 	to    *Snapshot
 	about spooled
@@ -64,9 +64,9 @@ type builder struct {
 	bytes int64
 }
 
-// uncarriable is the error for a collection element that the cluster cannot hold. Its text appears in the list of
-// omitted keys. The import omits the whole collection, which would be corrupt without that element. For example, a
-// list's indexes would shift, or a task in a queue would lose its payload.
+// uncarriable is the error for a collection element that the cluster cannot hold. The import then omits the whole
+// collection, and lists this text as the reason. Omitting only the element would corrupt the collection, for example
+// by shifting a list's indexes.
 type uncarriable string
 
 func (u uncarriable) Error() string { return string(u) }
@@ -102,8 +102,8 @@ func (b *builder) add(words ...string) error {
 
 // excessOf describes the size limit that an element exceeds. It returns "" if the cluster can hold the element.
 func excessOf(t collection.Type, words []string) string {
-	// The names of a stream's groups and consumers occur only in words[:groupWords]. For example, a pending entry
-	// starts with four words: its kind, the group, the entry ID and the consumer.
+	// groupWords is how many leading strings of a stream's element must be checked for long group or consumer names.
+	// For example, a pending entry starts with four strings: its kind, the group, the entry ID and the consumer.
 	const groupWords = 4
 	longName := func(name string) bool { return len(name) > collection.MaxGroupName }
 	switch {
@@ -143,8 +143,8 @@ func (b *builder) flush() error {
 
 func (b *builder) finish() error {
 	s := b.to
-	// If no element was read, the collection has vanished since the scan. An empty stream is not mistaken for a
-	// vanished one, because a stream's metadata counts as an element.
+	// If no element was read, the key has vanished from Redis since SCAN listed it. Count it as expired. An empty
+	// stream does not end up here, because its metadata counts as an element.
 	if len(b.piece.Elements) == 0 {
 		s.Expired++
 		return nil

@@ -32,11 +32,11 @@ func (t Target) Check(ctx context.Context, s *Snapshot) error {
 	return s.probes.Check(ctx, t.Cluster, t.Options, new(bulk.Progress))
 }
 
-// eachBatch divides the snapshot's collections into batches, and runs the callback for each batch concurrently. If
-// "small" is true, it covers only the small collections. Otherwise it covers only the large ones, one per batch.
+// eachBatch divides collections of the snapshot into batches, and runs the callback on the batches concurrently.
+// "small" selects either the small collections or the large ones. Each large collection is a batch of its own.
 //
-// After an error, no further call starts. Running calls are not cancelled, because the outcomes of their writes would
-// then be unknown.
+// After an error, eachBatch collects no further batch. It does not cancel running calls, because the outcomes of
+// their writes would then be unknown.
 func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func([]spooled) error) error {
 	inflight, size := max(1, t.Options.Inflight), 1
 	if small {
@@ -73,8 +73,9 @@ type collectionWriter struct {
 	done *Progress
 
 	kept, unknown atomic.Int64
-	// locks keeps two goroutines from writing the same key at once, which could happen because SCAN may return a key
-	// twice. A large collection takes several requests to write, and the requests of two writers must not interleave.
+	// These mutexes keep two goroutines from writing the same key at once. A hash of the key selects the mutex. SCAN
+	// may return a key twice, and the requests that write a large collection must not interleave with those of a
+	// second writer.
 	locks [1024]sync.Mutex
 	seed  maphash.Seed
 }
@@ -235,15 +236,15 @@ type comparedKey struct {
 	read    int64 // the number of elements read so far
 }
 
-// begin starts to compare an imported collection with its copy in the cluster. It computes the expected checksum from
-// the source's data. The caller then reads the copy, and passes each chunk to addPiece. If there is no chunk, the key
-// counts as missing.
+// begin starts to verify one imported collection, by computing the expected checksum from the source's data. The
+// caller then reads the collection from the cluster, and passes each chunk to addPiece. If addPiece is never called,
+// the key counts as missing.
 func (x *comparison) begin(c spooled) (*comparedKey, error) {
 	k := &comparedKey{horizon: time.Now().Add(soonExpired)}
 	want, err := c.digestAfter(x.from, k.horizon)
 	k.Difference = bulk.Difference{Key: c.Key, Want: []byte(want.String()), WantExpiry: expiryToMatch(c.ExpiryMs, x.KeepExisting)}
-	// The checksum leaves out hash fields that expire soon. If no field is left, the whole key may have expired, so
-	// accept a missing key.
+	// The comparison ignores hash fields that expire soon. If all fields of the hash expire soon, the whole key may
+	// already be gone. In that case, make a missing key count as a match.
 	if want.Elements == 0 {
 		k.Has, k.HasExpiry = k.Want, c.expiry()
 	}

@@ -41,8 +41,8 @@ func (o CopyOptions) ResumeText(cause error) string {
 	return bulk.ResumeText(cause, "--merge")
 }
 
-// WithOmissionsFile creates the file named in the field OmissionsFile, and passes the file to the callback. If the
-// callback fails, the file is removed. Without a file name, the callback's output is discarded.
+// WithOmissionsFile gives the callback a writer on which to list the items that cannot be copied. The list goes to a
+// new file at o.OmissionsFile, or is discarded if that path is empty. If the callback fails, the file is removed.
 func (o CopyOptions) WithOmissionsFile(read func(list io.Writer) error) error {
 	if o.OmissionsFile == "" {
 		return read(io.Discard)

@@ -21,8 +21,8 @@ type Etcd struct {
 	connection Connection
 	client     *clientv3.Client
 	revision   int64
-	// firstKey is the start of the imported range. Etcd.Changed needs to read some key to learn etcd's current
-	// revision. It uses this one, because the etcd user may lack access to keys outside the range.
+	// firstKey is the start of the imported range. Etcd.Changed reads this key just to learn etcd's current revision.
+	// An arbitrary key would not do, because the etcd user may have access only to the imported range.
 	firstKey string
 	// leaseEnds maps a lease's ID to its expiry time in ms since 1970, or to 0 if the lease has ended.
 	leaseEnds map[int64]int64

@@ -19,9 +19,9 @@ const firstPageKeys, maxPageKeys = 16, 256
 // etcdPages chooses the key range and the number of keys for each request of a paged read from etcd.
 //
 // On every request, etcd counts all keys in the range, even those that it does not return. Always asking for the
-// whole remaining range would therefore take quadratic time. So a request is narrowed to a prefix that the keys of
-// the previous page share. Once all keys with that prefix are read, one request covers the whole remaining range
-// again.
+// whole remaining range would therefore take quadratic time. So each request asks only for keys near the previous
+// page, by using a prefix of that page's keys. When those keys run out, one request for the whole remaining range
+// finds the next keys.
 type etcdPages struct {
 	start, end string
 	limit      int64

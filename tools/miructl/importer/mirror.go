@@ -69,8 +69,8 @@ func OpenMirror(ctx context.Context, source *Redis, target Target, namespace key
 	if err := source.connect(ctx); err != nil {
 		return nil, source.explain(err)
 	}
-	// Refuse a node of a Redis Cluster, because it holds only some of the keys. The comparison would wrongly report
-	// the keys that were copied from the other nodes as absent from Redis.
+	// Refuse a node of a Redis Cluster, because it holds only some of the keys. Miruvor's copy also has the other
+	// nodes' keys, and the comparison would wrongly report them as differences.
 	if source.info["cluster_enabled"] == "1" {
 		return nil, source.explain(errors.New("it is a node of a Redis Cluster, and only a single server can be compared"))
 	}
@@ -112,9 +112,9 @@ func (m *Mirror) Compare(ctx context.Context, keys []Key) ([]Mismatch, error) {
 // that field.
 func (m *Mirror) RunID() string { return m.source.info["run_id"] }
 
-// CheckSource checks that it is safe to repair the namespace from Redis. It fails with ErrDoubtfulSource if Redis has
-// restarted since OpenMirror, or if Redis is empty and the repair would delete keys. In these cases Redis has
-// probably lost its data, or is the wrong server.
+// CheckSource runs before a repair, which changes the keys in Miruvor to match Redis. It returns ErrDoubtfulSource if
+// Redis may have lost its data or may be the wrong server. One sign is that Redis has restarted since OpenMirror. The
+// other is that Redis is empty, and the repair would delete keys.
 func (m *Mirror) CheckSource(ctx context.Context, found []Mismatch) error {
 	info, err := m.source.readInfo(ctx)
 	if err != nil {
@@ -170,8 +170,8 @@ func (s suspectSet) add(k Key) error {
 
 // findDifferent scans a database of Redis, and adds each key whose copy differs to the given set.
 func (m *Mirror) findDifferent(ctx context.Context, d mirrorDatabase, suspects suspectSet) error {
-	// Any error that scan returns is blamed on Redis. But comparePage can also fail because of the Miruvor cluster.
-	// So save its error in pageErr, and return that unchanged.
+	// Keep the errors of comparePage apart, in pageErr, because they may come from the Miruvor cluster. Otherwise
+	// d.source.explain would present them as errors of Redis.
 	var pageErr error
 	comparePage := func(names []string) error {
 		found, err := d.compare(ctx, names)

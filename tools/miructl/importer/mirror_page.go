@@ -88,8 +88,9 @@ func beginningOf(value []byte) string {
 	return kvtext.Escape(value)
 }
 
-// surplusAmong takes keys that Redis lacks, and returns those that the cluster holds. It ignores keys that expire
-// within expiryTolerance, because a copied key may expire slightly later than the original.
+// surplusAmong checks the given keys, which Redis lacks, and returns those that exist in the cluster. It ignores a
+// key that will expire within expiryTolerance. Such a key may just have expired in Redis, since a copy can expire
+// slightly later than the original.
 func (d mirrorDatabase) surplusAmong(ctx context.Context, absent []string) (found []Mismatch, err error) {
 	for names := range slices.Chunk(absent, scanCount) {
 		keys := make([][]byte, len(names))
@@ -154,11 +155,11 @@ func wasReplaced(err error) bool {
 	return ok && (strings.HasPrefix(reply.Error(), "WRONGTYPE") || strings.HasPrefix(reply.Error(), "NOGROUP"))
 }
 
-// After the named keys were read from Redis into p, some may be missing. sortOut puts each missing key into one of
-// two lists:
-//   - p.uncarriable, if the cluster cannot hold the key. The text "omitted" lists these keys, one "reason<TAB>name"
-//     per line.
-//   - p.absent otherwise, which means that Redis does not have the key.
+// sortOut runs after an attempt to read the named keys from Redis into p. It classifies each key that did not end up
+// in p:
+//   - A key that the cluster cannot hold goes into p.uncarriable. The last argument lists these keys, as lines of the
+//     form "reason<TAB>name".
+//   - Any other key does not exist in Redis, and goes into p.absent.
 func (p *page) sortOut(database int, names []string, omitted string) error {
 	held, err := p.names()
 	if err != nil {

@@ -26,9 +26,9 @@ const (
 	firstPages = 32
 )
 
-// pageElements returns the number of elements to request for a collection's next page. It aims at a reply of at most
-// pageBytes, because replies take memory in both miructl and Redis. It assumes that the next elements have the same
-// average size as those already read.
+// pageElements returns how many of a collection's elements to request from Redis next. The reply should stay within
+// pageBytes, because it takes memory in both miructl and Redis. The estimate uses the average size of the elements
+// read so far.
 func (b *builder) pageElements() int {
 	const growth = maxPageElements / firstPageElements
 	read := int64(b.piece.Offset) + int64(len(b.piece.Elements))

@@ -31,8 +31,9 @@ func (p properties) text(name, otherwise string) string {
 	return fmt.Sprint(p[name])
 }
 
-// timeBefore returns the Unix time, in milliseconds, that lies idleMs in the past. It uses this machine's clock, so
-// the Redis server's clock does not matter. An idleMs of -1 means "never", and is returned unchanged.
+// timeBefore converts an idle time from Redis to a Unix timestamp, both in milliseconds. It subtracts idleMs from
+// this machine's clock, so the Redis server's clock does not matter. The value -1 means "never", and is returned
+// unchanged.
 func timeBefore(idleMs any) string {
 	ms, _ := idleMs.(int64)
 	if ms == -1 {
@@ -41,8 +42,10 @@ func timeBefore(idleMs any) string {
 	return strconv.FormatInt(max(0, time.Now().UnixMilli()-ms), 10)
 }
 
-// readStream reads a stream from Redis into the builder. It adds the metadata first, such as the last ID, then the
-// entries, and then each consumer group with its consumers and pending entries.
+// readStream reads a stream from Redis, and adds its parts to b in this order:
+//   - the stream's metadata, such as its last ID
+//   - the entries
+//   - each consumer group, with its consumers and pending entries
 func (r *Redis) readStream(ctx context.Context, key string, info *redis.Cmd, b *builder) error {
 	if err := info.Err(); err != nil {
 		return err

@@ -56,10 +56,10 @@ type Snapshot struct {
 	omitted                Omissions
 	seen                   *atomic.Int64
 
-	// keyPrefix is put before each imported key. It places the key in the destination's namespace and database.
+	// keyPrefix is put before each imported key, to place the key in the right namespace and database.
 	//
-	// kindSuffix is a text such as " in database 3", and names the Redis database being read. It is appended to the
-	// message that tells the user why a key cannot be imported.
+	// kindSuffix is appended to messages about skipped keys. It names the Redis database being read, as in " in
+	// database 3".
 	keyPrefix  []byte
 	kindSuffix string
 }
@@ -70,9 +70,9 @@ type entry struct {
 	ExpiryMs   int64 // the expiry time in ms since 1970, or 0 for never
 }
 
-// Take reads the keys to import from a source, and keeps them in temporary files. For each item that the cluster
-// cannot hold, it writes a line "reason<TAB>name" to the given writer. It counts the keys and collection elements in
-// *seen as it goes, so that the caller can show progress.
+// Take reads the keys to import from a source, and saves them in temporary files. If the cluster cannot hold an item,
+// Take writes the line "reason<TAB>name" to "list". To show progress, it increments "seen" for each key and each
+// collection element.
 func Take(ctx context.Context, from Source, prefix string, list io.Writer, seen *atomic.Int64) (*Snapshot, error) {
 	return newSnapshot(list, seen, func(s *Snapshot) error { return from.Read(ctx, prefix, s) })
 }
@@ -171,8 +171,8 @@ type records struct {
 	decoder *gob.Decoder
 	number  int
 	bytes   int64
-	// anyExpiry is used when the imported keys are verified against the cluster. If it is true, a key with an expiry
-	// must also have one in the cluster, but the two times may differ.
+	// anyExpiry relaxes the comparison of the imported keys with the cluster. If it is true, any two expiry times
+	// count as equal. A key that has lost its expiry still counts as different.
 	anyExpiry bool
 }
 

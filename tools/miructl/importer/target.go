@@ -26,9 +26,8 @@ type Target struct {
 	KeepExisting bool
 }
 
-// Progress counts the imported data that has been written to the cluster, or compared with it. The embedded field
-// Records counts keys, and the field Elements counts the elements of collections. Other goroutines may read the
-// counters at any time.
+// Progress counts how much of an import has been written or verified. bulk.Progress counts the keys, and Elements
+// counts the elements of collections. Other goroutines may read the counters at any time.
 type Progress struct {
 	bulk.Progress
 	Elements atomic.Int64
@@ -90,8 +89,8 @@ func (t Target) Write(ctx context.Context, s *Snapshot, done *Progress) (kept in
 
 // Compare checks the imported keys against the cluster, and returns the differences.
 //
-// If t.KeepExisting is set, a different expiry time does not count as a difference, but a missing expiry still does.
-// An existing key may come from an earlier import, which computed a slightly different expiry time.
+// With t.KeepExisting, the cluster may have kept a key from an earlier import, with a slightly different expiry time.
+// So in that mode Compare ignores differences in expiry times, but still reports a missing expiry.
 func (t Target) Compare(ctx context.Context, s *Snapshot, done *Progress) ([]bulk.Difference, error) {
 	want := s.records()
 	want.anyExpiry = t.KeepExisting

@@ -21,8 +21,8 @@ const maxResponseBytes = 4 << 20
 
 var errNotFound = errors.New("not found")
 
-// API is a minimal client for the secrets and role bindings of one Kubernetes namespace. The package makes only four
-// kinds of calls, which do not justify linking the client library of Kubernetes.
+// API is a minimal client for the secrets and role bindings of one Kubernetes namespace. Only four kinds of calls are
+// needed, so the official client library is not worth the dependency.
 type API struct {
 	secretsURL, bindingsURL, token string
 	client                         *http.Client

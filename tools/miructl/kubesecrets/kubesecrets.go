@@ -1,9 +1,10 @@
-// Package kubesecrets creates the secrets of the Helm chart from inside Kubernetes. Some deployment tools render the
-// chart without seeing which secrets exist, so the chart's templates cannot tell whether to generate new ones. This
-// package asks the Kubernetes API server, and keeps no state of its own.
+// Package kubesecrets creates the Helm chart's secrets from inside Kubernetes.
 //
-// The package never replaces a password or a CA. Its secrets have the same form as the secrets from the chart's
-// templates, so an installation can switch between the two ways of creating them.
+// The chart's templates can generate these secrets too, but under some deployment tools they cannot see which secrets
+// already exist. This package finds that out from the Kubernetes API server, and keeps no state of its own. It never
+// replaces a password or a CA.
+//
+// The templates and this package use the same format, so an installation can switch between them.
 package kubesecrets
 
 import (
@@ -96,11 +97,10 @@ func (s Secrets) EnsureCertificate(ctx context.Context, c Certificate, now time.
 	return []string{outcome, "created " + c.Secret}, s.create(ctx, c.Secret, typeTLS, data)
 }
 
-// ensureAuthority returns the CA, and creates one if there is none. It fails instead if the CA is missing while a
-// certificate is in use, because existing clients would not trust a new CA.
+// ensureAuthority returns the CA. It creates a missing CA only if no certificate is in use yet. Otherwise a missing
+// CA is an error, because existing clients would not trust a new one.
 //
-// A new CA is stored in its secret before it signs anything. An interrupted run therefore never leaves a certificate
-// whose CA is lost, and can be repeated.
+// A new CA is saved before it signs anything. So an interrupted run never leaves a certificate without its CA.
 func (s Secrets) ensureAuthority(ctx context.Context, c Certificate, inUse bool) (data map[string][]byte, outcome string, err error) {
 	found, err := s.API.get(ctx, c.AuthoritySecret)
 	switch {
@@ -150,8 +150,8 @@ func issue(ca map[string][]byte, c Certificate) (map[string][]byte, error) {
 	})
 }
 
-// inTempDir gives the callback a temporary directory, where the callback creates a certificate file and a key file.
-// It returns the contents of the two files in the format of a Kubernetes TLS Secret.
+// inTempDir runs the callback, which must create a certificate file and a key file in the given temporary directory.
+// inTempDir returns the contents of both files as the data of a Kubernetes TLS Secret.
 func inTempDir(write func(authority.Dir) (cert, key string, err error)) (map[string][]byte, error) {
 	dir, err := os.MkdirTemp("", "authority")
 	if err != nil {
@@ -171,9 +171,8 @@ func (s Secrets) create(ctx context.Context, name, kind string, data map[string]
 	return s.API.create(ctx, &secret{Metadata: metadata{Name: name, Labels: s.Labels, Annotations: keep}, Type: kind, Data: data})
 }
 
-// update patches an existing Kubernetes Secret with the entries in "data", if there are any. It also adds annotations
-// that stop Helm and Argo CD from deleting the Secret. Those annotations may be missing if an older Helm chart
-// created the Secret.
+// update writes "data", which may be empty, into an existing Kubernetes Secret. A Secret from an older Helm chart may
+// lack the annotations that keep Helm and Argo CD from deleting it, so update adds those too.
 func (s Secrets) update(ctx context.Context, old *secret, data map[string][]byte) error {
 	missing := maps.Clone(keep)
 	maps.DeleteFunc(missing, func(key, value string) bool { return old.Metadata.Annotations[key] == value })

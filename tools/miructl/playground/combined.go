@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// combine puts a router into each store's process. The first router gets the ports that a separate router would have.
-// Each further router gets the ports that follow its store's ports.
+// combine puts a router into each store's process. The first router uses the playground's usual router ports. The
+// port numbers of each further router come right after those of its store.
 func (p *plan) combine(c Config, ports *ports) {
 	// Make the placement driver create a new cluster with a temporary random password. The real password can be set
 	// only after the stores have joined. But the routers start together with the stores, and must not serve without a

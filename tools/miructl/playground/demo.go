@@ -24,9 +24,9 @@ const demoPatience = 10 * time.Second
 
 func (p plan) demoTokenFile() string { return filepath.Join(p.dir, demoName+".token") }
 
-// prepareDemo creates the sample namespace "demo" and a user of the same name, unless that name is taken. It sets
-// p.hasDemo if the namespace is usable. It does nothing if authentication is enabled, or if the playground is
-// ephemeral and thus meant for automated use.
+// prepareDemo creates a sample namespace and user, both named "demo", unless that name is taken. Afterwards p.hasDemo
+// says whether the namespace is usable. There is no demo if authentication is enabled, or in an ephemeral playground,
+// which is meant for automated use.
 func (p *Playground) prepareDemo(ctx context.Context, pd *pdclient.Client) error {
 	if p.config.Ephemeral {
 		return nil

@@ -1,5 +1,5 @@
-// Package playground runs a whole cluster on one machine: one placement
-// driver, several stores, one router, as child processes of miructl.
+// Package playground runs a whole cluster on one machine. A placement driver, several stores and a router run as
+// child processes of miructl.
 //
 //	plan      which processes there are: binaries, flags, ports, directories
 //	preflight what could go wrong is found before anything is started
@@ -7,12 +7,11 @@
 //	watch     say when a process died and how to start it again, or restart it
 //	stop      router, stores, placement driver; also those restarted by hand
 //
-// A Playground is used by one goroutine. Its data directory belongs to one
-// playground at a time, held by a lock that dies with the process. Children
-// outlive a parent that was killed; the next start finds them in the process
-// table and says how to stop them.
+// A Playground is used by one goroutine. A file lock keeps two playgrounds from sharing a data directory. If miructl
+// is killed, the lock is released, but the child processes keep running. The next start finds them, and tells the
+// user how to stop them.
 //
-// It uses only the public protocols and imports no service.
+// This package uses only the public protocols, and does not import the servers' code.
 //
 //	to change                                     edit
 //	a flag and its default; limits                tools/miructl/cli/playground.go; config.go

@@ -39,9 +39,8 @@ func (p *Playground) awaitFirstKeys(ctx context.Context) error {
 			p.say("Authentication is enabled, so the examples need credentials. `miructl auth reset-admin` replaces a lost password.")
 			last = nil
 		case kvpb.Reason_REASON_QUOTA_EXCEEDED:
-			// Treat an exceeded quota as success, because the reply shows that the router is ready. The user must
-			// have set the quota during an earlier run of this playground. That run has already written the sample
-			// keys.
+			// Treat an exceeded quota as success, because the reply shows that the router is ready. A quota exists
+			// only if this playground has run before, so the sample keys were already written then.
 			last = nil
 		}
 		return last == nil || errors.Is(last, errMisread), stage{text: fmt.Sprintf("the first keys could not be written and read back: %v", last)}

@@ -16,16 +16,16 @@ func (c Config) minStoreMemory() memory.Size {
 	return memory.MinStore
 }
 
-// defaultMemory returns the default for the total memory of all processes. Each process gets its minimum plus up to
-// 512 MiB, which leaves most of a large machine free. On a small machine, even the minimums may exceed the available
-// memory. That is acceptable, because a lightly loaded playground uses far less.
+// defaultMemory returns the default for the playground's total memory. Each process gets the minimum that it
+// requires, plus up to 512 MiB if that much is available. On a small machine, the result may exceed the available
+// memory. That is acceptable, because a lightly loaded playground uses far less than its limit.
 func (c Config) defaultMemory(available memory.Size) memory.Size {
 	const extra = 512 * memory.MiB // what each process gets above its minimum
 	return max(c.minMemory(), min(available, c.minMemory()+memory.Size(c.processes())*extra))
 }
 
-// memoryOf returns one process's share of the playground's total memory. Every process first gets its minimum, which
-// is "least" for this process. The remaining memory is split equally among all processes.
+// memoryOf returns one process's share of the playground's total memory. The argument is the minimum that this
+// process requires. After all processes have got their minimums, the remaining memory is split equally.
 func (c Config) memoryOf(least memory.Size) memory.Size {
 	return least + (c.Memory-c.minMemory())/memory.Size(c.processes())/memory.MiB*memory.MiB
 }

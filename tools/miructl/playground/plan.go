@@ -75,9 +75,8 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	driver := launch.Driver{
 		Addr: addrs[0], EtcdClientAddr: addrs[1], EtcdPeerAddr: addrs[2], MetricsAddr: addrs[3],
 		DataDir: filepath.Join(dir, "pd-1"), InitialStores: c.Stores, Shards: c.Shards,
-		// Pass --raft-log to the placement driver only if the user gave that flag; c.RaftLog is otherwise empty.
-		// Passing a default would cause a needless warning if the user later changed the setting raft.log. `cluster
-		// health` would then report that the flag is ignored.
+		// Do not substitute a default if c.RaftLog is empty. The driver would then always get the flag --raft-log. If
+		// the user later changed the cluster setting raft.log, cluster health would warn that the flag is ignored.
 		RaftLog: c.RaftLog,
 	}
 	made.pd = made.node(c, "placement driver", "pd-1", launch.DriverBinary, addrs,
@@ -102,9 +101,9 @@ func newPlan(c Config, dir, raftLogs string) (plan, error) {
 	return made, nil
 }
 
-// routerNode chooses the addresses and flags of a router. Its gRPC, Redis, HTTP and Sentinel ports listen on
-// Config.Listen. The returned node holds the addresses to connect to, which are loopback addresses if Config.Listen
-// is a wildcard such as 0.0.0.0.
+// routerNode chooses the addresses and flags of a router. The router's gRPC, Redis, HTTP and Sentinel ports listen on
+// Config.Listen. If that is a wildcard such as 0.0.0.0, the returned node has loopback addresses for connecting to
+// these ports.
 func (p plan) routerNode(c Config, ports *ports, offset int) node {
 	at := func(n int) string { return ports.allocate(offset + n) }
 	addrs, masterAddr := []string{at(0), at(1), at(2), at(4), at(3)}, at(6)
@@ -119,15 +118,15 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 		Addr: bound[0], AdvertiseAddr: addrs[0], RedisAddr: bound[1], HTTPAddr: bound[2], SentinelAddr: bound[3],
 		MetricsAddr: addrs[4], PD: p.pd.addr,
 	}
-	// Redis Sentinel clients ask the router for the address of the master. Give them a dedicated Redis port, but only
-	// if the router listens on loopback. Elsewhere a firewall or a container might block that extra port.
+	// If the router listens on loopback, open an extra Redis port, which Sentinel announces to clients as the master.
+	// On any other address, do without this port, because a firewall or a container might block it.
 	if c.Listen.IsLoopback() {
 		router.SentinelMasterAddr = net.JoinHostPort(c.Listen.String(), port(masterAddr))
 		addrs = slices.Insert(addrs, 4, router.SentinelMasterAddr)
 	}
 	n := node{addr: addrs[0], ports: addrs, spec: proc.Spec{Args: router.Args("--redis-allow-flush", "--admin-actions")}}
-	// If the router runs inside a store's process, limit the time that the router takes to stop. The playground kills
-	// a process that stops too slowly, and the store needs time for its own shutdown.
+	// If the router runs inside a store's process, give the router a timeout for stopping. Otherwise it could use up
+	// the process's whole grace period, and the store would be killed during its own shutdown.
 	if c.Combined {
 		n.spec.Args = append(n.spec.Args, "--stop-timeout="+routerGrace.String())
 	} else {
@@ -139,9 +138,9 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 		n.spec.Args = append(n.spec.Args, "--http-hosts=localhost")
 	}
 	if c.NoPassword {
-		// Without a password, the web console serves remote browsers only under the host names in --console-hosts.
-		// Even the user's own browser is remote if the playground runs in a container. So list "localhost" and the
-		// router's IP address in that flag.
+		// Allow the web console to be opened as "localhost" or by the router's IP address. Without a password, the
+		// console refuses a remote browser unless the URL's host is in --console-hosts. If the playground runs in a
+		// container, even the user's own browser counts as remote.
 		host, _, _ := net.SplitHostPort(n.addr)
 		n.spec.Args = append(n.spec.Args, "--console-hosts=localhost,"+host)
 	}
@@ -149,8 +148,8 @@ func (p plan) routerNode(c Config, ports *ports, offset int) node {
 	return n
 }
 
-// node returns the command line, log file and addresses for one daemon, without starting it. Each daemon gets a
-// different --pid-file flag, by which the playground can find it among the running processes.
+// node returns the command line, log file and addresses for one daemon, without starting it. The command line has a
+// unique --pid-file flag. The playground later finds the daemon by searching the running processes for that flag.
 func (p plan) node(c Config, name, file, binary string, addrs, args []string) node {
 	mark := "--pid-file=" + filepath.Join(p.dir, "run", file+".pid")
 	return node{

@@ -25,8 +25,8 @@ type stage struct {
 
 // progress holds the state for estimating the time until the playground is ready.
 type progress struct {
-	// The speed of the startup is measured from the moment when the first shard leaders are seen. "base" is the time
-	// from the start to that moment. baseLed is the number of shards that had a leader at that moment.
+	// These fields hold the first sample in which any shard had a leader. The speed of the startup is measured
+	// relative to this sample. "base" is the elapsed time, and baseLed is the number of shards with a leader.
 	base    time.Duration
 	baseLed uint32
 }

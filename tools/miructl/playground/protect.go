@@ -36,11 +36,11 @@ func (p *Playground) protect(ctx context.Context, pd *pdclient.Client) error {
 	})
 }
 
-// protectBeforeStores enables authentication early if the routers run inside the stores' processes. Such routers
-// start together with the stores, and must never serve without a password.
+// protectBeforeStores enables authentication before the stores start, if each store's process includes a router.
+// Those routers must never serve without a password.
 //
-// It acts only when an existing cluster is restarted. The users of a new cluster cannot be edited until the stores
-// have joined. So plan.combine has the placement driver create a new cluster with a temporary random password.
+// This works only for an existing cluster, because the users of a new cluster cannot be edited until its stores have
+// joined. A new cluster is protected by a temporary random password instead (see plan.combine).
 func (p *Playground) protectBeforeStores(ctx context.Context, pd *pdclient.Client) error {
 	if !p.plan.combined() || p.config.AdminPassword == "" {
 		return nil

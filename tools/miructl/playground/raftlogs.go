@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// By default, a playground keeps its Raft logs under /dev/shm, apart from its data directory. The logs stay there
-// even if the user deletes the data directory. Two small files, named below, therefore link the two directories to
-// each other. A later run uses them to find and remove such leftover logs.
+// By default, a playground keeps its Raft logs under /dev/shm. So the logs are left behind if the user deletes the
+// data directory. To let a later run remove such logs, each of the two directories has a file with the path of the
+// other.
 
 const (
 	placeFile = "raft-logs" // placeFile is a file in the data directory. It holds the path of the Raft log directory.
@@ -22,9 +22,9 @@ const (
 	ownerFile = "owner"
 )
 
-// raftLogs returns the Raft log directory that belongs to a data directory, and creates it on first use. It is
-// normally in /dev/shm. If onDisk is true, or /dev/shm has too little space, it is in the data directory instead,
-// which is slower.
+// raftLogs returns the Raft log directory for the data directory "dir", and creates it on first use. The logs
+// normally go to /dev/shm, which is faster than a disk. They go into the data directory if onDisk is true, or if
+// /dev/shm has too little space.
 func raftLogs(dir string, needBytes uint64, onDisk bool) (string, error) {
 	known, err := os.ReadFile(filepath.Join(dir, placeFile))
 	if err == nil {
@@ -53,8 +53,9 @@ func roomy(mount string, need uint64) bool {
 	return err == nil && !space.Below(need)
 }
 
-// sweep removes orphaned Raft log directories. A log directory is orphaned if its data directory was deleted, or now
-// refers to a different log directory. Whatever cannot be read is left alone.
+// sweep removes the Raft log directories that no playground uses any more. Each log directory names its playground's
+// data directory. The logs are removed if that data directory is gone, or has switched to other logs. After a read
+// error, the logs are kept.
 func sweep(memory string) {
 	places, _ := filepath.Glob(filepath.Join(memory, "playground-*"))
 	for _, place := range places {

@@ -10,18 +10,18 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// These are the times that the daemons get to stop before they are killed, at most 5 s in total. The router stops
-// first, so that no request is in flight while the stores persist their state. The placement driver stops last,
-// because the other daemons use it.
+// A daemon is killed if it does not stop within its grace period. The periods add up to less than 5 s.
+//
+// The router stops first, so that no request is in flight while the stores persist their state. The placement driver
+// stops last, because the other daemons use it.
 const (
 	routerGrace = 1200 * time.Millisecond
 	storeGrace  = 2200 * time.Millisecond
 	pdGrace     = 1200 * time.Millisecond
 )
 
-// Stop stops the router, then the stores, and then the placement driver. It finds even daemons that the user has
-// restarted by hand. If ctx ends, it kills the remaining daemons. It is safe to call whether Run has succeeded or
-// failed.
+// Stop stops the router, then the stores, and then the placement driver. That includes daemons that the user has
+// restarted by hand. If ctx ends, the remaining daemons are killed. Stop may be called even after Run has failed.
 func (p *Playground) Stop(ctx context.Context) {
 	p.say("\nStopping.")
 	var killed []string

@@ -30,8 +30,9 @@ const (
 	asAlias
 )
 
-// allowedFields says how the report treats each response field that could hold users' data: the field is kept,
-// filtered, replaced or omitted. A test checks that every field for which needsRule is true is listed here.
+// allowedFields keeps users' data out of the diagnostic report. It has a rule for each sensitive protobuf field in
+// the servers' responses: keep, filter, replace or omit the value. needsRule decides which fields are sensitive, and
+// a test checks that all of them are listed.
 var allowedFields = byField(map[rule]string{
 	keep: `ClusterStatusResponse.mode Finding.kind StoreProblem.kind ObservedMode.name HashRange.first HashRange.last
 		Operator.by Operator.from Operator.to Split.by Scheduler.name Setting.name Setting.default_value

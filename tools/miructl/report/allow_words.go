@@ -21,16 +21,16 @@ const hidden = "(hidden)"
 var vocabulary string
 
 var (
-	// wordPattern splits a server's message into words, each of which is then kept or hidden. A colon or a dot inside
-	// a word does not split it. Otherwise a key such as user:1 would leak into the report, because "user" and "1"
-	// each look harmless.
+	// wordPattern matches one word of a server's message. The diagnostic report shows or hides each word as a whole.
+	// Words may contain colons and dots. Otherwise the key user:1 would be shown, because "user" and "1" each look
+	// harmless.
 	wordPattern = regexp.MustCompile("[^\\s,;()`]*[^\\s,;()`.:?]")
 	// quantity matches words that are safe to show in the report: counts, durations, sizes, dates and names like
 	// pd-1. A number with more than six digits does not match, because it could be a user's key in hex.
 	quantity = regexp.MustCompile(`^((pd)?-?\d{1,6}(\.\d{1,3})?(%|[KMGT]i?B)?|-?(\d{1,4}(\.\d{1,9})?(h|m|s|ms|µs))+|` +
 		`\d{4}-\d\d-\d\d(T\d\d:\d\d:\d\dZ)?|\d\d:\d\d(:\d\d)?)$`)
-	// quotation matches an opening quote, or the start of a byte list such as [97 98]. Users' data may follow either,
-	// so the diagnostic report hides the rest of the message.
+	// quotation matches the point in a message where users' data may begin: an opening quote, or a byte list such as
+	// [97 98]. The diagnostic report hides everything from that point on.
 	quotation = regexp.MustCompile(`"|\B'|\[\d+[ \]]`)
 	// shortHex matches text such as "key 6162", where the digits may be a user's data in hex. The diagnostic report
 	// normally shows short numbers, but it must hide these digits.
@@ -64,11 +64,11 @@ func (f *filter) allowHostOf(addr string) {
 	}
 }
 
-// The method "message" hides users' data in a text from a server. The server may run any release, and the text may
-// include any error.
+// The method "message" hides users' data in a text from a server. The text can be any error of any release, so only
+// what is known to be safe stays visible.
 //
-// Servers print keys and values in quotes or in hex. So the method hides the first quote and everything after it.
-// That protects even a key that is an ordinary word. Before the quote, only these remain visible:
+// Servers print keys and values in quotes or in hex. Everything from the first quote onwards is hidden, because a key
+// may look like an ordinary word. Before the quote, only these remain:
 //   - short numbers, sizes and times
 //   - the cluster's addresses
 //   - words from the servers' source code

@@ -95,8 +95,9 @@ func causeOf(err error) string {
 	return string(errUnexpected)
 }
 
-// explain describes an error in words that are safe to include in the report. An unrecognized error could contain
-// secrets, so it gets only a generic description. Its original text is shown to the user as a progress message.
+// explain describes an error in words that are safe to share in the diagnostic report. An unrecognized error could
+// contain secrets, so it gets a generic description. The real error then appears only in miructl's progress output,
+// which is not part of the report.
 func (c *collector) explain(subject string, err error) string {
 	why := causeOf(err)
 	if why == string(errUnexpected) {

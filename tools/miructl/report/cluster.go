@@ -17,8 +17,8 @@ import (
 type query struct {
 	file string
 	ask  func(*pdclient.Client, context.Context) (proto.Message, error)
-	// The field "returns" tells a test the type of the response. Some fields of that type could hold users' data. The
-	// test checks that each of them has a redaction rule in allowedFields.
+	// The field "returns" holds a value of the response's type, and is used only by a test. The test checks that
+	// allowedFields has a redaction rule for each sensitive field of that type.
 	returns proto.Message
 }
 
@@ -50,8 +50,8 @@ type result struct {
 	err      error
 }
 
-// askDriver sends all of the report's queries to the placement driver concurrently. If the drivers have no leader,
-// the report thus waits for one timeout in total, instead of one for each query.
+// askDriver sends all queries for the diagnostic report to the placement driver. They run concurrently, so that an
+// unavailable driver costs only one timeout in total.
 func (c *collector) askDriver(ctx context.Context, endpoints []string) []result {
 	results := make([]result, len(queries))
 	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
@@ -80,8 +80,9 @@ func (c *collector) findDriver(ctx context.Context, endpoints []string) (*pdclie
 	return pdclient.Find(ctx, endpoints, pdclient.Options{Cluster: ident.ClusterID(c.clusterID), Credentials: c.creds, User: login.User, Secret: login.Secret})
 }
 
-// saveState writes the placement driver's responses to the report's archive. To protect users' data, the report hides
-// any text that it does not recognize. So call findProcesses first, which makes the cluster's addresses known.
+// saveState writes the placement driver's responses to the diagnostic archive, with users' data hidden. Call
+// findProcesses first. Otherwise the filter would not recognize the cluster's addresses in messages, and would hide
+// them too.
 func (c *collector) saveState(results []result, summary *Summary) {
 	for i, r := range results {
 		file := queries[i].file

@@ -17,8 +17,8 @@ const (
 	// maxProfileBytes bounds a profile after decompression.
 	maxProfileBytes = 32 << 20
 	maxProcesses    = 1000
-	// parallelProcesses limits how many processes are asked for their diagnostics at once. The requests may go
-	// through a router, and a router has the same limit for forwarding them.
+	// parallelProcesses limits how many processes are asked for their diagnostics at once. It matches the number of
+	// such requests that a router will forward at once.
 	parallelProcesses = 8
 	// profileSlack is the extra time that a process gets to deliver a CPU profile, on top of the profile's duration.
 	profileSlack = 2 * time.Second

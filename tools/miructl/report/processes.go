@@ -41,8 +41,8 @@ func (p process) directory() string { return unsafeInFileName.ReplaceAllString(p
 
 // metricsPort returns the host:port from which miructl can fetch the process's metrics, or "" if that is unknown.
 //
-// A metrics address such as 0.0.0.0:7403 or 127.0.0.1:7403 would lead miructl to its own machine. So such a host is
-// replaced with the host in p.addr. If the metrics address is missing, the default port on that host is assumed.
+// The result is normally p.metricsAddr. If that has a wildcard or loopback host, miructl would reach its own machine,
+// so the host comes from p.addr instead. If p.metricsAddr is empty, the default metrics port is assumed as well.
 func (p process) metricsPort() string {
 	host, port, err := net.SplitHostPort(p.addr)
 	if err != nil {
@@ -95,9 +95,9 @@ func (c *collector) discoverAt(ctx context.Context, addr string) (*pdpb.Discover
 	return pdpb.NewDiscoveryClient(conn).Discover(ctx, &pdpb.DiscoverRequest{})
 }
 
-// findProcesses finds the daemons to collect diagnostics from, and adds them to c.processes. It also fills c.relays
-// with routers that can forward requests to those daemons. Its inputs are the placement driver's responses and the
-// list of endpoints that have answered.
+// findProcesses fills c.processes with the daemons to collect diagnostics from. It also fills c.relays with routers
+// that can forward requests to those daemons. "answered" lists the user's endpoints that have proved reachable, and
+// "state" holds the placement driver's responses.
 func (c *collector) findProcesses(ctx context.Context, answered []string, state []result, summary *Summary) {
 	listed := false
 	for _, r := range state {
@@ -134,9 +134,9 @@ func (c *collector) findProcesses(ctx context.Context, answered []string, state 
 	}
 }
 
-// findRelays looks for relays, which are routers that fetch the diagnostics of other processes for miructl. It first
-// tries the user's endpoints, because only they may be reachable through a tunnel. If none of them works, it tries
-// the cluster's other routers.
+// findRelays looks for relays, which are routers that fetch the diagnostics of other processes for miructl. It tries
+// the user's endpoints first: if miructl connects through a tunnel, all other addresses may be unreachable. The
+// cluster's other routers are the fallback.
 func (c *collector) findRelays(ctx context.Context, endpoints []string) {
 	c.tryRelays(ctx, endpoints)
 	if len(c.relays) > 0 {
@@ -151,10 +151,11 @@ func (c *collector) findRelays(ctx context.Context, endpoints []string) {
 	c.tryRelays(ctx, routers)
 }
 
-// tryRelays looks for relays among the given routers. A relay fetches the diagnostics of other processes for miructl.
+// tryRelays tests which of the given routers can act as relays, that is, fetch the diagnostics of other processes for
+// miructl.
 //
-// Each router is tested by asking it for its list of stores, with the user's login. Up to maxRelays routers that
-// answer are added to c.relays. The listed stores are added to c.processes.
+// It logs in to each router, and asks for the list of stores. Up to maxRelays of the routers that answer are added to
+// c.relays. The stores are added to c.processes.
 func (c *collector) tryRelays(ctx context.Context, addrs []string) {
 	type candidate struct {
 		conn   *grpc.ClientConn
@@ -202,8 +203,8 @@ func (c *collector) addListed(drivers []string, routers []*pdpb.RouterReport) {
 	}
 }
 
-// addLostRouters adds to c.processes each router that is reported as lost in a health issue. The cluster no longer
-// lists such a router, but the router may still be running.
+// addLostRouters looks through the health issues for lost routers, and adds those routers to c.processes. A lost
+// router is missing from the cluster's list of routers, but may still be running.
 func (c *collector) addLostRouters(issues []*pdpb.Finding) {
 	for _, issue := range issues {
 		if issue.Kind == pdpb.FindingRouterLost && plainAddress.MatchString(issue.Router) {
@@ -212,8 +213,8 @@ func (c *collector) addLostRouters(issues []*pdpb.Finding) {
 	}
 }
 
-// addStore adds a store to the processes from which diagnostics are collected. If several stores have had the same
-// address, it keeps the one with the highest ID, because only the newest store can be running there.
+// addStore adds a store to the processes to collect diagnostics from. If several stores have had the same address,
+// only the newest can be running there. So the store with the highest ID replaces the others.
 func (c *collector) addStore(id uint64, addr, metricsAddr string) {
 	if id > c.storeAt[addr] {
 		c.storeAt[addr] = id

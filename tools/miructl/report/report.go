@@ -79,9 +79,9 @@ type page struct {
 	clean func([]byte) ([]byte, error)
 }
 
-// pages returns the diagnostic pages to fetch from each process, in order. The version comes first, as a test of the
-// connection. The goroutine profile comes early, because it is needed to diagnose a deadlock. Some later pages take
-// locks, and would hang in a deadlocked process.
+// pages returns the diagnostic pages to fetch from each process, in order. The first page, the version, is also used
+// to test the connection. The goroutine profile must come before the pages that take locks. In a deadlocked process
+// those pages hang, and the profile is needed to find the deadlock.
 func (c *collector) pages() []page {
 	all := []page{
 		{diagpb.Page_PAGE_VERSION, "version.txt", cleanVersion},

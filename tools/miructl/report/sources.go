@@ -30,8 +30,10 @@ type source struct {
 // sourcesOf returns the ways to fetch a process's diagnostics, in the order in which they are tried:
 //
 //  1. Through a router. This needs only an administrator's login, and works through a tunnel.
-//  2. From the main port. This works without routers, but needs a node certificate if there is TLS.
-//  3. From the metrics port. This works with expired certificates, older releases and processes that are starting.
+//  2. From the process's main (gRPC) port. With TLS, miructl needs the certificate of a store, router or driver for
+//     this.
+//  3. From the process's metrics port. This works even if certificates have expired, or the process has an older
+//     release or is still starting.
 func (c *collector) sourcesOf(p process) (all []*source) {
 	call := func(ctx context.Context, conn *grpc.ClientConn, req *diagpb.GetPageRequest) ([]byte, error) {
 		resp, err := diagpb.NewDiagnosticsClient(conn).GetPage(ctx, req)
@@ -92,9 +94,9 @@ func (c *collector) readPage(ctx context.Context, sources []*source, p page) (co
 	return nil, strings.Join(causes, "\n")
 }
 
-// readInTurn reads one diagnostic output. If the process is busy with another CPU profile, readInTurn waits for that
-// profile to end and tries again. Two profiles collide when a store and a router share a process, because the report
-// asks both at the same time.
+// readInTurn reads one page of a process's diagnostics, such as a CPU profile. A process can take only one CPU
+// profile at a time. If it is already taking one, readInTurn waits and retries once. That happens when a store and a
+// router share a process, because miructl profiles them concurrently.
 func (c *collector) readInTurn(ctx context.Context, s *source, p page) (content []byte, why string) {
 	if content, why = c.readFrom(ctx, s, p, c.config.Timeout); why != string(errProfiling) {
 		return content, why

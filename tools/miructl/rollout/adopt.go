@@ -18,22 +18,24 @@ import (
 // Adoption holds the options of Adopt, which rebuilds the plan (the list of machines and their roles) by inspecting a
 // running cluster.
 type Adoption struct {
-	// Host is the machine that Adopt asks first, to learn the cluster's endpoints and credentials. Any machine of the
-	// cluster will do. An empty Host means the local machine.
+	// Host is the machine at which the inspection of the running cluster begins. It supplies the cluster's endpoints
+	// and credentials. Any machine of the cluster will do, and "" means the local machine.
 	Host string
-	// Files is for the case that miructl cannot run commands on the machines, so Rollout.Machines is nil. The
-	// administrator then runs `cluster describe-machine` by hand, and saves the output in these files.
+	// Files names files that hold the output of `miructl cluster describe-machine`. The administrator creates them by
+	// hand if miructl cannot run commands on the machines.
 	Files []string
 	// Password, if set, is used for the user admin instead of the password that is stored on the machines.
 	Password string
-	// From is an optional directory with a CA. Adopt cannot recover the private key of the cluster's CA, so it
-	// switches the cluster to this CA. If From is empty, Adopt creates a new CA instead.
+	// From is a directory with the CA that the cluster will use from now on. If From is empty, a new CA is created.
+	// The cluster cannot keep its current CA, because that CA's private key cannot be recovered from the machines.
 	From authority.Dir
 }
 
-// Adopt rebuilds the administrator's configuration directory (r.Dir) by inspecting a running cluster. That directory
-// holds the list of machines, the CA and the secrets. The inspection yields no private keys, so Adopt then begins a
-// rotation to a new CA. If the directory has already been rebuilt, Adopt only continues an unfinished rotation.
+// Adopt rebuilds the administrator's configuration directory, r.Dir, by inspecting a running cluster. The directory
+// holds the list of machines, the CA and the secrets.
+//
+// The CA's private key cannot be recovered this way, so Adopt also begins a rotation to a new CA. If Adopt is run
+// again, it only continues that rotation.
 func (r *Rollout) Adopt(ctx context.Context, a Adoption) (o Outcome, err error) {
 	if !r.Dir.HasPlan() {
 		found, password, err := r.discover(ctx, a)

@@ -15,9 +15,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// A draining store keeps the state "draining" even when it is down. So miructl checks when the store last reported to
-// the placement driver. After silentAfterMs without a report, the store counts as down. The value covers several
-// report intervals.
+// silentAfterMs is how long a store may go without reporting before miructl treats it as down. The value covers
+// several report intervals. miructl cannot rely on the store's state alone, because a draining store stays "draining"
+// even when it is down.
 const silentAfterMs = 5000
 
 // errLogin marks a failed login, and its text tells the user what to do. This error is never retried.
@@ -37,9 +37,9 @@ type Cluster interface {
 	ForgetRouter(ctx context.Context, addr string) error
 }
 
-// Drivers is a function type that implements Cluster. The function connects to the placement drivers, and runs the
-// callback with the client. It must create a new client each time, because reconfiguring the machines can change the
-// set of placement drivers.
+// Drivers implements Cluster with a single function. That function opens a client for the placement drivers, and
+// passes it to the callback. It must open a new client each time, because reconfiguring the machines can change the
+// set of drivers.
 type Drivers func(ctx context.Context, call func(context.Context, *pdclient.Client) error) error
 
 // Look implements Cluster.

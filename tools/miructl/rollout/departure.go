@@ -116,9 +116,9 @@ func (r *Rollout) drain(ctx context.Context, c Cluster, p bundle.Plan, m bundle.
 				return remaining{int(s.Replicas), fmt.Sprintf("replicas to move off store %d", s.Store.Id)}
 			}
 		}
-		// Try the store's removal as a dry run, before the store is stopped. Even a drained store may have old
-		// replica data with writes that the other stores have lost. The dry run makes the placement driver look for
-		// such data, which is possible only on a running store.
+		// Check with a dry run that the store can be removed. The placement driver refuses if the store has set aside
+		// old replica data, which may hold writes that the other stores have lost. The driver makes this check only
+		// for a running store, so ask before stopping the store.
 		err := steer(ctx, c, slices.Concat(running, silent), pdpb.StoreAction_STORE_ACTION_REMOVE, true)
 		return cmp.Or(err, checkSpareDriver(v, p, m))
 	}))

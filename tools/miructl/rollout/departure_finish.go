@@ -41,14 +41,13 @@ func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
 	return nil
 }
 
-// checkFollowed returns nil once a machine's move, replacement or removal has taken effect. It checks that the
-// daemons run on the new host, if there is one. It also checks that no daemon runs on the old host, unless the
-// cluster has reused that address.
+// checkFollowed returns nil once a machine's move, replacement or removal has taken effect. After a move or
+// replacement, the daemons must be running at the new address. No daemon may be running at the old address, unless a
+// current machine uses that address.
 func checkFollowed(v View, p bundle.Plan, d bundle.Departure) error {
 	switch m, planned := p.Machine(d.To); {
-	// d.To is the address of the machine that takes over from the old one. If the cluster has no such machine, skip
-	// the checks of its daemons. Either there never was a replacement, or a later command has removed the replacement
-	// too.
+	// If the cluster has no machine at the new address d.To, there are no new daemons to wait for. Either the old
+	// machine was removed without a replacement, or a later command has removed the replacement.
 	case !planned:
 	case !v.hasStore(m):
 		return fmt.Errorf("the store of %s has not joined", m.Host)
@@ -64,9 +63,9 @@ func checkFollowed(v View, p bundle.Plan, d bundle.Departure) error {
 	return v.checkDrivers(p)
 }
 
-// removeFormer is the cleanup after a machine was moved, replaced or removed. It makes the cluster forget the router
-// and the stopped stores at the old address, d.Host. No data is at risk: the placement driver refuses to remove a
-// store that a shard may still need.
+// removeFormer cleans up after a machine was moved, replaced or removed. It removes the old machine's stopped stores
+// from the cluster, and makes the cluster forget the old machine's router. No data is at risk: the placement driver
+// refuses to remove a store that a shard may still need.
 func (r *Rollout) removeFormer(ctx context.Context, c Cluster, v View, p bundle.Plan, d bundle.Departure) error {
 	old := bundle.Machine{Host: d.Host}
 	_, inUse := p.Machine(d.Host)

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// inspect asks each machine which version of the cluster's configuration it has installed, and saves the answers in
-// r.described. It fails if a machine has a version that the administrator's directory lacks. That directory is then
-// an outdated copy.
+// inspect asks each machine which revision of the cluster's configuration it has installed, and saves the answers in
+// r.described. It fails if a machine's revision is unknown in s, which means that the administrator's copy of the
+// configuration is outdated.
 //
 // A machine that is down or broken is skipped, so that it cannot block the repair of another machine.
 func (r *Rollout) inspect(ctx context.Context, s bundle.State) error {
@@ -71,9 +71,9 @@ func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 
 // deliver installs a bundle (a file with settings and secrets) on its machine.
 //
-// The bundle may move the router into or out of the store's process. deliver marks that move as finished in
-// r.described, the cached state of the machines. A later step of the same command would otherwise think that the move
-// is still pending.
+// A bundle can change the machine's Mode, which says whether the router runs inside the store's process. So the
+// cached Mode in r.described is updated too. Otherwise later steps of this command would think that the change is
+// still pending.
 func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) error {
 	r.sayf("installing %s", b.File)
 	if err := r.Machines.Install(ctx, b); err != nil {
@@ -107,20 +107,20 @@ func (r *Rollout) turnOf(s bundle.State, b bundle.Written) int {
 	return 3
 }
 
-// When a machine with a placement driver is removed, another of the cluster's machines starts a driver instead.
-// takesSeat reports whether m is such a machine: it should run a driver, but has none yet.
+// takesSeat reports whether m is an existing machine that should run a placement driver, but has none yet. This
+// happens when m takes over the driver of a removed machine.
 func (r *Rollout) takesSeat(p bundle.Plan, m bundle.Machine) bool {
 	d := r.described[m.Host]
 	return m.Driver != "" && d.Cluster == p.ID && !d.HasDriver
 }
 
-// checkSpare fails if a machine's new configuration would stop a daemon that the cluster needs right now. Daemons
-// stop in these cases:
+// checkSpare fails if installing a machine's new configuration would stop a daemon that the cluster needs right now.
+// Daemons stop in these cases:
 //   - The machine is removed, or changes its address.
-//   - Its router moves into or out of the store's process.
+//   - The machine's router moves into or out of the store's process.
 //
-// Every command that installs a configuration needs this check. The configuration may contain such a change from an
-// earlier, unfinished command.
+// Even unrelated commands need this check, because an unfinished command may have left such a change in the
+// configuration.
 func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, retired bool) error {
 	d := r.described[host]
 	movesWhileServing := d.Cluster == s.Plan.ID && d.Host != host && d.HasHost
@@ -145,9 +145,9 @@ func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, r
 	}))
 }
 
-// postpone makes the current command skip the machine b.Host, which therefore keeps its old configuration. If that
-// machine was to be removed, it keeps its placement driver for now. So the machine chosen to run the replacement
-// driver is skipped too.
+// postpone makes the current command skip the machine b.Host, so that the machine keeps its old configuration. If
+// this postpones the machine's removal, its placement driver keeps running. The replacement driver must then not
+// start yet, so that driver's machine is skipped too.
 func (r *Rollout) postpone(p bundle.Plan, b bundle.Written, cause error) {
 	r.skipped[b.Host] = fmt.Errorf("%s: %w", b.Host, cause)
 	for _, m := range p.Machines {

@@ -7,12 +7,12 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// Switch changes whether a machine's router runs inside the store's process or as a separate process. It applies to
-// the machines named in "args", or to all machines if none is named.
+// Switch moves a machine's router into or out of the store's process. It applies to the machines named in "args", or
+// to all machines if none is named.
 //
-// If miructl can run commands on the machines, Switch handles one machine at a time. It saves that machine's new
-// configuration, and then restarts the machine's daemons. After an interruption, at most one machine therefore still
-// needs its restart. The next command that installs the configuration restarts that machine's daemons.
+// If miructl can run commands on the machines, Switch reconfigures and restarts them one at a time. So an
+// interruption leaves at most one machine half switched. The next command that installs the configuration finishes
+// that machine.
 func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (Outcome, error) {
 	s, err := r.Dir.State()
 	if err != nil {
@@ -26,8 +26,8 @@ func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (
 		result, err := r.Dir.Switch(mode, hosts...)
 		return Outcome{Result: result}, err
 	}
-	// Refuse if a machine's move, replacement or removal is unfinished. Such a change must reach the machines in a
-	// particular order, which Switch does not follow.
+	// Do not reconfigure the routers while a machine's move, replacement or removal is unfinished. That change must
+	// reach the machines in a particular order, which the loop below does not follow.
 	if len(s.Unfinished) > 0 {
 		return Outcome{}, fmt.Errorf("an earlier change is not finished: first repeat %v", s.Unfinished[0])
 	}
@@ -76,8 +76,8 @@ func (r *Rollout) switchMachine(ctx context.Context, s bundle.State, m bundle.Ma
 	}
 	if state := r.described[m.Host].Mode; state.Switches(m.Mode) {
 		err := r.await(ctx, looking(ctx, c, func(v View) error {
-			// If the router is to move into the store's process, wait until the store is running. Do not require that
-			// for moving the router out. The router may be the very reason why the shared process is down.
+			// Move the router into the store's process only once the store is running. Moving the router out is
+			// allowed even while the store is down, because the router may be what brings their shared process down.
 			if state.Configured == bundle.Separate && m.Mode == bundle.Combined && !v.hasStore(m) {
 				return fmt.Errorf("the store of %s does not run, so it cannot take over the router", m.Host)
 			}

@@ -16,18 +16,16 @@ const (
 	// stallTimeout is how long a command waits for the cluster without seeing progress. It is long enough to move a
 	// shard of 8 GiB, which takes about two minutes.
 	stallTimeout = 5 * time.Minute
-	// Before it changes a machine, miructl checks that the change is safe. It retries a failing check for
-	// checkTimeout, and then refuses the change.
-	//
-	// The time is enough for the cluster to notice a failure, or to elect a leading placement driver. It includes 15
-	// s in which a newly elected driver waits for reports from the stores.
+	// checkTimeout is how long miructl waits until it is safe to change a machine. After that, it refuses the change.
+	// The time lets the cluster notice a failure, or elect a new leading placement driver. A new driver may need 15 s
+	// just to collect the stores' reports.
 	checkTimeout = 40 * time.Second
 	// progressInterval is the least time between two progress messages during a wait.
 	progressInterval = 5 * time.Second
 )
 
-// Rollout is one run of a command that reconfigures a cluster's machines. It updates the plan, which lists the
-// machines and their roles. It then gives each machine a new bundle, a file with that machine's settings and secrets.
+// Rollout is one run of a command that reconfigures a cluster's machines. It first updates the plan (the list of
+// machines and their roles). It then installs a new bundle (a file with settings and secrets) on each machine.
 type Rollout struct {
 	Dir bundle.Dir
 	// Machines runs commands on the cluster's machines, for example to install a new configuration. It is nil if the
@@ -48,17 +46,16 @@ type Rollout struct {
 // if anything.
 type Outcome struct {
 	bundle.Result
-	// AwaitsBundles is non-empty if the command cannot finish until the administrator installs the bundles by hand. A
-	// bundle is a machine's configuration file. The text says what is still missing, as in "the store of HOST has not
-	// joined".
+	// AwaitsBundles says what the command is still waiting for, such as "the store of HOST has not joined". It is set
+	// only if the administrator must first install the bundles (the machines' configuration files) by hand.
 	AwaitsBundles string
 	// AwaitsClients says that a CA rotation is paused until the clients trust the new CA.
 	AwaitsClients bool
 }
 
-// Change applies a simple change to the cluster's machines. First the callback edits the configuration in r.Dir. Then
-// Change installs the result on the machines, provided that miructl can run commands there. It does not suit changes
-// that need further steps after the installation.
+// Change runs the callback, which edits the cluster's configuration in r.Dir. If miructl can run commands on the
+// machines, Change then installs the new configuration there. Use it only for changes that are complete once they are
+// installed.
 func (r *Rollout) Change(ctx context.Context, change func() (bundle.Result, error)) (Outcome, error) {
 	if r.Dir.HasPlan() {
 		if _, err := r.begin(ctx); err != nil {
@@ -69,9 +66,8 @@ func (r *Rollout) Change(ctx context.Context, change func() (bundle.Result, erro
 	if err != nil || r.Machines == nil {
 		return Outcome{Result: result}, err
 	}
-	// Install the configuration on all machines, even on unaffected ones, so that each knows the latest revision. An
-	// administrator might later run miructl with an outdated copy of the configuration. Any machine can then
-	// recognize the copy as outdated, and refuse it.
+	// Install the configuration even on unaffected machines, so that all machines know the latest revision. That lets
+	// any machine detect an administrator who later uses an outdated copy of the configuration.
 	if result, err = r.Dir.Bundles(); err != nil {
 		return Outcome{}, err
 	}
@@ -107,8 +103,9 @@ func (r *Rollout) begin(ctx context.Context) (bundle.State, error) {
 
 // awaitEffect waits for a change to take effect in the cluster, by repeating the callback until it returns nil.
 //
-// If the administrator installs the configuration by hand, the callback runs only once. Its error then means "not
-// yet", and is stored in o.AwaitsBundles instead of being returned. A failed login is still returned as an error.
+// If the administrator installs the configuration by hand, awaitEffect does not wait. It runs the callback once, and
+// saves any error in o.AwaitsBundles to show what is still missing. Only a failure to log in to the cluster is
+// returned as an error.
 func (r *Rollout) awaitEffect(ctx context.Context, o *Outcome, effect func() error) error {
 	if r.Machines != nil {
 		return r.await(ctx, effect)

@@ -29,9 +29,9 @@ func (r *Rollout) BeginRotation(ctx context.Context, from authority.Dir) (o Outc
 	return o, err
 }
 
-// FinishRotation runs the remaining stages of a CA rotation. Call it once the clients trust the new CA. It never
-// starts a rotation. Otherwise running the command twice would switch to yet another CA, which the clients do not
-// trust.
+// FinishRotation runs the remaining stages of a CA rotation. Call it once the clients trust the new CA. If no
+// rotation is under way, it does nothing. So a repeated call cannot switch to yet another CA, which the clients would
+// not trust.
 func (r *Rollout) FinishRotation(ctx context.Context) (o Outcome, err error) {
 	if o.State, err = r.begin(ctx); err != nil || o.Rotation.Stage == "" {
 		return o, err
@@ -86,8 +86,8 @@ func (r *Rollout) runStage(ctx context.Context, o *Outcome) error {
 }
 
 // checkAllPlanned fails if the cluster has a store or placement driver that is missing from the plan (the list of
-// machines). Such a process would get no new certificate in a CA rotation, and would lose its connections. Routers
-// may be missing from the plan; the administrator must then update them, like clients.
+// machines). A CA rotation would give that process no new certificate, and so cut it off. Routers outside the plan
+// are allowed, but the administrator must update their certificates by hand.
 func checkAllPlanned(v View, p bundle.Plan) error {
 	addrs := slices.Clone(v.Status.Pds)
 	for _, s := range v.Stores {

@@ -27,8 +27,8 @@ const (
 	// asRoot is the prefix that runs a shell command as root. The flag -n keeps sudo from asking for a password. A
 	// password could not be entered, because standard input carries the file that is being installed.
 	asRoot = `$([ "$(id -u)" = 0 ] || echo sudo -n) `
-	// codeUsage is miructl's exit code for a usage error. A machine returns it if its miructl is too old to have the
-	// command `cluster describe-machine`.
+	// codeUsage is miructl's exit code for a usage error. If `cluster describe-machine` exits with this code, the
+	// machine's miructl is too old to know that command.
 	codeUsage = 2
 )
 

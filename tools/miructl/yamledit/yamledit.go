@@ -23,8 +23,8 @@ type File struct {
 	changed  bool
 }
 
-// Mapping is a file's top level, or a section (the mapping under a top-level key). A missing section reads as empty,
-// and is created when a key is set in it.
+// Mapping gives access to the keys at the top level of a YAML file, or in one section. A section is the mapping under
+// a top-level key. A missing section is treated as empty, and is created when its first key is set.
 type Mapping struct {
 	file    *File
 	section string

@@ -2,20 +2,21 @@ package bench
 
 import "time"
 
-// These constants estimate the time that a benchmark spends outside its measurements:
+// These constants help to fit the benchmark into its time limit. They estimate the time spent outside the
+// measurements:
 //   - "overhead" is the time to start, fill and stop one cluster.
 //   - "warmup" is the warm-up before each measurement.
 //   - "between" is the time lost between two measurements.
 //
-// The estimates need not be exact, because each measurement's duration is computed from the time that is really left.
+// Rough estimates are enough, because the remaining time is divided up again before each measurement.
 const (
 	overhead = 8 * time.Second
 	warmup   = 1500 * time.Millisecond
 	between  = 200 * time.Millisecond
 )
 
-// minWindow and maxWindow bound the duration of one measurement. The kernel counts CPU time in ticks of 10 ms, which
-// is 1 % of a second. Below one second, the CPU figures would therefore be too coarse.
+// minWindow and maxWindow bound the duration of one measurement. A shorter measurement would give imprecise CPU
+// figures, because the kernel counts CPU time in steps of 10 ms.
 const (
 	minWindow = time.Second
 	maxWindow = 15 * time.Second

@@ -1,7 +1,7 @@
 // Package bench compares Miruvor with other systems, on local clusters of three replicas. Systems and workloads are
-// in plan.go, performance goals in targets.go.
+// in plan.go, and performance goals in targets.go. The other systems run in a common setup. If several setups are
+// common, each system gets the one that favours it.
 //
-// A round is one repetition of all measurements. Each round starts, fills, measures and stops one system at a time,
-// so that the systems do not disturb each other. The order rotates between rounds. The other systems use their usual
-// settings. Where there is a choice, they get the setting that favours them.
+// All measurements are repeated several times, and the code calls each repetition a round. Only one system runs at a
+// time, so that the systems do not disturb each other. Their order rotates between rounds.
 package bench

@@ -44,8 +44,8 @@ type contender struct {
 	name  string
 	start func(context.Context) (*cluster.Cluster, error)
 	ways  []variant
-	// The field "loads" holds the requested measurements for all systems in the benchmark. Each contender uses only
-	// the entries that name its own system. An empty list selects the default measurements.
+	// The field "loads" lists the measurements that the caller has requested. Entries for other systems are ignored.
+	// An empty list selects the default measurements.
 	loads []Load
 }
 

@@ -1,4 +1,3 @@
-// Package cli is the command line of miruload. A study is an experiment that consists of several measurements;
-// study.go lists the studies and builds a command for each. Every other command has its own file, and is registered
-// in root.go.
+// Package cli is the command line of miruload. Most subcommands are benchmarks called studies, and study.go builds
+// all of those. Each remaining subcommand has its own file, and is registered in root.go.
 package cli

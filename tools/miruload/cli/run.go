@@ -244,8 +244,8 @@ func terminal(out io.Writer) *os.File {
 	return nil
 }
 
-// Before a measurement, miruload fills the cluster with keys. The function "filling" returns a callback that prints
-// the progress of that step, once per 1 %. It returns nil if "out" is not a terminal.
+// The function "filling" returns a callback that shows progress while miruload writes the initial keys. The callback
+// updates the display after each 1 % of the keys. The result is nil if "out" is not a terminal.
 func filling(out io.Writer, keys uint64) func(int) {
 	f := terminal(out)
 	if f == nil {

@@ -48,8 +48,8 @@ var studies = []func(*runner.Runner) runner.Study{
 	watch.Study,
 }
 
-// newStudy builds the subcommand for one benchmark. The subcommand prints the report and saves it in each file
-// format. If the benchmark fails partway, the results so far are still reported.
+// newStudy builds the subcommand for one benchmark. The subcommand prints the report, and saves it as JSON, Markdown
+// and HTML. If the benchmark fails partway, the report has the results so far.
 func newStudy(declare func(*runner.Runner) runner.Study) *cobra.Command {
 	r := &runner.Runner{}
 	study := declare(r)

@@ -82,8 +82,8 @@ const (
 	lookEvery    = launch.PollInterval
 
 	// A process is killed if it does not stop within its grace period. playgroundGrace is long, because `miructl
-	// playground` must stop its daemons and clean up. peerGrace is for other systems, such as etcd and Redis, which
-	// need no clean shutdown.
+	// playground` must stop its daemons and clean up. peerGrace is for all other processes, such as etcd and Redis,
+	// which need no clean shutdown.
 	playgroundGrace = 15 * time.Second
 	peerGrace       = time.Second
 )

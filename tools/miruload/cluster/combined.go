@@ -15,13 +15,14 @@ const (
 	// combinedMemory sets the memory of a local process that runs both a store and a router. It gets as much as a
 	// separate store and a separate router together.
 	combinedMemory = "--memory=1792MiB"
-	// If a router runs inside a store's process, the cluster moves a shard's leader there to serve that router's
-	// reads. followTimeout is how long AwaitLocalReads waits for this move.
+	// followTimeout is how long AwaitLocalReads waits for a shard's leader to follow its traffic. If the reads come
+	// from a router inside a store's process, the cluster moves the leadership to that store.
 	followTimeout = 2 * time.Minute
 )
 
-// CombinedWithLeases returns a layout in which a router runs in the first store's process, and leaders serve reads
-// without asking their followers. If that store leads a shard, the router reads from it without any network hop.
+// CombinedWithLeases returns a layout that lets reads avoid the network between router and store. A router runs
+// inside the first store's process. With read leases, that store can serve the shards that it leads without asking
+// their followers.
 func CombinedWithLeases() Layout { return Layout{Combined: true, PDFlags: []string{"--reads-lease"}} }
 
 // addRouterTo configures a store to run a router inside its own process. This router takes the place of one of the
@@ -37,9 +38,11 @@ func (s *starter) addRouterTo(store *launch.Store) error {
 	return launch.WriteRouterConfig(store.RouterConfig, slices.Concat(c.routerArgs(c.combined, s.memoryFlag("router")), c.tlsFlags(), s.RouterFlags))
 }
 
-// AwaitLocalReads waits until reads need no network hop between router and store. It repeats the given read, which
-// must go through the router that runs in a store's process (Layout.Combined). That traffic makes the cluster move
-// the shard's leadership to this store. The cluster must have lease reads enabled.
+// AwaitLocalReads waits until reads need no network hop between router and store. The cluster must have read leases,
+// and a router inside a store's process (Layout.Combined).
+//
+// The callback must read through that router. It is called repeatedly, until the cluster reacts by moving the shard's
+// leadership to the router's own store.
 func (c *Cluster) AwaitLocalReads(ctx context.Context, read func(context.Context) error) error {
 	const reads = 200
 	return c.Await(ctx, followTimeout, func(ctx context.Context) error {

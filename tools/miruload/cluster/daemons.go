@@ -52,9 +52,9 @@ func (l Layout) memoryFlag(kind string) string {
 	return "--memory=" + map[string]string{"pd": "640MiB", "kvnode": "1GiB", "router": "768MiB"}[kind]
 }
 
-// Daemons starts the daemons of a Miruvor cluster directly. Unlike `miructl playground`, it supports several
-// machines, several separate routers, and flags for the placement driver. It waits until the shards' leaders are
-// spread evenly over the stores. Automatic splits are off.
+// Daemons starts a Miruvor cluster without using `miructl playground`. That allows several machines, several separate
+// routers, and custom placement driver flags. Daemons waits for the shards' leaders to spread evenly over the stores.
+// Automatic splits are off.
 func Daemons(ctx context.Context, binDir string, l Layout, warnings io.Writer) (*Cluster, error) {
 	c, err := start("daemons", peerGrace)
 	if err != nil {
@@ -240,12 +240,12 @@ func (s *starter) takePorts(n int) (ports []int, _ error) {
 	return ports, nil
 }
 
-// balanceTimeout is how long miruload waits for the shard leaders to spread evenly over the stores. They may never do
-// so, because the cluster gives no leaders to a store that seems slow.
+// balanceTimeout is how long miruload waits for the shard leaders to spread evenly over the stores. Without a limit
+// the wait could be endless, because the cluster gives no leaders to a store that seems slow.
 const balanceTimeout = 20 * time.Second
 
-// awaitLeaders waits until every shard has a leader, and then until all stores lead the same number of shards, give
-// or take one. If the second wait times out, it only prints a warning.
+// awaitLeaders waits until every shard has a leader. It then waits until all stores lead the same number of shards,
+// give or take one. If the leaders stay uneven, awaitLeaders prints a warning and succeeds anyway.
 func (s *starter) awaitLeaders(ctx context.Context) error {
 	c := s.cluster
 	if err := c.await(ctx, func(ctx context.Context) error { return listening(ctx, c.pds[0]) }); err != nil {

@@ -18,9 +18,9 @@ import (
 
 // host is an sh process that starts daemons, either on this machine or on a remote machine through ssh.
 //
-// Commands go straight to sh through a pipe, so the remote user's login shell never has to parse them. When the pipe
-// closes, sh kills its daemons and removes their directories. The pipe also closes if miruload is killed, or if sshd
-// finds the connection broken.
+// Commands reach sh through a pipe, so they work whichever login shell the remote user has. When the pipe closes, sh
+// kills its daemons and removes their directories. This cleanup happens even if miruload is killed, or the ssh
+// connection breaks.
 type host struct {
 	name    string
 	shell   *proc.Child
@@ -69,11 +69,11 @@ func openHost(name string, shell proc.Spec, warnings io.Writer) (_ *host, err er
 	return h, nil
 }
 
-// miruload starts each machine's daemons from one sh process. The script cleanUpAtExit sets a trap in that shell.
-// When the shell exits, the trap kills the daemons and removes their data.
+// cleanUpAtExit is a script for the shell that starts a machine's daemons. It sets a trap that kills the daemons and
+// removes their data when the shell exits.
 //
-// The trap kills only children of the shell. If a daemon has already exited, its pid may belong to an unrelated
-// process.
+// An unrelated process may have reused the pid of a dead daemon. So the trap kills a process only if it is a child of
+// the shell.
 const cleanUpAtExit = `
 pids='' data='' logs='' bin=''
 finish() {
@@ -92,8 +92,8 @@ unset CDPATH $(env | sed -n 's/^\(MIRUVOR_[A-Z0-9_]*\)=.*/\1/p')`
 // prepare sets up the host's shell for starting daemons. It creates temporary directories for the data and the Raft
 // logs, and changes into the data directory. If binDir is empty, the daemons' binaries are looked up on the PATH.
 func (h *host) prepare(ctx context.Context, binDir, dataParent string) (err error) {
-	// When ctx ends, interrupt any read of the shell's output by setting a deadline. Pipes support deadlines, so
-	// there is no error to handle.
+	// When ctx ends, interrupt any read of the shell's output. The error of SetReadDeadline can be ignored, because
+	// h.out is a pipe, and pipes support deadlines.
 	defer context.AfterFunc(ctx, func() { _ = h.out.SetReadDeadline(time.Now()) })()
 	if _, err := h.do(cleanUpAtExit); err != nil {
 		return err
@@ -143,9 +143,8 @@ func (h *host) lost(cause error) error {
 	return fmt.Errorf("%s: the shell does not answer (%w): %s", h.name, cause, proc.Tail(h.shell.Spec.Log, 10))
 }
 
-// start runs a daemon in the background. The optional wrapper is a prefix for the daemon's command line. The wrapper
-// must exec the daemon, not run it as a child, because the pid that the shell reports is used to measure and kill the
-// daemon.
+// start runs a daemon in the background. "wrapper" is an optional prefix for the daemon's command line. The wrapper
+// must exec the daemon, so that the pid stays the same. miruload uses this pid to measure and kill the daemon.
 func (h *host) start(kind, name string, wrapper, args []string) (usage.Process, error) {
 	command := `"$bin"` + proc.Spec{Path: "miruvor-" + kind, Args: args}.Command()
 	if len(wrapper) > 0 {
@@ -185,8 +184,8 @@ func (h *host) checkRunning() error {
 	return nil
 }
 
-// close stops the host's daemons and removes their data. It closes the input of the sh process that started the
-// daemons, and sh cleans up as it exits. If sh fails or does not exit in time, close prints a warning.
+// close stops the daemons of one machine and removes their data. To do so, it ends the shell that started them, which
+// cleans up as it exits. A warning is printed if the shell fails or does not exit in time.
 func (h *host) close() {
 	defer h.out.Close()
 	h.in.Close()

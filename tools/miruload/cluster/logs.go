@@ -6,8 +6,8 @@ import (
 	"syscall"
 )
 
-// LogBytes returns the total size of the stores' Raft log files. Files on tmpfs use memory, but do not count towards
-// the resident size of any process. The result is 0 unless `miructl playground` started the cluster.
+// LogBytes returns the total size of the stores' Raft log files. The logs are normally on tmpfs, so this is memory
+// that the stores use on top of their resident size. The result is 0 unless `miructl playground` started the cluster.
 func (c *Cluster) LogBytes() (sum int64) {
 	// Ignore the error. It means that the cluster was not started by `miructl playground`. The list of stores is then
 	// empty, and the result is 0.

@@ -40,8 +40,8 @@ func (c *Cluster) end(ctx context.Context, store uint64, how syscall.Signal) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
-	// Poll often to notice the store's exit promptly. The caller measures from that moment, so a delay would distort
-	// its results.
+	// Poll often to notice the store's exit promptly. The failover benchmark counts only writes sent after the exit,
+	// so a delay here could make an outage look longer.
 	const often = time.Millisecond
 	return poll(ctx, often, func() error {
 		if alive(s.PID) {

@@ -61,8 +61,8 @@ func (s SSH) routerHost(router int) string {
 	return s.Hosts[router%len(s.Hosts)]
 }
 
-// args returns the arguments that make ssh run a shell without any prompt. The user's ssh configuration decides which
-// key to log in with, and how host keys are checked.
+// args returns the ssh arguments for running sh on the named machine. ssh will not ask the user any questions. The
+// login key and the checking of host keys come from the user's ssh configuration.
 func (s SSH) args(name string) []string {
 	args := []string{"-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=20", "-o", "ServerAliveInterval=10"}
 	if s.Config != "" {

@@ -144,9 +144,9 @@ func (c *caller) record(op workload.Op, due time.Time, err error) {
 	})
 }
 
-// unsent records an operation that was due but never sent, because all sending goroutines were busy until the
-// measurement ended. This happens only in a load with a fixed rate. The time that the operation has waited counts as
-// its latency, although the real latency would be longer.
+// unsent accounts for an operation that a fixed-rate load has scheduled but never sent. This happens if all sending
+// goroutines stay busy until the measurement ends. The operation's waiting time is recorded as its latency, although
+// the real latency would be longer.
 func (c *caller) unsent(op workload.Op, due time.Time) {
 	now := time.Now()
 	if op.Kind == workload.Insert {

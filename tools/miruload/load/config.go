@@ -125,9 +125,9 @@ func (c Config) Validate() error {
 	return err
 }
 
-// The method "keys" returns a generator that turns a key's number into the key's bytes. Some workloads insert new
-// keys, with numbers beyond c.Keys. The generator allows 2^32 such numbers, provided that keys are at least 16 bytes
-// long.
+// The method "keys" returns a generator that turns a key's number into the key's bytes. If keys have at least 16
+// bytes, the generator leaves room for a workload to insert 2^32 more keys. With shorter keys, it is sized for c.Keys
+// only.
 func (c Config) keys() (workload.Keys, error) {
 	const room = 1 << 32
 	if c.KeyBytes >= 16 {

@@ -24,8 +24,8 @@ type keyState struct {
 	// The field "began" says when the key's latest write started. Time is measured here by counting the key's
 	// successful reads and writes.
 	began uint64
-	// A write's outcome can be unknown, as after a timeout. If a read later returns that write's value, the write's
-	// sequence number is added to "shown". The number is removed once the value is known to be overwritten.
+	// "shown" lists the sequence numbers of writes that had an unknown outcome, but whose values a read has since
+	// returned. A write leaves the list once it is known to be overwritten.
 	shown []uint64
 }
 
@@ -36,16 +36,15 @@ type late struct {
 	// so its value may come back after it was overwritten.
 	again bool
 	seen  uint64
-	// The field "replaced" says when this write was found to be overwritten, and is 0 until then. Time is measured
-	// here by counting the key's successful reads and writes (keyState.ends).
+	// The field "replaced" is 0 until the write's value is found to be overwritten. It then holds the time of that
+	// discovery, on the key's logical clock (keyState.ends).
 	replaced uint64
 	by       uint64
 }
 
-// readStart is a copy of a key's state from the moment when a read began. It is used to decide whether the read's
-// result is stale.
+// readStart holds a key's state at the start of a read, for deciding later whether the read's result is stale.
 //   - "floor" is the sequence number of the newest write known to have taken effect.
-//   - "ends" is the number of successful operations on the key so far, which tells when the read began.
+//   - "ends" is the read's start time on the key's logical clock, which counts successful operations.
 type readStart struct{ floor, ends uint64 }
 
 // mayBeLate records a write with an unknown outcome, which may still take effect. If "again" is true, the write may
@@ -57,12 +56,12 @@ func (p *keyState) mayBeLate(sequence uint64, again bool) {
 	p.late[sequence] = &late{again: again}
 }
 
-// observe records that a write has taken effect. Call it when the write is acknowledged, or when a read returns the
-// write's value. The argument "began" is the value of the counter p.ends at the start of that operation.
+// observe notes that a write has taken effect. Call it when the write is acknowledged, or when a read returns the
+// write's value. "began" is the start time of that operation, on the key's logical clock p.ends.
 //
-// A timed-out write must not take effect twice. Suppose that a read returned the value of a timed-out write A. A
-// later operation then observes write B. In that case observe marks A as overwritten, and any later read of A's value
-// is an error.
+// This helps to catch a timed-out write that takes effect twice. Suppose that a read has returned the value of such a
+// write, A. If a later operation sees another write, A is marked as overwritten. From then on, reading A's value is
+// an error.
 func (p *keyState) observe(sequence, began uint64) {
 	p.ends++
 	p.shown = slices.DeleteFunc(p.shown, func(other uint64) bool {

@@ -12,7 +12,8 @@ import (
 //
 // Writes to one key run one at a time, so their order is known. The rules are:
 //   - Once write n has been acknowledged or read, every new read must return write n or a later write.
-//   - A write with an unknown outcome may take effect at any later time, but only once.
+//   - As an exception, a write with an unknown outcome may take effect at any later time. It may do so only once,
+//     unless it was sent several times.
 //   - A refused write must never be seen.
 type ledger struct {
 	run    uint64
@@ -48,8 +49,8 @@ func (l *ledger) keyState(index uint64) *keyState {
 	return p
 }
 
-// beginWrite waits until the key's previous write has ended. It returns a stamp, which identifies the new write. The
-// caller must write the bytes from stamp.value to the key, and then call endWrite.
+// beginWrite waits until the key's previous write has ended, and returns a stamp that identifies the new write. The
+// caller must generate the value with stamp.value, write it, and then call endWrite.
 func (l *ledger) beginWrite(index uint64) stamp {
 	p := l.keyState(index)
 	p.writing <- struct{}{}

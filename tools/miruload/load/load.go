@@ -60,9 +60,9 @@ func New(c Config) (*Load, error) {
 // Key returns the key with the given index.
 func (l *Load) Key(index uint64) []byte { return l.shared.keys.Key(index) }
 
-// Judge verifies a value that the caller has read itself, for example from a copy of the cluster's data. It checks
-// the value against this Load's writes to the key with the given index. Call it after the last Run, and get the
-// result from Verdict. Config.Verify must be set.
+// Judge verifies a value that was read outside this Load, for example from a copy of the cluster's data. "index"
+// identifies the key, and the value is checked against what the Load has written. Call Judge after the last Run, and
+// get the result from Verdict. Config.Verify must be set.
 func (l *Load) Judge(index uint64, value []byte, found bool) {
 	ledger := l.shared.ledger
 	ledger.endRead(index, ledger.beginRead(index), value, found)

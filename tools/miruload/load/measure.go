@@ -96,8 +96,8 @@ func (m *measurement) mark() (at marks, err error) {
 	return at, err
 }
 
-// charge computes the CPU time that was used during the measurement. If it cannot, for example because a server has
-// died, it only adds a note to the result. It returns no error, because the measured latencies are still valid.
+// charge computes the CPU time that was used during the measurement. That can fail, for example if a server has died.
+// A failure only adds a note to the result, because the measured latencies are still valid.
 func (m *measurement) charge() {
 	now, err := m.mark()
 	if err == nil {
@@ -116,9 +116,9 @@ func (m *measurement) charge() {
 	}
 }
 
-// The method "pass" records the results of one interval of the measurement, which ended at the time "now". It adds
-// them to the totals, and appends a point to the timeline. For replies that arrive after the measurement, give a zero
-// time: only the totals are then updated.
+// The method "pass" adds one interval's results to the measurement's totals and to its timeline. "now" is the end of
+// the interval. If "now" is zero, only the totals are updated. Use that for replies that arrive after the measurement
+// has ended.
 func (m *measurement) pass(t *tally, now time.Time) {
 	m.total.merge(t)
 	if now.IsZero() {

@@ -99,9 +99,9 @@ func newRecorder(callers int) *recorder {
 	return r
 }
 
-// The method "note" lets a goroutine of the load record a result. The results are spread over several buffers
-// (stripes), each with its own lock. The goroutine's number selects a buffer, and the callback updates that buffer
-// under its lock.
+// The method "note" records the result of an operation. To reduce lock contention, results are spread over several
+// buffers (stripes). "caller" is the index of the calling goroutine, and selects the buffer. The callback updates
+// that buffer while its lock is held.
 func (r *recorder) note(caller int, what func(*tally)) {
 	s := &r.stripes[caller%len(r.stripes)]
 	s.mu.Lock()

@@ -34,13 +34,13 @@ func (c closed) next(ctx context.Context, _ *time.Timer) (due time.Time, late, o
 	return now, false, now.Before(c.end) && ctx.Err() == nil
 }
 
-// The method "counts" reports whether an operation belongs in the latency statistics. Every reply after the warm-up
-// does, even if the measurement is already over. Ignoring such late replies would hide a stall at the end of the
-// measurement.
+// The method "counts" reports whether an operation belongs in the latency statistics. It is true for every operation
+// answered after the warm-up, even once the measurement is over. Leaving out those late replies would hide a stall at
+// the end of the measurement.
 func (c closed) counts(_, answered time.Time) bool { return !answered.Before(c.begin) }
 
-// The type "open" schedules an open-loop load, which has a fixed rate. Operations are due at regular intervals,
-// however fast the replies come. Any idle goroutine sends the next operation.
+// The type "open" schedules an open-loop load. Operations are due at a fixed rate, regardless of how fast the system
+// answers. Each operation is sent by whichever goroutine is idle.
 type open struct {
 	window
 	start time.Time

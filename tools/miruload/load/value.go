@@ -30,8 +30,9 @@ func (s stamp) value(size int) []byte {
 	return b
 }
 
-// stampOf decodes the stamp at the start of a value. The stamp identifies the write that produced the value. To
-// detect corruption, stampOf generates the value again from the stamp, and returns false if the two differ.
+// stampOf decodes the stamp at the start of a value, which identifies the write that produced the value. It returns
+// false if the value is corrupt. The stamp determines all other bytes of the value, so any corruption can be
+// detected.
 func stampOf(value []byte, size int) (s stamp, ok bool) {
 	if len(value) != size || size < headerBytes {
 		return stamp{}, false

@@ -55,9 +55,8 @@ func ChartLoads() []bench.Load {
 	})
 }
 
-// Loads lists the workloads to measure, in order. The YCSB workloads come last, because they insert keys. All of
-// Miruvor's client protocols are measured on one cluster, so those extra keys would distort any later measurement of
-// puts and gets.
+// Loads lists the workloads to measure, in order. Several workloads share a cluster, so the YCSB workloads must come
+// last. They insert extra keys, which would distort a later measurement of puts or gets.
 func Loads() (loads []bench.Load) {
 	for _, s := range systems {
 		for _, work := range works {

@@ -84,9 +84,9 @@ func ratios(b *result.Bench) section {
 
 func ours(c *result.Cell) bool { return strings.HasPrefix(c.System, "Miruvor") }
 
-// The function "matches" reports whether Miruvor's result ("own") is comparable with another system's result. Both
-// need the same workload and number of concurrent clients. The other system may be a second build of Miruvor, whose
-// name starts with "Base". In that case the client protocol must be the same too.
+// The function "matches" reports whether Miruvor's result, "own", is comparable with another system's result. The
+// workload and the number of concurrent clients must be equal. A system named "Base..." is a second build of Miruvor,
+// and must also have used the same client protocol.
 func matches(own, peer *result.Cell) bool {
 	if peer.Work != own.Work || peer.Callers != own.Callers {
 		return false

@@ -39,9 +39,9 @@ func Compare(out io.Writer, from, to *result.Bench) (compared int) {
 	return compared
 }
 
-// The function "change" shows how a metric differs between two benchmark runs. It returns two table cells, such as
-// "200 -> 220" and "+10.0 %". The numbers are medians of repeated measurements. If the two runs' ranges overlap, the
-// difference counts as noise, and the second cell is "~".
+// The function "change" shows how the median of a metric differs between two benchmark runs. It returns two table
+// cells, such as "200 -> 220" and "+10.0 %". The second cell is "~" if the difference is just noise. That is assumed
+// if the runs' repeated measurements have overlapping min-max ranges.
 func change(before, after *result.Cell, m result.Metric, unit float64, write func(float64) string) []any {
 	a, b := before.Of(m), after.Of(m)
 	if a.Median == 0 {

@@ -43,8 +43,8 @@ func Ratio(s result.Spread) string {
 	return fmt.Sprintf("%s (%s to %s)", figure(s.Median), figure(s.Min), figure(s.Max))
 }
 
-// The function "figure" formats a measured number with three significant digits; further digits would be noise. No
-// real cost, time or ratio is exactly 0. So 0 means "not measured", and is shown as a dash.
+// The function "figure" formats a measured number with three significant digits, because further digits would be
+// noise. Zero is shown as a dash. It stands for "not measured", since no real cost, time or ratio is exactly zero.
 func figure(x float64) string {
 	if x == 0 || math.IsNaN(x) || math.IsInf(x, 0) {
 		return unmeasured

@@ -40,8 +40,8 @@ func headline(r *result.Run) string {
 func latencies(r *result.Run) section {
 	s := section{header: table.Row{"", "ops/s", "p50", "p90", "p99", "p99.9", "max"}, firstNumber: 2}
 	kinds := slices.Sorted(maps.Keys(r.Latency))
-	// Get the total number of operations, to compute each kind's share of the throughput. The total includes
-	// operations that were scheduled but never sent, because all sending goroutines were busy.
+	// Get the total number of operations, to split the throughput among kinds such as reads and updates. This total
+	// also counts operations that were scheduled but could not be sent in time.
 	all := max(r.Latency[result.All].Count, 1)
 	for _, kind := range kinds {
 		if len(kinds) == 2 && kind != result.All {
@@ -100,9 +100,9 @@ func remarks(r *result.Run) []string {
 	return all
 }
 
-// NoisyPercent is the threshold for warning that other programs have disturbed a measurement. It applies to their
-// total CPU use, in percent of one core. There is no warning if the servers' pids are unknown. miruload then cannot
-// tell the servers from other programs.
+// NoisyPercent is the CPU use, in percent of one core, at which other programs count as disturbing a measurement. The
+// report then has a warning. This check needs the servers' pids to tell the servers from other programs, and is
+// skipped without them.
 const NoisyPercent = 20
 
 // grid returns a table without borders. The argument is the first column that holds numbers, counted from 1. That

@@ -1,7 +1,6 @@
 // Package result defines benchmark results and their files. Each file carries a format version, and a file in a newer
-// format is rejected.
+// format is rejected. Units appear in the fields' names.
 //
-// The name of a field gives its unit: microseconds, bytes, operations per second. The main figure is the CPU time per
-// operation, in microseconds. It includes the user and system time of all server processes. That figure is stable
-// even when the throughput is noisy.
+// The main result is the CPU time per operation, in microseconds, because it is stable even when the throughput is
+// noisy. It includes the user and system time of all server processes.
 package result

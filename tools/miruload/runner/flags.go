@@ -13,9 +13,9 @@ import (
 // after parsing.
 type Flags struct {
 	*pflag.FlagSet
-	// ZeroMeansDefault, if true, lets the user pass 0 for a numeric flag to get the flag's default. It affects the
-	// flags declared with the function Number. The commands "big", "failover", "scan" and "sweep" set it to stay
-	// compatible with their released versions. New commands should not set it.
+	// ZeroMeansDefault lets the user pass 0 to get a flag's default. It applies to the flags declared with the
+	// function Number. It exists only for backward compatibility of the commands "big", "failover", "scan" and
+	// "sweep". New commands should leave it false.
 	ZeroMeansDefault bool
 
 	runner *Runner
@@ -57,8 +57,8 @@ func Numbers(f *Flags, p *[]int, name string, byDefault []int, usage string) *Li
 	return limits
 }
 
-// Only adds the flag --only, with which the user can run just some parts of a benchmark. The argument "names" lists
-// the valid parts. The user's choice is stored in Runner.Only.
+// Only is a helper that declares the flag --only. With this flag, the user selects which parts of a benchmark to run.
+// "names" lists the valid parts, and the selection is stored in Runner.Only.
 func (f *Flags) Only(usage string, names []string) {
 	choices := strings.Join(names, ", ")
 	f.StringSliceVar((*[]string)(&f.runner.Only), "only", nil, usage+": "+choices)

@@ -33,8 +33,8 @@ type Load struct {
 	// Call performs the measured operation once. Several goroutines call it in a loop, and each passes its own index
 	// as "caller".
 	Call func(ctx context.Context, caller int) error
-	// Beside, if set, is a second load that runs during each measurement. Its calls are not counted, but the CPU time
-	// that they cost the cluster is included.
+	// Beside is an optional background load that runs during each measurement. Its calls do not count towards the
+	// rate or the latency. The cluster's measured CPU time covers both loads.
 	Beside *Load
 	// Check, if set, verifies the data after Runner.Compare has taken all measurements.
 	Check func(context.Context) error

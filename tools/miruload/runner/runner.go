@@ -107,8 +107,9 @@ func (r *Runner) StartEtcd(ctx context.Context, program string) (*cluster.Cluste
 	return r.Own(cluster.Etcd(ctx, program))
 }
 
-// Own hands a newly started cluster to the Runner, which will stop it; Defer says when. Own returns its arguments
-// unchanged, so it can wrap a call, as in r.Own(cluster.Miruvor(ctx, dir)).
+// Own makes the Runner responsible for stopping a newly started cluster. The cluster is stopped when the current
+// Table.Measure returns, or otherwise when the benchmark ends. Own returns its arguments unchanged, so it can wrap a
+// call: r.Own(cluster.Miruvor(ctx, dir)).
 func (r *Runner) Own(c *cluster.Cluster, err error) (*cluster.Cluster, error) {
 	if err == nil {
 		r.Defer(c.Stop)

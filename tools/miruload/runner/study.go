@@ -23,11 +23,11 @@ type Study struct {
 	Flags func(*Flags)
 	// Validate, if set, returns an error if the parsed flags do not fit together.
 	Validate func() error
-	// Run is the benchmark's first step. It starts any clusters that the entries of Tables share. It returns a report
-	// with the title and the introduction.
+	// Run is the benchmark's first step. If the parts listed in Tables share any clusters, Run starts them. It
+	// returns a report with the title and the introduction.
 	//
-	// A benchmark that cannot be split into independent parts does all its work in Run, and leaves Tables empty. If
-	// Run returns both a report and an error, the report is still written.
+	// A benchmark without separate parts does all its work in Run. A report is written even if Run returns it
+	// together with an error.
 	Run func(context.Context) (*result.Study, error)
 	// Tables lists the parts of the benchmark, which run in this order. Each part produces one table of the report.
 	// If there are several parts, the user can choose among them with --only.

@@ -2,13 +2,13 @@ package target
 
 import "sync/atomic"
 
-// scanMode decides whether the scans of one connection set the option with_types, which lets a scan list collections
-// such as Redis hashes. Without the option, a scan fails at the first collection. But routers of release 0.2 refuse
-// the option. So a connection sets it only once a scan has failed at a collection.
+// scanMode remembers whether a connection's scans need the option with_types. Without the option, a scan fails if it
+// meets a collection, such as a Redis hash. But routers of release 0.2 refuse the option. So the option stays off
+// until a scan has failed for lack of it.
 type scanMode struct{ withTypes atomic.Bool }
 
-// run performs a scan. If the scan fails because its range holds a collection, run repeats it with the option
-// with_types, which allows collections. Later scans then set that option from the start.
+// run performs a scan. If the scan fails on a collection such as a Redis hash, it is repeated with the option
+// with_types, which allows collections. The option then stays on for all later scans.
 func (m *scanMode) run(kv KV, scan func(withTypes bool) (records int, err error)) (records int, err error) {
 	withTypes := m.withTypes.Load()
 	records, err = scan(withTypes)

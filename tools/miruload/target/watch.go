@@ -13,8 +13,8 @@ import (
 // Watcher is a KV client that can also watch keys for changes.
 type Watcher interface {
 	KV
-	// Watch follows a key or a prefix from now on, until ctx ends or the watch fails. It calls ready() once when the
-	// watch is established, and put(value) for each new value.
+	// Watch follows the changes of a key or a prefix, until ctx ends or the watch fails. It calls ready() as soon as
+	// the watch is established. After that, it calls put() with each new value.
 	Watch(ctx context.Context, key []byte, isPrefix bool, ready func(), put func(value []byte)) error
 }
 

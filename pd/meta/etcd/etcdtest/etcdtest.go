@@ -1,5 +1,5 @@
-// Package etcdtest gives tests a real etcd. The tests of one binary usually share a member, each under its own key
-// prefix. A test can also start a private member. Only tests import this package.
+// Package etcdtest gives tests a real etcd. The tests of one binary usually share an etcd server, and each test gets
+// its own key prefix. A test can also start a server of its own. Only tests import this package.
 package etcdtest
 
 import (

@@ -9,12 +9,12 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 )
 
-// GatherLimiter bounds the memory that calls use while they collect results from several shards. Such a call holds
-// the values from the faster shards until the others answer. The limiter counts the values of a BatchGet, and the
-// records that do not fit a scan's buffer.
+// GatherLimiter bounds the total memory that calls use while they collect results from several shards. Such a call
+// holds the values from the faster shards until the others answer. The limit covers the values of BatchGet calls, and
+// the oversized records of scans.
 //
-// One call at a time may exceed the limit, so that every call can succeed when it runs alone. For example, a scan
-// must hold one record from every shard to merge them in key order, however large the records are.
+// One call at a time may exceed the limit, because a very large call could otherwise never succeed. For example, a
+// scan must hold one record from every shard, however large the records are.
 type GatherLimiter struct {
 	budget     budget.Budget
 	exempting  atomic.Bool
@@ -47,9 +47,9 @@ type Gathering struct {
 	exempt, ended bool
 }
 
-// Admit counts n bytes of a response against the GatherLimiter's memory limit, and returns that response. One call at
-// a time may exceed the limit. If the bytes do not fit and another call is already exceeding the limit, Admit returns
-// an error response instead.
+// Admit charges n bytes of a shard's response to the shared memory limit, and returns the response. If the bytes do
+// not fit, g is exempted from the limit. Only one Gathering at a time can be exempt. If another already is, Admit
+// returns an error response instead.
 func (g *Gathering) Admit(r *kvpb.Response, n int) *kvpb.Response {
 	if n == 0 {
 		return r

@@ -6,7 +6,6 @@ import "time"
 // error. maxDeadlineMargin is the upper limit for that margin.
 const maxDeadlineMargin = 50 * time.Millisecond
 
-// freeValueBytes exempts small values in responses from the memory budgets. The budgets' usual threshold,
-// budget.FreeBytes, is too high for responses. Thousands of them can wait on one stream, so too much memory would go
-// uncounted.
+// freeValueBytes is the size up to which a value in a response is not charged to any memory budget. It is lower than
+// the usual threshold, budget.FreeBytes, because thousands of responses can pile up on one stream.
 const freeValueBytes = 2 << 10

@@ -61,9 +61,10 @@ func Unwrap(response *kvpb.Response) (*kvpb.Response, error) {
 	return response, nil
 }
 
-// ClientGone reports whether a context that has ended was canceled by the client. It returns false if the context
-// timed out. In that case the caller should still wait for the dispatcher's response, to learn whether the request
-// may have taken effect. The response comes soon, because the request has timed out too.
+// ClientGone tells why a request's context has ended: true if the client canceled it, and false if it timed out.
+//
+// After a timeout, the caller should still wait for the request's response, which says whether the request may have
+// taken effect. The wait is short, because the request has reached its deadline too.
 func ClientGone(ctx context.Context) bool { return !errors.Is(ctx.Err(), context.DeadlineExceeded) }
 
 // Deadline returns the deadline of a request. It is slightly before the client's own deadline, so that the router's

@@ -18,8 +18,8 @@ func ValueCost(size int) int {
 	return size
 }
 
-// AcquireValues charges the given number of bytes to a memory budget, and reports whether they fit. The last part of
-// the budget is reserved for small values. A charge of more than budget.FreeBytes cannot use that part.
+// AcquireValues charges the given number of bytes to a memory budget, and reports whether they fit. A charge above
+// budget.FreeBytes must leave some of the budget free, so that large values cannot crowd out small ones.
 func AcquireValues(b *budget.Budget, cost int) bool {
 	if cost > budget.FreeBytes {
 		return b.TryAcquireSparing(cost)

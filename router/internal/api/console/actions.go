@@ -28,8 +28,8 @@ type actionRequest struct {
 
 // plan describes the change of the cluster that a request would make, or has started.
 type plan struct {
-	// Request is the original request, completed with what the placement driver has chosen, such as the target store.
-	// If the browser sends it back with Confirm set, the cluster does exactly what the user was shown.
+	// Request is what the browser sends back, with Confirm set, to carry out a previewed change. It includes the
+	// placement driver's choices, such as the target store. So the cluster does exactly what the user was shown.
 	Request   actionRequest `json:"request"`
 	Statement []string      `json:"statement"`
 	Steps     []string      `json:"steps"`
@@ -49,8 +49,8 @@ func (c *Console) act(run func(context.Context, actionRequest) (plan, error)) fu
 		}
 		p, err := run(call.onBehalf(), req)
 		if req.Confirm {
-			// The placement driver audits this action, but with authentication off it may log only the router's
-			// address. Write the action to the router's audit log too, to record the client's address.
+			// Record the action in the router's audit log, with the client's address. The placement driver audits it
+			// too, but with authentication off, its entry might show only the router's address.
 			target, _ := json.Marshal(req) // cannot fail for these field types
 			call.caller.AuditAction(call.action, string(target), err)
 		}
@@ -139,8 +139,8 @@ func (c *Console) limit(calls *rate.Limiter) *kvpb.ErrorDetail {
 // onBehalf returns a context for calling the placement driver with the rights of the console's user, instead of the
 // router's.
 //
-// If the router believes that authentication is off, it sends an empty user name. This is safe even if authentication
-// has just been turned on, because the driver then gives that name no rights.
+// With authentication off, the user name is empty. If authentication was turned on and the router does not know yet,
+// the driver gives the empty name no rights.
 func (c *call) onBehalf() context.Context {
 	return pd.OnBehalfOf(c.r.Context(), c.standing.User, c.r.RemoteAddr)
 }

@@ -18,12 +18,12 @@ import (
 //go:embed static
 var static embed.FS
 
-// contentPolicy is the console's Content-Security-Policy. It lets the page load only files from this router, and
-// forbids turning text into markup or code. It also forbids submitting forms. Without that rule, a failure of the
-// page's script could send the login form with the password in the URL.
+// contentPolicy is the console's Content-Security-Policy. The page may load files only from this router, and may not
+// use eval or innerHTML. The browser may not submit forms either. Otherwise, if the page's script failed, the login
+// form could put the password into a URL.
 //
-// Users' stored values come from this router too, so the policy would allow them as scripts. The HTTP API closes that
-// gap with its Content-Type and nosniff headers.
+// The policy alone would let the page load a stored value as a script, because this router serves those values too.
+// The HTTP API prevents that with its Content-Type and nosniff headers.
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 

@@ -15,19 +15,17 @@ import (
 
 // Console serves the web console: its page, and the API that the page calls.
 //
-// The API must guard against two risks. A client could borrow the router's privileges, because the router has a node
-// certificate and firewalls let it reach the placement driver. And any web site could make a user's browser send
-// requests here. So each call passes these checks, in this order:
+// The API guards against two risks. A client could use the router's certificate and network access to reach the
+// placement driver. And any web site could make a user's browser send requests here. So each call takes these steps:
 //
-//  1. The call must come from the console's own page (checkOrigin).
+//  1. checkOrigin verifies that the call comes from the console's own page.
 //  2. The caller is authenticated by a login session, an Authorization header or a client certificate.
 //  3. An anonymous caller must be on this machine, or use a host name from Options.Hosts (checkUnidentified). This
-//     stops DNS rebinding. With authentication off, it also hides the cluster's topology from clients that can reach
-//     only routers.
-//  4. The caller must have the role that the route needs. Changes to the cluster also need Options.Actions, because
-//     even an administrator may have been cut off from the placement driver on purpose.
-//  5. The console calls the placement driver in the caller's name, so the driver checks and audits the call too. Only
-//     the cached cluster state and list of namespaces, which all callers share, are fetched in the router's name.
+//     stops DNS rebinding, and hides the cluster's topology from ordinary clients.
+//  4. The caller must have the role that the route needs. A change to the cluster also needs Options.Actions, so that
+//     the console does not bypass a firewall around the driver by default.
+//  5. The console calls the driver in the caller's name, so the driver checks and audits the call too. The router
+//     uses its own name only to fill its caches of the cluster's state and namespaces.
 //
 // The page's static files hold nothing about the cluster, and need no check.
 type Console struct {
@@ -42,9 +40,9 @@ type Console struct {
 	explanations, actions *rate.Limiter
 }
 
-// These constants limit the console's calls to the placement driver, to a rate per second and a burst size. Two kinds
-// of call each get their own limit: changing the cluster, and asking why a scheduler decided as it did. Refreshing
-// the console's caches does not count.
+// These are the rate limit, in calls per second, and the burst size for the console's calls to the placement driver.
+// They apply separately to changes of the cluster, and to requests that explain a scheduler's decisions. Calls that
+// refresh the console's caches are not limited.
 const (
 	driverCallRate  = 5
 	driverCallBurst = 20

@@ -11,8 +11,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// The handlers in this file show traffic statistics and manage client connections, by calling Config.Load. That
-// service checks the caller's rights, omits what the caller may not see, and writes the audit log.
+// The handlers in this file show traffic statistics and manage client connections. They pass each request to the
+// router's service for load statistics (the field Config.Load). That service checks the caller's rights, filters the
+// results, and writes the audit log.
 
 // These are the most rows that the console shows in its traffic statistics and in its list of client connections.
 const (

@@ -18,8 +18,8 @@ const (
 	maxSamples     = 300
 )
 
-// traffic keeps this router's request rates and latencies of the last few minutes, so that the web console's charts
-// are already filled when it is opened. It samples the router's existing metrics, and adds no work to requests.
+// The type "traffic" records this router's request rates and latencies for the last few minutes. The web console can
+// then show full charts from the start. The figures are sampled from existing metrics, so requests do no extra work.
 type traffic struct {
 	source prometheus.Gatherer
 	last   totals // the counts at the previous sample; only Console.Run uses them
@@ -148,8 +148,8 @@ func (t *totals) addLatencies(call string, h *dto.Histogram) {
 
 func (t *totals) since(before totals) sample {
 	seconds := t.at.Sub(before.at).Seconds()
-	// Clamp the write rate at zero, because t.writes can fall slightly between samples. It is the count of writes and
-	// transactions minus the count of read-only transactions. Those two counters are not read at the same instant.
+	// Keep the write rate from going negative. t.writes can fall slightly between samples, because it is the
+	// difference of two counters that are not read at the same instant.
 	s := sample{
 		AtMs:     t.at.UnixMilli(),
 		rates:    rates{tenths((t.reads - before.reads) / seconds), tenths(max(0, t.writes-before.writes) / seconds)},

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// authenticated wraps a route so that it first authenticates the caller, and adds the caller to the request's
-// context. An unknown caller is refused before the body is read. The two public routes, which only describe the API,
-// are returned unchanged.
+// The method "authenticated" adds authentication to a route. The returned route refuses an unknown caller before
+// reading the body, and puts a known caller into the request's context. The two public routes, which only describe
+// the API, are returned unchanged.
 func (h *handler) authenticated(route route) route {
 	if isPublic(route) {
 		return route

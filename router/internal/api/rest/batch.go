@@ -45,8 +45,8 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 		return
 	}
 	if !b.hasWithTypes {
-		// The option "with_types" makes a get of a collection return the collection's type instead of failing. The
-		// request has omitted the option. Turn it on if the caller has selected a namespace or database.
+		// Apply the default for the option "with_types": it is on if the caller has selected a namespace or database.
+		// With the option, a get of a collection returns the collection's type instead of failing.
 		b.withTypes = keys != nil
 	}
 	response, err := b.execute(ctx, h.config.KV)
@@ -156,8 +156,9 @@ func (b *batch) authorizeReads(caller *guard.Caller, keys *plainkeys.Keyspace) *
 	return caller.AuthorizeReads("batch_get", reads)
 }
 
-// execute runs the batch's writes, and then its reads. The client must learn the outcomes of the writes even if the
-// reads fail. So in a batch with writes, a read error is not returned. It becomes the answer of each read instead.
+// execute runs the batch's writes, and then its reads. If the reads fail after writes have run, execute still
+// succeeds, and puts the error into each read's answer. The client would otherwise not learn the outcomes of its
+// writes.
 func (b *batch) execute(ctx context.Context, kv KV) (batchResponse, error) {
 	all := batchResponse{Applied: true, Answers: make([]any, b.size)}
 	if len(b.writes) > 0 {

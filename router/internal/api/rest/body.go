@@ -142,9 +142,8 @@ func (h *handler) linger(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	case r.Header.Get("Expect") != "":
-		// Do not wait for the request's body, because that would deadlock. With "Expect: 100-continue", the client
-		// holds the body back and waits for the server. But the server's response is not complete until the handler
-		// returns.
+		// Do not wait for the body after "Expect: 100-continue". The client is holding the body back until it gets a
+		// response, and the response ends only when this handler returns. Each side would wait for the other.
 		return
 	}
 	end := time.Now().Add(h.config.ReadTimeout)

@@ -67,9 +67,8 @@ type Config struct {
 	BodyTimeout time.Duration
 	// MaxClients bounds the connections. Default 10,000. A further connection is answered BUSY and closed.
 	MaxClients int
-	// MaxHeaderBytes bounds the request line and headers. The default of 128 KiB is chosen for watches, which have
-	// the longest URLs. A resume token takes up to 86 KiB. The start and end keys take up to 24 KiB when
-	// percent-encoded.
+	// MaxHeaderBytes bounds the request line and headers. The default of 128 KiB leaves room for the longest URL,
+	// which is that of a watch. Such a URL can hold a resume token of 86 KiB, and 24 KiB of percent-encoded keys.
 	MaxHeaderBytes int
 	// MaxValueBytes bounds the body of a put. Default 4 MiB.
 	MaxValueBytes int64

@@ -37,8 +37,8 @@ func (h Hosts) Has(name string) bool {
 // allow reports whether a request with the given Host header may be served. IP addresses, localhost and the names in
 // h are allowed. If h is empty, every host is allowed.
 func (h Hosts) allow(header string) bool {
-	// Allow a request without a Host header, because it cannot come from a browser. This check exists only to stop
-	// DNS rebinding, and that attack needs a browser.
+	// Allow a request without a Host header. Host names are restricted only to stop DNS rebinding. That attack needs
+	// a browser, and browsers always send the header.
 	if len(h) == 0 || header == "" {
 		return true
 	}

@@ -170,8 +170,8 @@ func (q *query) stale() *kvpb.Stale {
 
 const maxDuration = time.Duration(1<<63 - 1)
 
-// done returns the first error from parsing the URL parameters. A parameter that the route has not asked for is an
-// error too, so that a typo is not silently ignored.
+// Call "done" after reading all URL parameters that the route supports. It returns the first parsing error. Any
+// parameter that was not read is an error too, so that a typo is not silently ignored.
 func (q *query) done() *kvpb.ErrorDetail {
 	for name := range q.values {
 		if !slices.Contains(q.known, name) && name != "namespace" && name != "database" {

@@ -39,8 +39,8 @@ func (h *handler) scan(w http.ResponseWriter, r *http.Request) {
 	out.end(err)
 }
 
-// reserveScanned charges the large records of a scan's message to the memory budget of HTTP bodies. Small records
-// need no charge, because the limit on concurrent scans bounds their memory.
+// reserveScanned reserves memory for sending a batch of scanned records, from the budget for HTTP bodies. It counts
+// only large records. The memory for small ones is already bounded by the limit on concurrent scans.
 func (h *handler) reserveScanned(ctx context.Context, records []*kvpb.Record) (release func(), d *kvpb.ErrorDetail) {
 	size := 0
 	for _, r := range records {
@@ -55,16 +55,17 @@ func (h *handler) reserveScanned(ctx context.Context, records []*kvpb.Record) (r
 }
 
 // scanOutput streams a scan's records to an HTTP client. It buffers at most one kvpb.ScanResponse, so a slow client
-// slows down its scan.
+// slows down its scan. The output looks like this:
 //
 //	{"records":[
 //	{"key":"a","value":"1","version":"281474976710657"},
 //	{"key":"b","value":"2","version":"281474976710659"}
 //	],"next_page_token":"AQ..."}
 //
-// The token resumes after the last record, and is absent at the end of the range. A scan that fails midway adds a
-// field "error", because the HTTP status is already sent. With NDJSON output (asLines), each record is one line, and
-// a last line holds the token and the error.
+// The client can continue the scan with next_page_token, which is absent at the end of the range. A failure midway is
+// reported in a field "error", because the HTTP status is already sent.
+//
+// If asLines is set, the output is NDJSON: one line per record, and a last line for any token or error.
 type scanOutput struct {
 	w        http.ResponseWriter
 	control  *http.ResponseController
@@ -141,8 +142,8 @@ func (o *scanOutput) record(r *kvpb.Record) error {
 	return encodeInParts(o.w, recordOf(r, o.keysOnly))
 }
 
-// flush sends the buffered output to the client. If the output is a JSON array, the last newline stays in the buffer.
-// If another record follows, a comma can then still be put at the end of the line.
+// flush sends the buffered output to the client. In a JSON array it holds back the final newline, because the next
+// record must insert a comma before that newline.
 func (o *scanOutput) flush() error {
 	if err := o.control.SetWriteDeadline(time.Now().Add(o.timeout)); err != nil {
 		return err

@@ -87,9 +87,8 @@ func startsOver(request *kvpb.WatchRequest, d *kvpb.ErrorDetail) bool {
 	return request.WithState && d.GetReason() == kvpb.Reason_REASON_HISTORY_GONE
 }
 
-// refuseRequest sends an error, with special handling for a watch by a browser's EventSource. An EventSource never
-// reconnects after a status other than 200. To make it retry, a temporary error is sent to it as an event, with
-// status 200.
+// refuseRequest sends an error response. If a browser's EventSource has requested a watch, a temporary error is
+// instead sent as an event, with status 200. After any other status, an EventSource would never reconnect.
 func refuseRequest(w http.ResponseWriter, r *http.Request, d *kvpb.ErrorDetail) {
 	if r.URL.Path != watchPath || !isEventSource(r) || kvpb.RowOf(d.Reason).Retry == kvpb.NoRetry {
 		refuse(w, d)
@@ -151,9 +150,9 @@ func (o *eventOutput) send(m *kvpb.WatchResponse) error {
 		return err
 	}
 	if m.StateBegins {
-		// The watch is about to send the current value of every watched key. Send an empty event ID first, which
-		// makes the client forget its old resume token. Otherwise, if the connection broke midway, the client would
-		// resume from that token and miss the remaining keys.
+		// The current values of all watched keys follow. First send an empty event ID, to clear the resume token that
+		// the client has saved. If the connection breaks midway, the client then starts over. With the old token it
+		// would get only changes, and miss the remaining values.
 		o.buf.WriteString("id:\nevent: reset\ndata: {}\n\n")
 	}
 	for _, c := range m.Changes {
@@ -167,10 +166,10 @@ func (o *eventOutput) send(m *kvpb.WatchResponse) error {
 	return o.flush()
 }
 
-// token buffers a server-sent event whose ID is the message's resume token. The first such event is named "ready".
-// Later events have only the ID, because clients may mistake an unknown event name for an error.
+// The method "token" adds an event to the buffer, with the resume token of m as its ID. The first such event is named
+// "ready". Later ones have no name, so that clients need not handle another kind of event.
 //
-// For a browser's EventSource, every event also gets a data line. Without that line, Firefox would ignore the ID.
+// For a browser's EventSource, each event also gets a data line. Without that line, Firefox would ignore the ID.
 func (o *eventOutput) token(m *kvpb.WatchResponse) {
 	o.buf.WriteString("id: " + base64.RawURLEncoding.EncodeToString(watch.PackToken(m.ResumeToken)) + "\n")
 	data := "data: {}\n"
@@ -187,8 +186,8 @@ func (o *eventOutput) token(m *kvpb.WatchResponse) {
 	o.buf.WriteByte('\n')
 }
 
-// change writes one change of a key as a server-sent event. It buffers a small event, and sends a large one at once.
-// Line breaks in a key or value cannot end the event early, because JSON escapes them.
+// The method "change" writes c as a server-sent event. It buffers a small event, and sends a large one at once. The
+// event's data is always a single line, because JSON escapes any line breaks in the key or value.
 func (o *eventOutput) change(c *kvpb.Change) error {
 	r := &kvpb.Record{Key: c.Key, Value: c.Value, Version: c.Version, ExpiryMs: c.ExpiryMs, ValueOmitted: c.ValueOmitted, Type: c.Type}
 	data := recordOf(r, o.keysOnly || c.Kind != kvpb.ChangeKind_CHANGE_KIND_PUT)

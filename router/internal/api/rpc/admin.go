@@ -24,15 +24,13 @@ import (
 // adminProxy forwards the calls of miructl to the placement driver, so that one router's address is enough to
 // administer a cluster.
 //
-// A call keeps the credentials of its sender, and never has the router's rights. The driver authenticates and
-// authorizes the call, and writes the audit log (pd.Client.Forward). The router checks the sender too, for two
-// reasons:
-//   - An unauthenticated caller must not use up the driver's time.
-//   - With authentication off, a firewall may be the driver's only protection, and the router must not open a way
-//     around it.
+// A forwarded call carries the client's credentials, and never has the router's rights. The driver authenticates,
+// authorizes and audits the call. Still, the router checks the client before forwarding, for two reasons:
+//   - Unauthenticated clients must not use up the driver's time.
+//   - With authentication off, a firewall may be the driver's only protection. The router must not open a way around
+//     it.
 //
-// If the router will not forward a call, it returns the code Unimplemented. That makes miructl contact the drivers
-// directly.
+// The router can decline to forward a call with the code Unimplemented. miructl then contacts the drivers directly.
 type adminProxy struct {
 	driver      *pd.Client
 	kv          *service
@@ -62,9 +60,9 @@ func (s *service) registerAdmin(services grpc.ServiceRegistrar) error {
 		service := grpc.ServiceDesc{ServiceName: all.ServiceName, HandlerType: (*any)(nil), Metadata: all.Metadata}
 		for _, m := range all.Methods {
 			method := "/" + all.ServiceName + "/" + m.MethodName
-			// Forward all calls except two kinds. ForProcesses marks the calls that only the cluster's own processes
-			// make. ForAll marks the calls that need no credentials, such as PD.Discover. Tools recognize a placement
-			// driver by those calls, so a router must not answer them.
+			// Do not forward the calls that only the cluster's own processes make (ForProcesses). Do not forward the
+			// calls that need no credentials (ForAll) either. If a router answered one, such as PD.Discover, tools
+			// would mistake it for a placement driver.
 			if audience := pd.AudienceOf(method); audience != pd.ForProcesses && audience != pd.ForAll {
 				service.Methods = append(service.Methods, grpc.MethodDesc{MethodName: m.MethodName, Handler: p.handler(method)})
 			}

@@ -92,9 +92,9 @@ func (b *batch) put(i int, r *kvpb.Response) {
 	}
 }
 
-// resultOf converts a store's response for one key to its answer in the batch. Once the batch exceeds the maximum
-// response size, each further value is replaced by an error, so that values do not pile up in memory. The remaining
-// reads are then canceled, because they would only delay other clients.
+// resultOf converts a store's response for one key to that key's answer in the batch. Once the answers exceed the
+// maximum response size, it returns TOO_LARGE instead, so that values do not pile up in memory. It then also cancels
+// the outstanding reads, whose values would be discarded anyway.
 func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
 	if got := r.GetGet(); b.omitStrings && got != nil && got.Type == kvpb.ValueType_VALUE_TYPE_STRING {
 		got.Value = nil
@@ -111,9 +111,9 @@ func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
 	return &kvpb.BatchGetAnswer{Is: &kvpb.BatchGetAnswer_Value{Value: r.GetGet()}}
 }
 
-// response builds the BatchGetResponse. It converts each small collection from its stored form to a list of elements,
-// if the response has room. The conversion is left until now, so that it does not delay the goroutines that receive
-// the stores' answers.
+// The method "response" builds the BatchGetResponse, once all keys are answered. It converts each small collection to
+// a list of elements, as long as the response stays within its maximum size. Converting each answer on arrival would
+// delay the goroutines that read from the stores.
 func (b *batch) response() *kvpb.BatchGetResponse {
 	room := dispatch.MaxResponseBytes - int(b.bytes.Load())
 	for _, answer := range b.answers {

@@ -12,12 +12,12 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// gRPC clients read a collection with Dump and write it with Load, one piece at a time (C22). A piece is a chunk of
-// consecutive elements. Clients never see how ops or stored collections are encoded. Dump and Load each run as one
-// op, so permissions, quotas and retries work as for a get or a write.
+// gRPC clients read a collection with Dump, and write it with Load (C22). Each call carries a piece, which is a list
+// of consecutive elements, so clients need not know the internal encodings. Each call runs as one op, with the same
+// permissions, quotas and retries as a get or a write.
 //
-// One call for each small collection would be mostly overhead. So scans and BatchGet can return the elements of small
-// collections too, and BatchLoad writes many pieces at once (collection_load.go).
+// Small collections can be handled in bulk. Scans and BatchGet can return their elements, and BatchLoad writes many
+// pieces in one call (collection_load.go).
 
 // Dump returns one chunk of a collection's elements. It reads the current data, or a cut (a consistent snapshot) if
 // the request names one.

@@ -32,9 +32,9 @@ func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResp
 	return loaded, nil
 }
 
-// BatchLoad runs many Load requests, each of which writes a chunk of a collection's elements. It combines as many
-// requests as it can into one batch of writes. The rest, such as those with an expiry, run as separate requests. They
-// all start at once, so that they can share network messages and Raft log entries.
+// BatchLoad runs many Load requests, each of which writes a chunk of a collection's elements. It first sends as many
+// as it can in one batch of writes. It then sends the rest, such as those with an expiry, as separate requests. These
+// run concurrently, so that they can share network messages and Raft log entries.
 func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvpb.BatchLoadResponse, error) {
 	if d := write.Refusal(command.CheckBatch(len(r.Loads), r.SizeVT())); d != nil {
 		return nil, kvpb.Error(d)
@@ -61,10 +61,10 @@ func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvp
 }
 
 // loadTogether sends the requests of a BatchLoad as one batch of writes, and returns their answers. A nil answer
-// means that the caller must send that request separately, as in these cases:
+// means that the caller must send that request separately. The main cases are:
 //   - The request sets an expiry, and so needs a transaction.
-//   - The shard has answered TOO_LARGE. Shards save the result of each batch for retries, and limit its size (C12).
-//     Failed conditions can exceed that limit, because each adds the key's current string value to the result.
+//   - The shard has answered TOO_LARGE, because the batch's result is too large to save for retries (C12). This can
+//     happen if many conditional loads fail, because each failure returns the key's current value.
 func (s *service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadline time.Time) []*kvpb.BatchLoadAnswer {
 	answers, writes := make([]*kvpb.BatchLoadAnswer, len(loads)), &kvpb.BatchWriteRequest{}
 	var places []int
@@ -121,8 +121,8 @@ func (s *service) admitLoads(ctx context.Context, loads ...*kvpb.LoadRequest) ([
 	return requests, calls.ChargeMany(ctx, "load", writes, bytes)
 }
 
-// requestOfLoad converts a LoadRequest, which writes elements of a collection, to a request for the shard. The result
-// is a transaction, so that the expiry is set only if the elements are written.
+// requestOfLoad converts a LoadRequest to a transaction for the shard. The transaction writes the given elements of a
+// collection. If the request has an expiry, the same transaction sets it, so that both take effect or neither does.
 func requestOfLoad(r *kvpb.LoadRequest) (*kvpb.Request, *kvpb.ErrorDetail) {
 	piece := write.PieceOf(r.GetPiece())
 	if !piece.Type.IsCollection() {

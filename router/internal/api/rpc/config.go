@@ -77,9 +77,9 @@ const (
 )
 
 const (
-	// maxAdminCalls bounds the calls that the router forwards to the placement driver at once. The limit applies
-	// separately to three groups: users with the admin role, users with the monitor role, and all others. Ordinary
-	// users thus cannot use up the capacity that administrators need.
+	// maxAdminCalls bounds the concurrent calls that the router forwards to the placement driver. Administrators,
+	// users with the monitor role, and all other users each have their own limit of this size. So ordinary users
+	// cannot crowd out administrators.
 	maxAdminCalls = 8
 	// These bound the size of a request that is forwarded to the placement driver:
 	//   - maxChangeBytes applies to calls that need the admin role. The largest such request holds all users and
@@ -94,14 +94,13 @@ const (
 	// It is long enough to wait out an election or a split. It also covers several attempts and the mandatory pauses
 	// between them.
 	maxCutTime = 30 * time.Second
-	// renewPinsEvery is how often the router tells stores to keep the pins that a backup is reading. A pin is a
+	// renewPinsEvery is how often the router tells stores to keep the pins that a client is reading. A pin is a
 	// snapshot of one shard. A store drops a pin after four such intervals without a read or a renewal (B5).
 	renewPinsEvery = 30 * time.Second
 )
 
-// A cut is a consistent snapshot of all shards. The router renews each cut that is in use, and remembers the time of
-// the renewal. maxRenewedCuts is the most cuts that it tracks in this way. The bound is ample, because shards keep
-// far fewer snapshots at a time.
+// A cut is a consistent snapshot of all shards, and expires unless it is renewed. maxRenewedCuts bounds the map that
+// holds the time of each cut's last renewal. The bound is ample, because shards keep far fewer cuts at a time.
 const maxRenewedCuts = 64
 
 // maxReceivingBytes returns the size of the memory budget for gRPC requests that are being received. The budget is

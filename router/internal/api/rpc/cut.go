@@ -32,16 +32,16 @@ type cuts struct {
 	renewals          *renewals
 }
 
-// renewals limits how often this router renews each cut, which is a consistent snapshot of all shards. A read reaches
-// only one shard, and the other shards would eventually drop their parts of the cut. So reads trigger a renewal on
-// all shards, at most once per renewPinsEvery.
+// The type "renewals" ensures that reads renew a cut at most once per renewPinsEvery. A cut is a consistent snapshot
+// of all shards. Each shard drops its part when that part goes unused for a while. So a read from one shard must
+// renew the cut on all the others.
 type renewals struct {
 	mu sync.Mutex
 	at map[uint64]time.Time
 }
 
-// begin reports whether a cut (a consistent snapshot of all shards) is due for renewal. If the result is true, the
-// cut counts as renewed, and the caller must tell the stores to keep it.
+// begin reports whether the caller must now renew a cut, so that it does not expire. A cut is a consistent snapshot
+// of all shards. After returning true, begin returns false for that cut until renewPinsEvery has passed.
 func (r *renewals) begin(cut uint64, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,8 +107,10 @@ func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *k
 }
 
 // makeCut takes a cut, which is a consistent snapshot of all shards. A cut.Maker decides which requests are needed,
-// and makeCut sends them. Each attempt briefly pauses the shards' writes. makeCut gives up only between attempts, so
-// that no shard is left paused.
+// and makeCut sends them.
+//
+// Taking a cut may need several attempts, each of which briefly pauses the shards' writes. makeCut always finishes a
+// running attempt, even if ctx ends, so that no shard is left paused.
 func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
 	deadline := time.Now().Add(maxCutTime)
 	if _, ok := ctx.Deadline(); ok && s.calls.Deadline(ctx).Before(deadline) {
@@ -255,9 +257,8 @@ func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 	}
 }
 
-// renewIfDue extends the lifetime of a cut (a consistent snapshot) on all shards, unless that was done recently. A
-// client may read only one shard for a long time, for example to dump a large collection. The other shards would
-// otherwise drop their parts of the cut as unused.
+// renewIfDue extends the lifetime of a cut (a consistent snapshot) on all shards, unless that was done recently.
+// Without renewals, a long read of one shard would let the cut expire on the other shards.
 func (s *service) renewIfDue(c *cut.Cut) {
 	if now := time.Now(); s.cuts.renewals.begin(c.ID, now) {
 		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {

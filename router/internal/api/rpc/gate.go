@@ -89,9 +89,9 @@ func claimSlot(ctx context.Context) *kvpb.ErrorDetail {
 	return guard.From(ctx).ClaimConnection(slot)
 }
 
-// slotKey is the context key for a connection's listen.Slot, which is its place within the connection limit. The
-// first call on the connection assigns the slot to the caller's namespace. After that, the contexts of new calls have
-// no slot.
+// slotKey is the context key for a listen.Slot, which represents a connection in the count of open connections. A
+// call uses the slot to charge its connection to the caller's namespace. This is needed only once, so the
+// connection's later calls get no slot.
 type slotKey struct{}
 
 // actionOf names a method as the audit log does: BatchGet is batch_get.

@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Queues counts the gRPC requests that are waiting for an unavailable shard, so that they cannot crowd out the
-// requests for other shards.
+// Queues counts the gRPC requests that are waiting for an unavailable shard. The dispatcher limits these counts, so
+// that such requests cannot crowd out the requests for healthy shards.
 //
-// Each client stream has a limit on requests in flight, and all unary calls share another limit. The dispatcher lets
-// waiting requests fill only a fraction of each limit.
+// Waiting requests may use only a fraction of the limit on requests in flight. Each client stream has such a limit,
+// and all unary calls share one.
 type Queues struct {
 	unary budget.Budget // counts the unary gRPC calls that are waiting, for example for a retry
 }
@@ -33,11 +33,10 @@ func withQueue(ctx context.Context, waiting *budget.Budget) context.Context {
 	return context.WithValue(ctx, queueKey{}, waiting)
 }
 
-// Of takes a request's context, and returns the counter to charge while that request waits, for example for a retry.
-// The dispatcher uses these counters to limit the number of waiting requests.
+// Of returns the Budget that limits how many requests from the same source may wait, for example for a retry. ctx is
+// a request's context. Each gRPC stream has its own Budget, and all unary calls share one.
 //
-// Each gRPC stream has its own counter, and all unary calls share one. The result is nil for other protocols, and for
-// batches, scans, range deletions and watches.
+// The result is nil for other protocols, and for batches, scans, range deletions and watches.
 func (q *Queues) Of(ctx context.Context) *budget.Budget {
 	if queue, ok := ctx.Value(queueKey{}).(*budget.Budget); ok {
 		return queue

@@ -40,8 +40,8 @@ func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.
 	})
 }
 
-// sendScanned sends one message of a scan. It charges a large record to the memory budget for unread responses. The
-// scan's own memory limit cannot cover that record, because gRPC may still buffer it after the scan has ended.
+// sendScanned sends one message of a scan. If the message has a large record, sendScanned charges it to the memory
+// budget for unread responses. gRPC may still buffer the record after the scan has ended and released its own memory.
 func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) error {
 	size := 0
 	if n := len(m.Records); n > 0 {

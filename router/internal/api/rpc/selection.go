@@ -13,9 +13,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// A call of the KV service may select a namespace and a database, which together determine a key prefix. Each method
-// first adds that prefix to the call's keys, so that all later checks see the full keys. The prefix comes from
-// guard.Caller.Keyspace. Only the methods for watches leave this step to the package "watch".
+// A call of the KV service may select a namespace and a database. guard.Caller.Keyspace turns that selection into a
+// key prefix. Each method first adds the prefix to the call's keys, so that all later checks see the full keys. For
+// watches, the package "watch" adds the prefix.
 
 // registerPlainKV registers the KV service under a second name, plainkeys.Service. Clients use this name if they
 // select a namespace or database.

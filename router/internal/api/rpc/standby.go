@@ -65,9 +65,8 @@ func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadlin
 	return all, nil
 }
 
-// StandbyWrite writes to a standby cluster, which refuses ordinary writes. Each change of the cluster's mode has a
-// number, called its epoch. r.Epoch must be the epoch of the change that last made the cluster a standby. Shards
-// refuse a write with any other epoch (B13).
+// StandbyWrite writes to a standby cluster, which refuses ordinary writes. Shards accept the write only if r.Epoch
+// equals the number that was last set with SetMode. This keeps a delayed write from replacing a newer one (B13).
 func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest) (*kvpb.StandbyWriteResponse, error) {
 	if d := refuseSelection(ctx, "standby_write"); d != nil {
 		return nil, kvpb.Error(d)

@@ -25,9 +25,9 @@ func (f *Server) ObservedMode() *pdpb.ObservedMode {
 	return o.newest
 }
 
-// observe updates the cluster's last known mode from the shards' answers to one SetMode call. For read-only or
-// standby, one shard's answer is enough. For read-write, all shards must agree, so that a half-finished switch does
-// not look complete.
+// observe records whether the cluster is read-write, read-only or a standby, given the shards' answers to one SetMode
+// call. The cluster counts as read-only or standby as soon as one shard says so. It counts as read-write only if all
+// shards say so, so that a half-finished switch does not look complete.
 func (o *modeObserver) observe(modes []*kvpb.Mode, fromAllShards bool) {
 	writable, highest := fromAllShards, uint64(0)
 	for _, m := range modes {

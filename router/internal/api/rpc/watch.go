@@ -23,11 +23,10 @@ func (s *service) Watch(r *kvpb.WatchRequest, stream grpc.ServerStreamingServer[
 	}})
 }
 
-// sendState sends a part of a watch's initial state, which is the current records of the watched keys. It gives up
-// after ScanSendTimeout.
+// sendState sends some of the current records with which a watch begins. It gives up after ScanSendTimeout.
 //
-// The records come from a scan, and the router limits the number of running scans. Without the timeout, a client that
-// stops reading would keep its scan running forever.
+// The records come from a scan, and a router runs only a limited number of scans. Without the timeout, clients that
+// stop reading could block all other scans forever.
 func (s *service) sendState(stream grpc.ServerStream, m *kvpb.WatchResponse, charged int) error {
 	own := &kvpb.WatchResponse{Changes: append([]*kvpb.Change(nil), m.Changes...), StateBegins: m.StateBegins}
 	taken := make(chan error, 1)

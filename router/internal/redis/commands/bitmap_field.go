@@ -51,8 +51,8 @@ func writeBitFields(k *composer, key []byte, fields []bitField) (reply collectio
 	if err != nil {
 		return nullValue, err
 	}
-	// If the key is invalid, for example too long, the read above has skipped its callback. Run the callback here, as
-	// if the key did not exist.
+	// p.extract does not call "apply" if the key is invalid, for example too long. In that case call it here, as if
+	// the key did not exist.
 	if !response.GetGet().GetIsReply() {
 		apply(nil, false)
 	}
@@ -85,8 +85,8 @@ func applyBitFields(value []byte, fields []bitField) (reply collection.Value, ed
 		if n, ok := f.apply(part); ok {
 			replies[i] = intValue(n)
 		}
-		// Add an edit only if the subcommand has changed a byte, or extends the string. As in Redis, a write beyond
-		// the end extends the string even if OVERFLOW FAIL has rejected the write.
+		// Skip the SETRANGE if this subcommand neither changes a byte nor extends the string. As in Redis, a SET or
+		// INCRBY beyond the end extends the string even if it fails under OVERFLOW FAIL.
 		if extends := f.writes() && end > int64(len(value)); !extends && string(part) == before {
 			continue
 		}

@@ -15,25 +15,24 @@ const (
 	errTimeoutRange    = "ERR timeout is out of range"
 )
 
-// Blocking says what one call of a blocking command, such as BLPOP, waits for. Such a command has two functions in
-// the command table:
-//   - Row.Blocks returns the Blocking. It returns nil if the call does not block, or has invalid arguments.
-//   - Row.Plan is the non-blocking form of the command. It reports invalid arguments, and replies with null if it
-//     finds nothing. The connection runs it again whenever one of the keys has changed. Each such run is called a
-//     try.
+// Blocking describes what a blocking command, such as BLPOP, waits for. Such a command has two functions in the
+// command table:
+//   - Row.Blocks builds the Blocking from the arguments. It returns nil if they are invalid, or do not ask to block.
+//   - Row.Plan tries the command once, without waiting. It reports invalid arguments, and replies with null if there
+//     is no data. The connection repeats it whenever one of the keys changes.
 type Blocking struct {
 	Keys    [][]byte
 	Queue   QueueID
 	Timeout time.Duration // zero means no timeout
-	// FirstAlone, if set, holds the command's arguments with all keys but the first removed. If the first key
-	// probably has an element, the connection tries this shorter command first. It is cheaper, because a command on
-	// one key needs no optimistic transaction.
+	// FirstAlone, if set, is the same command with only its first key: "BLPOP a 0" for "BLPOP a b 0". This form is
+	// cheaper, because it needs no transaction. The connection tries it first when success is likely, for example
+	// after the first key has changed.
 	FirstAlone [][]byte
-	// Plan, if set, replaces the command's usual Row.Plan function each time that the blocking command is tried. It
-	// lets the command keep state from one try to the next.
+	// Plan is optional. A blocked command runs again whenever one of its keys changes, normally through Row.Plan. If
+	// this field is set, it is called instead, and can keep state between those runs.
 	Plan func(p *Planner, args [][]byte) Reply
-	// NeedsKey says what happens if a key changes to another type while the command is blocked on it. If it is true,
-	// as for XREADGROUP, the command fails with WRONGTYPE. Otherwise the command keeps waiting.
+	// NeedsKey is true if the blocked command needs its key to keep its type, as XREADGROUP does. If the type
+	// changes, such a command fails with WRONGTYPE. Other commands keep waiting.
 	NeedsKey bool
 }
 
@@ -77,14 +76,14 @@ func blockToPop(typeName string, keys [][]byte, timeoutArg []byte, firstAlone []
 	return b
 }
 
-// QueueID identifies one of the queues of clients that are blocked on a key. The clients in a queue compete for the
-// same data, such as a list's elements. So if the first client's command finds nothing, the other clients' commands
-// need not be retried.
+// QueueID identifies a queue of blocked clients that compete for the same data. A key can have several queues, for
+// example one for each consumer group of a stream. If the first client in a queue finds nothing, the others need not
+// try.
 type QueueID struct {
 	TypeName string
 	group    string // the consumer group of XREADGROUP
-	// Alone gives each blocked client a queue of its own. It is set for XREAD, whose clients do not compete, because
-	// reading removes nothing from the stream.
+	// Alone is true if this client does not queue up behind other clients that are blocked on the key. It is set for
+	// XREAD, because every reader gets the same entries.
 	Alone  bool
 	Client int64 // Client is the ID of the blocked client's connection. It is set only if the field Alone is true.
 }

@@ -12,24 +12,22 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// composer runs a command that the router builds from several single-key operations, such as LMOVE or RENAME. Stores
-// support only single-key operations (C16). Each such command is implemented by a Go function that calls the
-// composer's methods.
+// composer runs a command such as LMOVE or RENAME, which the router must build from single-key operations (C16). Each
+// such command is a Go function that calls the composer's methods.
 //
-// The function always runs within a job, whether the command came alone, in MULTI or from a script. The job makes it
-// atomic, but may run it several times, so it must have no side effects outside the composer. It may use keys that
-// are not among the command's arguments, because the methods check the user's permissions for each access. The
-// methods also check the command's time limit.
+// The function always runs within a job, which makes the command atomic. A job may be retried, so the function must
+// have no side effects outside the composer. The function may use keys that are not among the command's arguments.
+// The composer checks the user's permissions and the time limit at each access.
 //
-// The function must return the methods' errors unchanged. A commandError undoes the writes of this command and
-// becomes its reply. Any other error ends the job's current attempt.
+// The function must return the composer's errors unchanged. A commandError undoes this command's writes, and becomes
+// its reply. Any other error ends the job's current attempt.
 type composer struct {
 	job   Job
 	db    *Database // the Redis database in which the composer's methods look up keys
 	name  string    // the command's name
 	began time.Time // when the current attempt at the command began
-	// used holds the keys that the current attempt at the command has accessed, for charging the user's quotas. The
-	// keys include their database prefix. A key maps to true if it was written.
+	// The map "used" holds the keys that the command has accessed, so that they can be charged to the user's quotas.
+	// The keys include their database prefix, and map to true if they were written. A retry starts with an empty map.
 	used map[string]bool
 	// Quotas are more lenient with a command that only moves data between keys, such as LMOVE. This field says
 	// whether the command does that. The method moveTo sets it.
@@ -45,23 +43,22 @@ type Job interface {
 	// Permit checks that the user may make a request as part of the named Redis command. It returns the error reply,
 	// or "" if the request is allowed.
 	Permit(name string, req KeyRequest) string
-	// NoteLimit records that the command has exceeded one of Miruvor's limits. The whole job then commits nothing, so
-	// that its other commands do not take effect without this one (X31). There is no need to call NoteLimit after an
-	// error from Job.Permit or Job.Do.
+	// NoteLimit records that the command has exceeded one of Miruvor's limits. The job then commits nothing, so that
+	// a MULTI or script does not take effect in part (X31). Errors from Job.Permit and Job.Do need not be noted.
 	NoteLimit(errText string)
 	// Do runs a request. The caller must already have checked the user's permissions for it.
 	Do(req KeyRequest) (*kvpb.Response, error)
-	// Pace may pause the job to let other jobs run. It also charges the given bytes to the user's quotas. A command
-	// calls it with the size of each response, or with zero during a long computation.
+	// Pace lets other jobs run if this job has used the CPU for too long. It also charges the given bytes to the
+	// user's quotas. A command passes the size of each result that it reads, or zero during a long computation.
 	Pace(bytes int) error
 	// CheckTime returns an error if the job is canceled, or if a command has exceeded its time limit. The arguments
 	// are the command's name and start time.
 	CheckTime(name string, began time.Time) error
-	// ChargeRequests charges n more requests to the user's quotas. Planner.composeOver calls it after a command has
-	// run, for the keys that the command used beyond those in its arguments.
+	// ChargeRequests charges n extra requests to the user's quotas. A command pays one extra request for each key
+	// that it uses but does not name, such as a key from a SORT pattern.
 	ChargeRequests(n int)
-	// Hold counts the given bytes as memory that the job uses. Held returns the current count. To release memory,
-	// save the result of Held, and later pass it to ReleaseTo.
+	// Hold adds the given bytes to the count of memory that the job uses. Held returns that count. ReleaseTo lowers
+	// the count to an earlier result of Held.
 	Hold(bytes int) error
 	Held() int
 	ReleaseTo(held int)
@@ -72,14 +69,14 @@ type commandError string
 
 func (e commandError) Error() string { return string(e) }
 
-// compose plans a command such as RENAME, which f implements with several single-key operations. "reads" and "writes"
-// list the keys in the command's arguments, and must not both be empty.
+// compose plans a command such as RENAME as a job, in which f runs several single-key operations. "reads" and
+// "writes" list the keys that the command names. There must be at least one key.
 //
-// For each key, compose adds a placeholder request that is never sent. Permission checks, the ordering of pipelined
-// commands and CLIENT TRACKING learn the command's keys from these placeholders.
+// For each key, compose adds a placeholder request that is never sent. The placeholders make the keys known to
+// permission checks, pipeline ordering and CLIENT TRACKING.
 //
-// Running the plan produces a list of responses. The first holds the command's reply. One response follows for each
-// key in "reads", with the version of the key that the job saw.
+// When the plan has run, its first response holds the command's reply. The next responses give the version that was
+// read for each key in "reads".
 func (p *Planner) compose(reads, writes [][]byte, f func(*composer) (collection.Value, error)) Reply {
 	return p.composeOver(f, namedKeys{p.Database, reads, writes})
 }
@@ -223,8 +220,8 @@ func (k *composer) del(key []byte) error {
 	return err
 }
 
-// prefetch reads several keys into the job's transaction at once, so that they need not be fetched one by one. It is
-// for keys that are not among the command's arguments, such as those that SORT derives from its patterns.
+// prefetch loads several keys in one batch, so that the job's later reads need not fetch them one by one. It is for
+// keys that the command does not name, such as those that SORT derives from its patterns.
 func (k *composer) prefetch(keys [][]byte) error {
 	keys = k.db.Keys(keys)
 	if d := k.job.Caller().AuthorizeReads(k.name, keys); d != nil {

@@ -18,8 +18,8 @@ func planOp(code collection.Code) planFunc {
 	}
 }
 
-// op adds a request for one op on a key to the plan. The returned Reply sends the op's result to the client
-// unchanged. To convert the result first, discard that Reply and build another with onOp.
+// The method "op" plans a command that consists of a single op on one key. The returned Reply sends the op's result
+// to the client unchanged. A caller that must convert the result ignores this Reply, and uses onOp instead.
 func (p *Planner) op(key []byte, op collection.Op) Reply {
 	req, err := opRequest(p.Database, key, &op)
 	if err != nil {

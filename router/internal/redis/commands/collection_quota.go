@@ -12,15 +12,15 @@ import (
 // This file relaxes the quotas on keys and storage for commands that consume work queues, such as LMOVE and
 // XREADGROUP. An application that has reached such a quota can thus still drain its queues (C24).
 
-// checksConsumer reports whether an op must run in a job, so that permitConsumer can check it. Ops that deliver
-// stream entries, such as XREADGROUP, can create a consumer as a side effect. They need the check only if the user
-// has reached a quota.
+// checksConsumer reports whether an op needs an extra quota check, because it might create a stream consumer. Ops
+// such as XREADGROUP create one as a side effect. The check, permitConsumer, is needed only once the user has reached
+// a quota.
 func checksConsumer(caller *guard.Caller, op *collection.Op) bool {
 	return op.Code.Delivers() && caller != nil && caller.AtQuota()
 }
 
-// composeOp plans a single op as a job, instead of sending it straight to its shard. In the job, the quota check
-// permitConsumer can read the key before the op runs.
+// composeOp plans a single op as a job, instead of sending it straight to its shard. This is for ops whose quota
+// check must first read the key (see permitConsumer).
 func (p *Planner) composeOp(key []byte, op collection.Op) Reply {
 	keys := [][]byte{key}
 	return p.compose(keys, keys, func(k *composer) (collection.Value, error) { return k.run(key, op) })

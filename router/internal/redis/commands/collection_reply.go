@@ -18,8 +18,8 @@ func replyOp(w *wire.Writer, responses []*kvpb.Response) {
 	writeNextValue(w, r)
 }
 
-// onEncoded returns a Reply that passes a result to the callback without decoding it. The result may come from one
-// op, or from a multi-step command such as LMOVE. An error goes straight to the client instead.
+// onEncoded returns a function that writes a command's reply to the client. If the command has failed, that function
+// writes the error. Otherwise it calls "then" with the command's result, which is still encoded.
 func onEncoded(then func(w *wire.Writer, r collection.Reply)) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		r, d := write.ReplyOf(responses[0])

@@ -11,12 +11,12 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// Database translates between the keys that a client sends and the full keys that stores hold, which begin with the
+// Database translates between a client's keys and the full keys that stores hold. A full key begins with the
 // database's prefix. A Database is immutable.
 //
-// The function that turns a command into requests (Row.Plan) sees only the client's keys. It builds every request
-// through Planner.read, Planner.write or opRequest, which add the prefix. So a command cannot reach another database
-// by any choice of keys, and the keys in its reply need no translation.
+// A command's implementation (Row.Plan) sees only the client's keys. The prefix is added by Planner.read,
+// Planner.write or opRequest, which build all requests. So a client cannot craft a key that reaches another database.
+// The keys in a reply need no translation.
 type Database struct {
 	keyspace.Keyspace
 	prefix []byte
@@ -36,8 +36,8 @@ func NewDatabase(k keyspace.Keyspace, hasOthers bool) *Database {
 // HasOthers reports whether the cluster supported multiple databases and namespaces when d was created.
 func (d *Database) HasOthers() bool { return d.hasOthers }
 
-// Select returns the database with the given number in d's namespace, or the error reply. Pass a nil caller if the
-// command will not run, and is planned only to check the user's permissions.
+// Select returns the database with the given number in d's namespace, or an error reply. Pass nil for "caller" to
+// check a command's permissions without running the command.
 func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_ *Database, errText string) {
 	n, ok := wire.ParseInt(number)
 	switch {

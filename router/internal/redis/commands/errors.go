@@ -76,8 +76,8 @@ func onSuccess(r Reply) Reply {
 	}
 }
 
-// onReason returns a Reply that writes the given error text if the command failed for the given reason, and otherwise
-// calls r. It is for commands that have their own wording of that error in Redis.
+// onReason returns a Reply that rewords one kind of error, to match Redis's text for a particular command. If the
+// command has failed for the given reason, the Reply writes "text". Otherwise it calls r.
 func onReason(reason kvpb.Reason, text string, r Reply) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		if d := Failure(responses); d != nil && d.Reason == reason {

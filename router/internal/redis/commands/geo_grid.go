@@ -2,9 +2,11 @@ package commands
 
 import "math"
 
-// A geo index is a sorted set. The world map is a grid of 2^26 by 2^26 cells, and a member's score is the number of
-// its cell: the bits of the column and the row, interleaved. So a cell of any coarser grid is one range of scores.
-// The constants are the same as in Redis, because clients store and compare the resulting scores and distances.
+// A geo index is a sorted set whose scores encode positions. The world map is a grid of 2^26 by 2^26 cells. A score
+// interleaves the bits of a cell's column and row. On a coarser grid, all scores within one cell share their leading
+// bits, and so form one range.
+//
+// These constants must match those of Redis, because clients store and compare scores and distances.
 const (
 	gridBits     = 26
 	maxLongitude = 180
@@ -36,9 +38,10 @@ func positionOf(score float64) position {
 	return position{min((b.west+b.east)/2, maxLongitude), min((b.south+b.north)/2, maxLatitude)}
 }
 
-// geohash returns the standard geohash string of a position. It cannot reuse the bits of a member's score, because a
-// geohash covers latitudes up to 90 degrees and a score only up to maxLatitude. As in Redis, the eleventh character
-// is always 0.
+// geohash returns the standard geohash string of a position. As in Redis, the eleventh character is always 0.
+//
+// A geohash covers latitudes up to 90 degrees, but the grid of a geo index ends at maxLatitude. So the position's row
+// is computed again for the larger range.
 func (p position) geohash() []byte {
 	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
 	c := p.cell(gridBits)
@@ -61,9 +64,9 @@ func (p position) metersTo(q position) float64 {
 	return 2 * earthRadiusMeters * arcsine(sine)
 }
 
-// arcsine is more exact than math.Asin, which loses several digits near 1 and often the last digit elsewhere. That
-// matters because STOREDIST shows all digits. The function uses a Taylor series for small x, which corresponds to two
-// positions up to about 120 km apart.
+// arcsine is a more exact version of math.Asin, which loses several digits near 1 and often the last digit elsewhere.
+// Clients would notice the loss, because STOREDIST stores distances with all digits. For small x (distances up to
+// about 120 km), the function uses a Taylor series.
 func arcsine(x float64) float64 {
 	if square := x * x; square < 1e-4 {
 		return x + x*square*(1.0/6+square*(3.0/40+square*(15.0/336+square*105/3456)))
@@ -71,8 +74,8 @@ func arcsine(x float64) float64 {
 	return math.Atan2(x, math.Sqrt((1-x)*(1+x)))
 }
 
-// radians converts degrees to radians. The explicit float64 keeps the compiler from fusing this multiplication with a
-// later addition. A fused operation rounds differently, so a position could get a nonzero distance from itself.
+// radians converts degrees to radians. The explicit float64 keeps the compiler from using a fused multiply-add, which
+// rounds differently. Otherwise the distance between two equal positions might not be zero.
 func radians(degrees float64) float64 { return float64(degrees * radiansPerDegree) }
 
 // gridCell is one cell of a grid that divides the world map into 2^bits columns and 2^bits rows. As in Redis, a

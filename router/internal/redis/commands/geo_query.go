@@ -42,9 +42,10 @@ type geoQuery struct {
 
 	withDist, withHash, withCoord bool
 
-	// badRadius and badOptions are the error replies for an invalid radius of GEORADIUSBYMEMBER and for invalid
-	// options. Redis first reports any problem with the key or with the member at the center. So the parser only
-	// saves these replies, and the search reports them. badRadius is ignored if the key is missing.
+	// badRadius and badOptions hold error replies that the parser has saved for later. As in Redis, an error about
+	// the key or the center member must be reported first.
+	//   - badRadius is set if the radius of GEORADIUSBYMEMBER is invalid. It is ignored if the key is missing.
+	//   - badOptions is set if an option is invalid.
 	badRadius, badOptions string
 }
 

@@ -133,11 +133,11 @@ func planMemberScan(scan, length collection.Code, width int) planFunc {
 // filterStep turns a store's result for one HSCAN, SSCAN or ZSCAN into the cursor and the items for the client. It
 // applies MATCH and NOVALUES.
 //
-// It also rounds the cursor down, because Lua clients keep only 14 digits (see RoundCursor). It drops the elements at
-// or after the rounded cursor, because the client's next call will return them.
+// The cursor is rounded down, because Lua prints only 14 digits of a number. Elements at or after the rounded cursor
+// are left for the client's next call.
 func (o ScanOptions) filterStep(next uint64, items []collection.Value, width int) (uint64, []collection.Value) {
-	// Round the next cursor down, because Lua clients keep only 14 digits. The rounded cursor must still be above the
-	// client's cursor, or the scan would never advance.
+	// Round the new cursor down, because Lua prints only 14 digits of a number. Skip the rounding if the scan would
+	// then not advance beyond o.Cursor, where this call began.
 	if rounded := RoundCursor(next); rounded > o.Cursor {
 		next = rounded
 	}

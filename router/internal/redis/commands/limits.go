@@ -33,17 +33,18 @@ const (
 	geoPageMembers = 1024
 	// maxLCSPairs bounds the product of the lengths of the two strings that LCS compares, as in Redis.
 	maxLCSPairs = redisValueBytes / 4
-	// lcsPairsPerPace is how many pairs of bytes LCS compares before it checks its time limit and may let other jobs
-	// run. That much work costs about as much as one request.
+	// lcsPairsPerPace is how many pairs of bytes the command LCS compares without a break. At each break it checks
+	// its time limit, and gives other jobs a chance to run. This many comparisons cost about as much CPU as one
+	// request.
 	lcsPairsPerPace = 8192
 	// defaultTrimLimit is the default LIMIT of XADD and XTRIM for approximate trimming ("~"), as in Redis.
 	defaultTrimLimit = 10_000
 	// Redis's defaults for the COUNT of XAUTOCLAIM and XINFO STREAM.
 	defaultAutoClaims = 100
 	defaultInfoCount  = 10
-	// maxConsumersAtQuota is the number of consumers up to which a consumer group may grow while the user's quota is
-	// full. Some applications pick a new consumer name at each restart. Without this allowance, a full quota would
-	// keep them from reading their streams.
+	// maxConsumersAtQuota limits the size of a consumer group while the user's quota is full. Below this size, new
+	// consumers may still join. Some applications pick a new consumer name at each restart, and could otherwise no
+	// longer read their streams.
 	maxConsumersAtQuota = 128
 )
 

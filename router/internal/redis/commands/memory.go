@@ -47,11 +47,11 @@ func planMemoryUsage(p *Planner, args [][]byte) Reply {
 	}
 }
 
-// planUsageOfOlderStores plans MEMORY USAGE without the op collection.Footprint, which older stores lack. The router
-// assumes that there are such stores until the cluster supports multiple databases.
+// planUsageOfOlderStores plans MEMORY USAGE for a cluster whose stores may be too old for the op
+// collection.Footprint.
 //
-// The key's type is unknown, so the plan reads the key both as a string and as a collection. A job could ask for the
-// type first, but two concurrent reads are several times faster in a pipeline.
+// The key's type is unknown, so the plan reads the key both as a string and as a collection. In a pipeline, two
+// concurrent reads are several times faster than a job that asks for the type first.
 func planUsageOfOlderStores(p *Planner, key []byte) Reply {
 	p.Head(key)
 	p.op(key, collection.Op{Code: collection.Usage})

@@ -49,8 +49,8 @@ type KeyRequest struct {
 	// collection.
 	HasPrevious   bool
 	ShowsPrevious bool // the command's reply includes the key's previous record
-	// WholeTag is set for a transaction or job. Within a pipeline, such a request must keep its order relative to all
-	// commands with the same hash tag, and not only those with the same key.
+	// WholeTag is true if a pipeline must keep this request in order with all commands that have the same hash tag.
+	// It is set for transactions and jobs. Other requests are ordered only by key.
 	WholeTag bool
 	// AnyKeys is true if this Txn or atomic batch must be sent as a transaction that may span shards. The usual
 	// reason is that its keys have several partition hashes.
@@ -172,10 +172,11 @@ func (req *KeyRequest) AppendKeys(keys [][]byte) [][]byte {
 	return append(keys, req.Key)
 }
 
-// Authorize checks the permissions and quotas for all requests of the named command. It returns an error reply, or ""
-// if all are allowed.
-//   - "margin" doubles the user's quotas on keys and bytes, so that a script that has begun to write can finish.
-//   - "wait" limits how long a quota check may block while the router measures the usage or evicts keys.
+// Authorize checks the permissions and quotas for all requests of a command. It returns an error reply, or "" if all
+// requests are allowed.
+//
+// If "margin" is true, the user's quotas on keys and bytes are doubled, so that a running script can finish. A quota
+// check may block while the router measures the user's data or evicts keys. "wait" limits that delay.
 func Authorize(caller *guard.Caller, name string, requests []KeyRequest, margin bool, wait *guard.Wait) string {
 	for i := range requests {
 		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin, Wait: wait}); d != nil {

@@ -104,9 +104,10 @@ func planMove(p *Planner, args [][]byte) Reply {
 	}, namedKeys{p.Database, keys, keys}, namedKeys{target, keys, keys})
 }
 
-// refuseDatabase returns the error reply for a COPY or MOVE whose destination database cannot be selected. If Redis
-// would have accepted the database number, the client does not expect this error. The method then sets p.OverLimit,
-// which makes an enclosing script or EXEC discard all its writes (X31).
+// refuseDatabase returns the error reply for a COPY or MOVE whose destination database cannot be selected.
+//
+// If the database number is valid in Redis, the failure counts as exceeding one of Miruvor's own limits. An enclosing
+// script or EXEC then discards all its writes, so that it is not left half done (X31).
 func (p *Planner) refuseDatabase(number []byte, errText string) Reply {
 	if IsDatabase(number) {
 		return p.exceed(errText)
@@ -128,11 +129,11 @@ func truthValue(yes bool) collection.Value {
 	return intValue(0)
 }
 
-// copyKey copies the value and the expiry of one key to another. The source key is in the database of k, and the
-// destination key in the database of "into".
+// copyKey copies the value and the expiry of one key to another. The source key is in the database k.db, and the
+// destination key is in into.db.
 //
-// A command such as RENAME first marks the copy as a move, by calling into.moveTo. copyKey may then rename a
-// collection instead of copying it, which removes the source key.
+// To move a key, as RENAME does, call into.moveTo before copyKey. A collection may then be renamed instead of copied.
+// In that case the source key is gone when copyKey returns.
 func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool) (found, copied bool, err error) {
 	if into.db.Invalid(to) {
 		return false, false, k.exceed(into.db.errInvalid(to))
@@ -174,11 +175,11 @@ func (k *composer) copyString(from []byte, into *composer, to []byte) error {
 	return into.put(to, value, false)
 }
 
-// movesHead reports whether a collection can get a new key while its elements stay in place (C28). Only its head, the
-// record under its key, is then moved. All of these must hold:
-//   - The command removes the source key, as RENAME does and COPY does not.
+// movesHead reports whether a collection can be renamed without copying its elements (C28). Such a rename moves only
+// the head, which is the record under the collection's key. All of these must hold:
+//   - The command removes the source key, as RENAME does.
 //   - Both keys have the same partition hash.
-//   - The cluster supports this kind of rename. Support for multiple databases (k.db.hasOthers) implies that.
+//   - The cluster's feature level is high enough, as shown by k.db.hasOthers and CanRename.
 func (k *composer) movesHead(from, to []byte) bool {
 	return k.move != guard.NoMove && k.db.hasOthers && partition.Of(from) == partition.Of(to) && k.job.Tx().CanRename()
 }
@@ -229,11 +230,11 @@ func (k *composer) errTooLargeToCopy(from, to []byte) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)
 }
 
-// noWrite returns a read of a key's metadata. Its only purpose is to make the key part of the transaction. The key
-// must include its database's prefix.
+// noWrite returns a dummy read that adds a key to the transaction. The key must include its database's prefix.
 //
-// A cluster below level.Transactions refuses a COPY between keys with different hash tags. That refusal should not
-// depend on whether the source exists. So COPY uses noWrite on the destination if there is nothing to copy.
+// COPY reads its destination this way if there is nothing to copy. A cluster below level.Transactions refuses a
+// transaction whose keys have different hash tags. With the dummy read, such a COPY is refused whether or not its
+// source exists.
 func noWrite(key []byte) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}
 }

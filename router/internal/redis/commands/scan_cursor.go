@@ -7,10 +7,10 @@ import (
 )
 
 // RoundCursor rounds a 52-bit scan cursor down to at most 14 significant digits. Lua 5.1 and LuaJIT print only 14
-// digits of a number, so a Lua client that converts an unrounded cursor to a number and back would change it.
+// digits of a number, so a Lua client could corrupt an unrounded cursor.
 //
-// Using fewer than 52 bits would solve that too, but would change the cursor's format. Routers of different releases
-// would then disagree about a cursor's position in a collection, and skip elements.
+// The cursor cannot simply have fewer bits. Routers of different releases would then interpret it differently, and a
+// scan could skip elements.
 func RoundCursor(cursor uint64) uint64 { return cursor - cursor%100 }
 
 // luaCursor matches the exponent notation in which Lua prints a number of 15 or 16 digits.

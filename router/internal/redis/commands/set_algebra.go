@@ -110,11 +110,11 @@ type sizedSet struct {
 	size int64
 }
 
-// measureSets returns the size of each set. It does not stop at an empty set, because Redis checks the type of every
+// measureSets returns the size of each set. It continues after an empty set, because Redis checks the type of every
 // key.
 //
-// Duplicate keys are skipped. Only the first key may appear twice in the result, because "SDIFF a a" must subtract
-// the set from itself.
+// Repeated keys are skipped, except for one repetition of the first key. That repetition matters in "SDIFF a a",
+// which subtracts a set from itself.
 func measureSets(k *composer, keys [][]byte) (sets []sizedSet, err error) {
 	seen := map[string]bool{}
 	for i, key := range keys {

@@ -253,11 +253,11 @@ func parseFirstID(arg []byte) (collection.StreamID, string) {
 	return parseBound(arg, 0, collection.StreamID.Next, "ERR invalid start ID for the interval")
 }
 
-// parseBound parses the start or end of a range of stream IDs, and returns an inclusive bound. An ID without a
-// sequence number gets missingSeq.
+// parseBound parses the start or end of a range of stream IDs. It returns an inclusive bound, or an error reply.
+// missingSeq is the default for an omitted sequence number.
 //
-// For an exclusive bound such as "(5-1", it calls step() to get the adjacent ID. If no adjacent ID exists, it returns
-// the error reply in ifNoStep.
+// An exclusive bound such as "(5-1" is converted to the adjacent ID by step(). ifNoStep is the error reply to use if
+// there is no adjacent ID.
 func parseBound(arg []byte, missingSeq uint64, step func(collection.StreamID) (collection.StreamID, bool), ifNoStep string) (collection.StreamID, string) {
 	text, excluded := bytes.CutPrefix(arg, []byte("("))
 	parse := collection.ParseStreamBound

@@ -89,8 +89,8 @@ func errSubcommandSyntax(args [][]byte) string {
 	return "ERR unknown subcommand or wrong number of arguments for '" + Shown(args[1], 128) + "'. Try " + strings.ToUpper(string(args[0])) + " HELP."
 }
 
-// hasGroup returns an op that only checks that a consumer group exists. Some commands run it when they find an
-// invalid argument. If the group is missing too, they must report the missing group, as Redis does.
+// hasGroup returns an op that only checks that a consumer group exists. For some commands, Redis reports a missing
+// group before an invalid argument. To match that order, those commands run this op before they reject an argument.
 func hasGroup(name []byte) collection.Op {
 	return collection.Op{Code: collection.XHasGroup, Args: [][]byte{name}}
 }

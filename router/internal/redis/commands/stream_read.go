@@ -255,8 +255,8 @@ func (r *streamReader) prepareRetry(replies []collection.Reply) {
 	for nth, reply := range replies {
 		v, _ := reply.Next()
 		r.ids[nth] = bytes.Clone(v.Bytes)
-		// An XREAD of "+" (the last entry) on an empty stream returns an array, and no ID to continue from. In that
-		// case, make the blocked command's next try read from the start of the stream.
+		// The reply normally holds the ID from which to continue. It holds an array instead if the client asked for
+		// the last entry ("+") of an empty stream. In that case, read from the start of the stream next time.
 		if v.Kind == collection.KindArray {
 			r.ids[nth] = []byte("0")
 		}

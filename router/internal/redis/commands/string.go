@@ -210,8 +210,8 @@ func planGetEx(p *Planner, args [][]byte) Reply {
 		return replyValue
 	}
 	change := write.Write{Op: shardcmd.Expire, Key: args[1], Expiry: o.expiry, ReturnPrevious: true}
-	// Apply PERSIST only if the key has an expiry. Otherwise it would give an unchanged key a new version, which
-	// WATCH would treat as a change.
+	// Make PERSIST do nothing on a key that has no expiry. Without this condition, such a key would get a new
+	// version, and WATCH would see a change.
 	if o.expiry.GetNever() {
 		change.When = kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE
 	}

@@ -32,8 +32,9 @@ func (p *Planner) extract(key []byte, f Extract) Reply {
 	})
 }
 
-// ReplaceValue lets a job drop a string as soon as a command such as GETBIT has read it. It calls f on the string in
-// a get's response, and overwrites that field with the encoded result. It leaves an error response unchanged.
+// ReplaceValue calls f on the string in a get's response, and replaces the string with the encoded result. For
+// GETBIT, for example, a job then keeps only one bit in memory instead of the whole string. An error response is left
+// unchanged.
 func (f Extract) ReplaceValue(response *kvpb.Response) {
 	if got := response.GetGet(); got != nil {
 		got.Value, got.IsReply = encodeValue(f(got.Value, got.Found)), true

@@ -17,8 +17,8 @@ var replyLength = onString(func(w *wire.Writer, responses []*kvpb.Response) {
 	w.Int(int64(responses[0].GetGet().GetLength()))
 })
 
-// onString wraps r with a type check: the client gets WRONGTYPE if the key is not a string. r is called only after a
-// successful read. A read that omits the value needs this wrapper, because the store does not check its type.
+// onString returns a Reply that calls r only if the read has succeeded. If the key holds a collection, the Reply
+// writes WRONGTYPE instead. Use it for a get with OmitValue, for which the store does not check the key's type.
 func onString(r Reply) Reply {
 	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 		if responses[0].GetGet().GetType() != kvpb.ValueType_VALUE_TYPE_STRING {

@@ -14,8 +14,8 @@ type Summary struct {
 	keys, existed, Failed int
 	// First is the first failure of any kind. "unknown" is the first failure of a request that may have taken effect.
 	First, unknown *kvpb.ErrorDetail
-	// mixed is true if the keys have failed with different errors. The command then cannot have run as one atomic
-	// request, which would give every key the same error.
+	// mixed is true if the command's keys have failed with different errors. It shows that the keys were sent
+	// separately, because one atomic request would give them all the same error.
 	mixed bool
 
 	// Values holds the values that were read, with nil for a missing key. To collect them, set Values to a non-nil

@@ -304,8 +304,8 @@ func filterScored(k *composer, inputs []scoredInput, emit func([]scoredMember) b
 	return nil
 }
 
-// pages iterates over the members of the input set in batches, with their scores multiplied by the input's weight.
-// The caller owns each batch, and must charge the job for the memory of the members that it keeps.
+// pages yields the members of the input set, one slice (page) at a time. Each score is multiplied by the set's
+// weight. The caller owns the slices. If it keeps any members, it must charge their memory to the job.
 func (in scoredInput) pages(k *composer) iter.Seq2[[]scoredMember, error] {
 	return func(yield func([]scoredMember, error) bool) {
 		for offset := int64(0); offset < in.size; {

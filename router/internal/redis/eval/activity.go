@@ -63,8 +63,8 @@ func (a *Activity) countsOf(cmd *Command) *CallCounts {
 	return &a.Calls[len(a.Calls)-1]
 }
 
-// keepMonitorLine formats a command for MONITOR, and saves the line until the job has ended. If there is no memory
-// for a line, that line and all later ones are skipped. The MONITOR client thus misses only the end of the job.
+// keepMonitorLine formats a command for MONITOR, and saves the line until the job has ended. Once a line does not fit
+// into memory, all later lines of the job are skipped too. So the job's output may be cut short, but has no gaps.
 func (j *Job) keepMonitorLine(db *commands.Database, in Invocation, inScript bool) {
 	a, conn := &j.activity, j.session.conn
 	if !conn.Monitored(in.Command) {

@@ -9,19 +9,17 @@ import (
 
 // scriptCache holds the scripts of one router. It is safe for concurrent use.
 //
-// Compiling a script or fetching it from another router takes long, so no lock is held meanwhile. A caller takes a
-// copy of the entry with scriptCache.get, fills in the source or the compiled script, and stores it with
-// scriptCache.put. If a SCRIPT FLUSH has come between the two calls, the entry is dropped, so that a flushed script
-// cannot return.
+// Compiling a script or fetching it from another router is slow, so callers do it without the cache's lock. A caller
+// copies an entry with scriptCache.get, fills it in, and stores it with scriptCache.put. If a SCRIPT FLUSH came
+// between those two calls, the entry is not stored.
 type scriptCache struct {
 	// maxBytes bounds the size of the scripts from SCRIPT LOAD, and separately the size of all other scripts.
 	maxBytes int
 
 	mu    sync.Mutex
 	bySHA map[string]*fairlru.Item[cachedScript]
-	// loaded lists the scripts from SCRIPT LOAD, and "others" lists the rest, both in eviction order. The lists are
-	// separate so that an application which generates a new script for each EVAL cannot evict the scripts from SCRIPT
-	// LOAD.
+	// The list "loaded" has the scripts from SCRIPT LOAD, and "others" has the rest. Each list is in eviction order.
+	// With a single list, a flood of one-off EVAL scripts could evict the scripts from SCRIPT LOAD.
 	loaded, others fairlru.List[cachedScript]
 	// flushes counts how often the cache has been emptied.
 	flushes uint64
@@ -67,8 +65,9 @@ func (c *scriptCache) get(sha string) (_ cachedScript, found bool) {
 }
 
 // put stores a script in the cache, and evicts others to make space. s must come from c.get. If the cache has been
-// flushed since that call, put does nothing. A script that is already cached from SCRIPT LOAD keeps that status and
-// its owner.
+// flushed since that call, put does nothing.
+//
+// If SCRIPT LOAD has already cached the script, the script still counts as loaded by the original user.
 func (c *scriptCache) put(s cachedScript) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -9,15 +9,16 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
 )
 
-// sharedScripts makes the script caches of all routers act as one, because a client may load a script through
-// one router and call it through another. Scripts are not stored in the shards. Instead SCRIPT LOAD sends
-// the source to all routers, and a router that lacks a script asks the others for it. A call of a script
-// that the router has cached sends no message.
+// sharedScripts makes the script caches of all routers act as one. A client can then load a script through one
+// router, and call it through another.
+//
+// Scripts are not stored in the shards. Instead SCRIPT LOAD sends the source to all routers. On a cache miss, a
+// router asks the other routers for the script.
 type sharedScripts struct {
 	scriptCache
 	mesh *pubsub.Mesh
-	// fetching is a semaphore that allows one fetch at a time. If many calls miss the same script, the first
-	// fetches it and the others find it in the cache.
+	// fetching is a semaphore that lets only one goroutine at a time ask the other routers for a script. So
+	// concurrent cache misses for the same script need only one fetch.
 	fetching chan struct{}
 }
 

@@ -55,8 +55,8 @@ type Call struct {
 
 	// selected is the database that the running script uses now. SELECT changes it until the run ends.
 	selected *commands.Database
-	// bufferedBytes is the memory that this run has reserved in Config.Budget for replies to redis.call. It is the
-	// size of the largest reply so far.
+	// bufferedBytes is the memory that this run of the script has reserved for replies to redis.call. The replies
+	// reuse one buffer, so this is the size of the largest reply so far.
 	bufferedBytes int
 	// usedKeys has the keys that the run has used. Each key counts as one request towards the user's rate quota. The
 	// map is nil if the user has no such quota.
@@ -66,8 +66,8 @@ type Call struct {
 	output []byte
 	// afterCommit holds the last run's commands that publish messages. They are executed once that run has committed.
 	afterCommit []Invocation
-	// wrote is true if the job had written a key when the script finished. After the commit, Call.reply uses it to
-	// record that this script has committed a write.
+	// wrote is true if the script, or an earlier command of the same job, has written a key. Call.reply then sets
+	// Script.hasWritten after the commit.
 	wrote bool
 }
 

@@ -141,8 +141,8 @@ func (c *Call) recordUsedKeys(j *Job, requests []commands.KeyRequest) {
 	}
 }
 
-// recordUsedKey records that the script has used a key, so that each distinct key counts as one request towards the
-// user's quota. It remembers at most optimistic.MaxKeys keys. Any further key is charged each time that it is used.
+// recordUsedKey counts a key that the script uses towards the user's rate quota. Each distinct key costs one request.
+// Only the first optimistic.MaxKeys keys are remembered, so a key beyond those costs one request per use.
 func (c *Call) recordUsedKey(j *Job, key []byte) {
 	switch {
 	case c.usedKeys[string(key)]:
@@ -180,11 +180,11 @@ func (c *Call) selectDatabase(j *Job, w *wire.Writer, number []byte) {
 	w.OK()
 }
 
-// list runs a command on a whole database, such as SCAN, for a script.
+// list runs a command that covers a whole database, such as SCAN, for a script.
 //
-// The client's pipeline may be running other commands concurrently, on partition hashes that the script has not
-// declared. SCAN could see their effects out of order, so list then fails. A one-shard namespace has only one hash,
-// and needs no such check.
+// It fails if the client's pipeline has concurrent commands on other partition hashes than the script's. SCAN could
+// otherwise see those commands take effect out of order. The check is skipped in a one-shard namespace, where all
+// keys have the same hash.
 func (c *Call) list(j *Job, w *wire.Writer, in Invocation) error {
 	if !c.selected.Namespace.OneShard() {
 		if err := j.enterAllHashes(); err != nil {
@@ -199,8 +199,8 @@ func (c *Call) list(j *Job, w *wire.Writer, in Invocation) error {
 	return c.chargeReply(j, len(w.Buf))
 }
 
-// publishAfterCommit handles a command such as PUBLISH in a script. The script gets the reply that the command would
-// have now, but the message is published only after the run has committed.
+// publishAfterCommit handles a script's call of PUBLISH or a similar command. The message is held back until the
+// script has committed. The script gets a reply at once, as if the message had been published.
 func (c *Call) publishAfterCommit(j *Job, w *wire.Writer, in Invocation) error {
 	c.session.conn.Preview(w, in)
 	c.afterCommit = append(c.afterCommit, in)
@@ -209,8 +209,8 @@ func (c *Call) publishAfterCommit(j *Job, w *wire.Writer, in Invocation) error {
 	return j.Hold(commands.QueuedBytes(in.Args))
 }
 
-// callScratch is the memory that one redis.call needs until the script has read its reply. All commands of
-// a run reuse it, and a pool passes it on to later runs.
+// callScratch is reusable working memory for redis.call. Its content is needed only until the script has read the
+// command's reply. A running script uses one callScratch for all its commands, and takes it from a pool.
 type callScratch struct {
 	writer  wire.Writer
 	planner commands.Planner

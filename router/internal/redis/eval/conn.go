@@ -41,9 +41,11 @@ type Pipeline interface {
 	// EnterHash lets the job use a partition hash other than "home", which is the hash of its declared keys. It fails
 	// if another command of the pipeline uses the requested hash.
 	EnterHash(home, hash partition.Hash) error
-	// EnterAllHashes asks whether the job may use all partition hashes, as SCAN does. "home" is the hash of the job's
-	// declared keys. Pipelined commands on other hashes run concurrently with the job, so the job could see them out
-	// of order. The call fails if the pipeline has such a command.
+	// EnterAllHashes is called before the job runs a command, such as SCAN, that uses all partition hashes. "home" is
+	// the hash of the job's declared keys.
+	//
+	// The call fails if the pipeline has a concurrent command on a different hash. That command and the job could
+	// otherwise take effect out of order.
 	EnterAllHashes(home partition.Hash) error
 }
 

@@ -40,11 +40,11 @@ type Config struct {
 	RequestTimeout func() time.Duration
 	// Sample records one of a job's requests in the router's load statistics.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
-	// LimitErrors lists error replies that mean "a limit of the router was exceeded". The list is needed only for
-	// commands that the router answers without a store.
+	// LimitErrors lists the error replies with which local commands report an exceeded limit. A local command is one
+	// that the router answers without a store.
 	//
-	// A script written for Redis does not expect these errors, and could be left half done. So if a script gets one,
-	// its writes and Pub/Sub messages are discarded (see runLimits).
+	// If a script gets one of these errors, its writes and Pub/Sub messages are discarded. Otherwise it could be left
+	// half done, because a script written for Redis does not expect such limits.
 	LimitErrors []string
 	// Log receives what scripts write with redis.log.
 	Log *slog.Logger

@@ -59,8 +59,8 @@ type Job struct {
 	oneHash bool
 	// exclusive is set if the job may use any key, so that other commands of its pipeline must not overlap it.
 	exclusive bool
-	// The router learns from a script's first call whether the script uses keys outside the partition hash of its
-	// KEYS. unclassified is a script of this job for which the answer is still unknown, or nil.
+	// unclassified is set if the job calls a script that the router has yet to classify. To classify a script, the
+	// router observes whether its first call stays within the partition hash of its KEYS.
 	unclassified *Script
 
 	// The remaining fields describe the current run, or the last one after the job has ended.
@@ -85,8 +85,8 @@ type Job struct {
 	unpacedBytes int
 	limits       runLimits
 	storage      storageCharge
-	// A write near a storage quota may have to wait while the router measures the usage or evicts keys. quotaWait
-	// limits that wait for the job's writes.
+	// quotaWait limits how long the job's quota checks may block. If a storage quota is nearly full, a check may wait
+	// while the router measures the user's data or evicts keys.
 	quotaWait guard.Wait
 	activity  Activity
 	// err is the error with which the job has ended, or nil after its commit.
@@ -139,8 +139,8 @@ func (j *Job) SetCommandBytes(n int) { j.commandBytes = n }
 
 // RecordFoundKeys tells the job to remember every existing key that it uses. FoundKeys returns those keys.
 //
-// A connection needs this while it WATCHes a missing key. If the job finds that key, the key has been created. The
-// next EXEC must then fail, even if the key is missing again by then.
+// This supports WATCH on a missing key. If the job later sees that key, the connection learns that the key was
+// created after the WATCH. The next EXEC must then fail, even if the key has been deleted in the meantime.
 func (j *Job) RecordFoundKeys() { j.found = map[string]bool{} }
 
 // FoundKeys returns the keys that existed when the job's last run used them, each with its database's prefix. It
@@ -189,8 +189,8 @@ func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
 	return j.storage.reserve(j.Caller(), &j.quotaWait)
 }
 
-// reply writes the reply of a job that has ended. It also reports the job to INFO and MONITOR and charges the user's
-// rate quotas, which must happen only once.
+// reply writes the reply of a job that has ended. It also reports the job to INFO and MONITOR, and charges the user's
+// rate quotas. Doing that here counts the job only once, however often it has run.
 func (j *Job) reply(w *wire.Writer, committed commands.Reply) {
 	defer j.release()
 	j.session.conn.Report(&j.activity, j.discarded())

@@ -28,14 +28,14 @@ type runLimits struct {
 	// refusal is the error reply of the first command that exceeded one of Miruvor's limits, such as a quota. It is
 	// "" if no command did.
 	refusal string
-	// publishes is true if the job will publish a Pub/Sub message after its commit. Job.checkLimits treats that like
-	// a write: it aborts the job if any command has exceeded a limit.
+	// publishes is true if the job will publish a Pub/Sub message after its commit. Like a job that writes, such a
+	// job must not be left half done. So Job.checkLimits aborts it if one of its commands exceeds a limit.
 	publishes bool
-	// mayExceedQuota doubles the user's quotas on keys and bytes for the running script. A script that frees space,
-	// such as a queue consumer, may have to write too. A full quota would otherwise stop it.
+	// mayExceedQuota is true if the running script may use twice the user's quotas on keys and bytes. Without this
+	// margin, a full quota could stop even a script that frees space, such as a queue consumer.
 	//
-	// The flag is set after the script's first successful write, or from the start if the script begins with "#!lua".
-	// This mirrors Redis, which lets such scripts finish even if its memory is full.
+	// The flag is set after the script's first successful write, or from the start for a "#!lua" script. In the same
+	// two cases, Redis lets a script exceed its memory limit.
 	mayExceedQuota bool
 }
 
@@ -43,9 +43,9 @@ type runLimits struct {
 // then commit nothing. An empty errText is ignored.
 func (j *Job) NoteLimit(errText string) { j.limits.refusal = cmp.Or(j.limits.refusal, errText) }
 
-// noteLocalReply keeps the job from committing if the reply says that a limit was exceeded (Config.LimitErrors). It
-// is for commands that the router answers without a store. Their code has no access to the job, so the reply's text
-// is the only sign of the failure.
+// noteLocalReply inspects the reply of a command that the router has answered without a store. If the reply says that
+// a limit was exceeded, it calls NoteLimit, so that the job's writes are discarded. The command cannot make that
+// call, because it has no access to the job.
 func (j *Job) noteLocalReply(reply []byte) {
 	for _, refusal := range j.config().LimitErrors {
 		if bytes.HasPrefix(reply, []byte("-"+refusal)) {
@@ -54,11 +54,12 @@ func (j *Job) noteLocalReply(reply []byte) {
 	}
 }
 
-// noteDenial decides whether a failed authorization discards the whole job. errText is the error reply, or "" if the
-// command was authorized.
+// noteDenial handles the result of a command's permission and quota checks. errText is the error reply, or "" if the
+// command is allowed.
 //
-// As in Redis, two errors fail only the one command: a missing permission, and a full quota at a script's first
-// write. Any other error keeps the job from committing.
+// Most errors make the job discard all its writes. As in Redis, the job can continue after these two:
+//   - A permission is missing.
+//   - The quota is full at a script's first write.
 func (j *Job) noteDenial(errText string) {
 	switch code, _, _ := strings.Cut(errText, " "); {
 	case code == "NOPERM":
@@ -99,9 +100,9 @@ func (j *Job) errDiscarded(refusal string) error {
 	return script.Error(refusal + " (the script had no effect)")
 }
 
-// checkQuotaAtStart refuses to start a "#!lua" script if the user's storage quota is full. Redis likewise checks its
-// memory before a script with that first line starts, whereas other scripts fail at their first write. Read-only
-// calls and scripts with the flag allow-oom are not checked.
+// checkQuotaAtStart refuses to start a "#!lua" script if the user's storage quota is full. Redis does the same if its
+// memory is full. The check is skipped if the call is read-only, or if the script has the flag allow-oom. A script
+// without "#!lua" is checked at its first write instead.
 func (c *Call) checkQuotaAtStart(j *Job) error {
 	if c.script.Shebang && !c.script.AllowOOM && !c.readOnly {
 		if d := j.Caller().AuthorizeGrowth(j.submission.Name, &j.quotaWait); d != nil {
@@ -112,9 +113,10 @@ func (c *Call) checkQuotaAtStart(j *Job) error {
 	return nil
 }
 
-// storageCharge charges the writes of a job to the user's quotas of keys and storage. The job must do this itself,
-// because its commit is sent under the router's identity and not the user's. The job reserves quota for its writes at
-// the end of each run, before the commit, so a refusal leaves nothing half done.
+// storageCharge charges a job's writes to the user's quotas on keys and storage. The commit would otherwise go
+// uncharged, because the router sends it under its own identity.
+//
+// Quota for all the writes is reserved at once, before the commit. So if the quota is full, the job writes nothing.
 type storageCharge struct {
 	// growth is how many keys and bytes the writes of the current run may add.
 	growth guard.Growth

@@ -10,30 +10,31 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Script is a compiled script, together with what this router has learned from its runs. It is safe for concurrent
+// Script is a compiled script, together with what this router has learned from running it. It is safe for concurrent
 // use.
 //
-// To decide which commands may run concurrently with a job, a pipeline must know the job's partition hashes in
-// advance (X19). But a script may use keys that it has not declared, and its source does not tell whether it will.
-// Most scripts never do, and their calls should run concurrently.
+// Pipelined commands may run concurrently if they use different partition hashes (X19). But a script's hashes are not
+// known in advance, because it may use undeclared keys. So the router observes the calls whose declared keys share
+// one hash:
 //
-// So the router observes the calls whose declared keys share one hash. The first such call is exclusive: it overlaps
-// no other command of its pipeline. If that call uses no other hash, later calls run concurrently. A later call may
-// still need another hash. It must then ask the Pipeline, which refuses if commands could be reordered. Whatever the
-// answer, all further calls of the script are exclusive.
+//   - The first call is exclusive: no other command of its pipeline runs at the same time.
+//   - If that call stays within its hash, as most do, later calls run concurrently with other commands.
+//   - If a later call needs a second hash, all future calls become exclusive. The call itself fails if using that
+//     hash could reorder its pipeline.
 type Script struct {
 	*script.Script
 	// scope records whether the script has used keys outside the partition hash of its KEYS. It only moves forward in
 	// the order scopeUnknown, scopeOneHash, scopeAnyHash.
 	scope atomic.Uint32
-	// writingRuns counts how many runs of the script in a row have written a key. It stops at trustedRuns. The router
-	// then expects the next run to write too, which allows cheaper reads.
+	// writingRuns counts the script's consecutive runs that have written a key, up to trustedRuns. At that count, the
+	// router expects the next run to write too. Its reads then skip the Raft read round, because the commit will
+	// verify them.
 	writingRuns atomic.Uint32
-	// hasWritten is set once the script has committed a write. Until then, the router always commits the script as a
-	// transaction, even if a cheaper conditional put would do.
+	// hasWritten is set once the script has committed a write. Until then, the script must commit as a transaction,
+	// even if a cheaper conditional put would do.
 	//
-	// This makes all writing scripts fail alike on a cluster whose feature level allows no transactions. Otherwise
-	// only the simplest scripts would work there. An application could then acquire a lock with one script, and be
+	// The rule matters on a cluster whose feature level allows no transactions. Without the rule, simple scripts
+	// would succeed there while others failed. An application could then acquire a lock with one script, and be
 	// unable to release it with another.
 	hasWritten atomic.Bool
 }
@@ -44,11 +45,11 @@ const (
 	// scopeUnknown means that the router does not know yet which keys the script uses. It learns that from the first
 	// finished call whose KEYS share one partition hash.
 	scopeUnknown = iota
-	// scopeOneHash means that the script has so far stayed within the partition hash of its KEYS. The router judges
-	// this only from calls whose KEYS share one hash.
+	// scopeOneHash means that each call of the script so far has used only the partition hash of its KEYS. Calls with
+	// no KEYS, or with KEYS of several hashes, are ignored.
 	scopeOneHash
-	// scopeAnyHash means that a call has used a key outside the hash of its declared keys, or has run a command such
-	// as SCAN.
+	// scopeAnyHash means that the script may use any partition hash. One of its calls has used a key outside the hash
+	// of its KEYS, or has run a command such as SCAN.
 	scopeAnyHash
 )
 
@@ -57,8 +58,8 @@ func (s *Script) usuallyWrites() bool {
 	return s.hasWritten.Load() && s.writingRuns.Load() >= trustedRuns
 }
 
-// noteRun records that a run of the script has finished without an error. It updates what the router expects of later
-// calls: which hashes they use, and whether they write.
+// noteRun records a successful run of the script. From such runs, the router predicts whether later calls will stay
+// within one partition hash, and whether they will write.
 func (s *Script) noteRun(j *Job) {
 	if j.oneHash && s.scope.Load() == scopeUnknown {
 		s.scope.CompareAndSwap(scopeUnknown, scopeOneHash)
@@ -71,10 +72,10 @@ func (s *Script) noteRun(j *Job) {
 	}
 }
 
-// classify decides whether a new job is exclusive. An exclusive job never runs concurrently with another command of
-// its pipeline. A job is exclusive in either of two cases:
-//   - Its declared keys do not have exactly one partition hash.
-//   - One of its commands might use another hash.
+// classify decides whether a new job is exclusive, which means that no other command of its pipeline may run at the
+// same time. A job is exclusive in these cases:
+//   - It declares no keys, or keys with several partition hashes.
+//   - It might use a key whose partition hash it has not declared.
 func (j *Job) classify(steps []Step) {
 	_, j.oneHash = optimistic.HashOf(j.keys)
 	j.exclusive = !j.oneHash

@@ -126,8 +126,8 @@ func (j *Job) evaluate(req *commands.KeyRequest) (*kvpb.Response, error) {
 		return nil, err
 	}
 	req.Extract.ReplaceValue(response)
-	// Give other jobs a chance to run. A command such as BITCOUNT may have just processed megabytes. Its reply is
-	// tiny, so a job could run very many such commands before it reaches its limit on reply bytes.
+	// Give other jobs a chance to run, because a command such as BITCOUNT may have just processed megabytes. The
+	// job's limit on reply size would not stop a long series of these commands, because their replies are tiny.
 	if err := j.Pace(0); err != nil {
 		return nil, err
 	}
@@ -166,9 +166,9 @@ func (j *Job) Pace(bytes int) error {
 	return j.tx.Pace(nil)
 }
 
-// CheckTime returns an error if the job was canceled, or if the named command has run for longer than a script may.
-// Without this check, a client could delay other jobs indefinitely, for example with a command that names the same
-// large collection many times.
+// CheckTime returns an error if the job was canceled, or if its current command has exceeded Config.RunTime. Without
+// this limit, one command could delay other jobs indefinitely. An example is a ZUNION that lists the same large set
+// many times.
 func (j *Job) CheckTime(name string, began time.Time) error {
 	if limit := j.config().RunTime; time.Since(began) > limit {
 		return script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: use fewer or smaller keys", name, limit))

@@ -13,8 +13,8 @@ const (
 	freeJobBytes = 1 << 10
 	// paceBytes is how many bytes a long command, such as SORT, may process before it lets other jobs use the CPU.
 	paceBytes = 64 << 10
-	// Job.Pace estimates a job's CPU use in bytes processed, to decide when other jobs should run. opBytes is the
-	// amount that it adds for each request, on top of the response's size.
+	// opBytes is the fixed CPU cost of one request, expressed as a number of bytes processed. Job.Pace adds up these
+	// costs and the sizes of the responses, to decide when a job should let other jobs run.
 	opBytes = 4 << 10
 )
 
@@ -26,12 +26,12 @@ const (
 	// maxScratchResponses limits the capacity of the slice of responses that is reused from one redis.call to the
 	// next.
 	maxScratchResponses = 256
-	// Once a script has written in trustedRuns consecutive runs, the router expects its next run to write too (X23).
-	// That run's reads skip the Raft read round, because the commit will verify them anyway. If the run writes
-	// nothing after all, verifying its reads costs an extra Raft log entry.
+	// trustedRuns is how many consecutive runs of a script must write before the router expects the next run to write
+	// too (X23). The reads of such a run skip the Raft read round, because its commit will verify them. A wrong
+	// prediction costs an extra Raft log entry to verify the reads.
 	trustedRuns = 8
-	// killAfter is how long a script must have run before SCRIPT KILL stops it. The delay spares the ordinary
-	// scripts that run beside a stuck one.
+	// killAfter is the minimum time that a script must have been running for SCRIPT KILL to affect it. So SCRIPT KILL
+	// stops a stuck script, but spares quick scripts that happen to be running too.
 	killAfter = 100 * time.Millisecond
 )
 
@@ -41,8 +41,8 @@ const (
 	shaLength = 40
 	// cacheEntryBytes is roughly what a cached script takes in addition to its source and its compiled code.
 	cacheEntryBytes = 256
-	// During a SCRIPT FLUSH, a router fetches no scripts from other routers, because it might get a flushed one back.
-	// Normally a message announces the end of the flush. maxFlushTime is how long the router waits for that message,
-	// whose sender may have died.
+	// maxFlushTime is the longest time that a router waits for the message that ends a SCRIPT FLUSH. The message may
+	// never come, because its sender may have crashed. While waiting, the router fetches no scripts from other
+	// routers, which might not have flushed yet.
 	maxFlushTime = 5 * time.Second
 )

@@ -14,8 +14,8 @@ import (
 const AbortedBecause = "EXECABORT Transaction discarded because of: "
 
 // Transaction holds the commands between MULTI and EXEC, after they have been turned into requests. Usually the
-// connection sends these requests to the stores. If that is not enough, as when one command is a script, it runs the
-// transaction as a job (Session.TransactionJob).
+// connection sends these requests straight to the stores. Some transactions, such as those with a script, run as a
+// job instead (Session.TransactionJob).
 type Transaction struct {
 	// Watched has one comparison for each key of WATCH. The steps run only if all comparisons hold.
 	Watched []*kvpb.Compare
@@ -136,8 +136,8 @@ type Step struct {
 	Responses []*kvpb.Response
 	// Reply writes the command's reply, given the responses to its requests.
 	Reply commands.Reply
-	// OverLimit is the error reply if the command exceeds a limit that Redis does not have, such as Miruvor's maximum
-	// value size. It covers only limits that are checked before the command runs. Otherwise it is "".
+	// OverLimit is set if the command was refused before running, for exceeding a limit that Redis does not have. An
+	// example is Miruvor's maximum value size. The string is the error reply.
 	OverLimit string
 	// Publishes is true if Step.Reply publishes a Pub/Sub message. The message counts as an effect of the
 	// transaction, like a write. It is discarded if another command exceeds a quota or size limit.

@@ -34,9 +34,9 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 	if len(txn.ThenOps) > optimistic.MaxKeys {
 		x.deadline = time.Now().Add(optimistic.WideTimes * e.config.Store.Timeout())
 	}
-	// For a large MSET, ask for no per-key answers. The shard saves each result in case the request is retried (T4),
-	// and this result would be too large to save. The answers are not needed, because all puts apply if the Txn
-	// succeeds.
+	// For a large MSET, ask the shard to leave the per-key answers out of the Txn's result. They would make the
+	// result too large for the shard to save for retries (T4). They are not needed, because a successful Txn has
+	// applied every put.
 	x.quiet = len(txn.ThenOps) > command.MaxBatch && requests[0].Request.GetPut() != nil
 	x.start(false)
 }
@@ -96,12 +96,12 @@ func (e *Executor) startSharedRead(c *Client, r Request) {
 	e.config.Store.StartTxn(c.Context, r.Request, transact.Options{}, func(result transact.Result) { r.Respond(result.Response) })
 }
 
-// NthRead returns one command's response after several reads were combined into one Txn (Command.SharedRead). "ops"
-// is the Txn, "all" is its response, and n is the index of the command's read.
+// NthRead returns the response to read number n of a Txn that combines the reads of several commands. "ops" is the
+// Txn, and "all" is the Txn's response.
 //
-// The shard may have refused the Txn, because the response was too large or the feature level too low. NthRead then
-// sends this one read again, and waits for it. Call NthRead just before writing each reply, in order, so that only
-// one large response is in memory at a time.
+// The shard may have refused the Txn, because its response was too large or the feature level too low. NthRead then
+// sends read number n alone, and waits for the response. Call NthRead in order, just before writing each reply, so
+// that only one large response is in memory at a time.
 func (e *Executor) NthRead(c *Client, ops *kvpb.TxnRequest, all *kvpb.Response, n int) (response *kvpb.Response, ranAlone bool) {
 	if all.GetError() == nil {
 		return write.FromTxn(all.GetTxn().Answers[n]), false

@@ -16,19 +16,18 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A chain is a sequence of pipelined commands that run as jobs and share commits (see RunChain). A request that
-// exceeds one of these limits leaves its chain, and runs by itself.
+// These limits apply to the commands of a chain. A chain is a sequence of pipelined commands that run as jobs and
+// share commits (RunChain). A command that exceeds a limit is taken out of the chain, and runs separately.
 const (
-	// A chain is a sequence of pipelined commands that run as jobs. maxChainedRuns is how often a request in a chain
-	// is tried if it keeps conflicting. The value allows two ordinary attempts, and two more under a claim. After
-	// that the request is sent directly to its shard, where it cannot conflict.
+	// maxChainedRuns is how many times RunChain tries a pipelined request as a job. The value allows two ordinary
+	// attempts, and two more under a claim. If they all conflict, the request is sent directly to its shard instead.
 	maxChainedRuns = 4
 	// maxChainedBytes limits the size of one command's responses when pipelined commands run as a sequence of jobs
 	// (RunChain). The responses stay in memory until the whole sequence has ended.
 	maxChainedBytes = 256 << 10
-	// maxEditedBytes applies to a pipelined command such as APPEND that runs as a job. If the string is longer than
-	// this, the command is sent directly to its shard instead. A direct request carries only the edit, whereas a
-	// job's commit carries the whole string.
+	// maxEditedBytes is the maximum length of a string that a pipelined command, such as APPEND, may edit as a job. A
+	// job's commit carries the whole string. For a longer string, only the edit is sent to the shard, as an ordinary
+	// request.
 	maxEditedBytes = 4 << 10
 )
 
@@ -66,11 +65,12 @@ type chain struct {
 	brokenAt int
 }
 
-// RunChain runs commands in order as jobs of one queue, so that they share commits. It waits for all of them (X28).
+// RunChain runs commands in order as jobs of one queue, so that they share commits (X28). It returns when all the
+// jobs have ended.
 //
-// If a command is refused or has an unknown outcome, no later command takes effect. The caller can then start the
-// remaining commands itself, still in order. This relies on the runner, which finishes each job before it commits a
-// later job of the same client.
+// If a command is refused or has an unknown outcome, no later command takes effect. This holds because the runner
+// reports a job's failure before it commits a later job of the same client. The caller can then run the remaining
+// commands separately, without breaking their order.
 func (e *Executor) RunChain(c *Client, b *budget.Budget, links []Link) {
 	ch := &chain{executor: e, client: c, budget: b, brokenAt: len(links)}
 	var jobs []*optimistic.Job
@@ -103,9 +103,9 @@ func (e *Executor) RunChain(c *Client, b *budget.Budget, links []Link) {
 	ch.pending.Wait()
 }
 
-// wrap prepares a command's job to run in the chain, a sequence of pipelined commands. It returns a copy of the job.
-// The copy refuses to run if an earlier command was refused or has an unknown outcome. The caller can then still
-// submit the original job by itself. ended() is called when the copy finishes, with any outcome.
+// wrap returns a copy of a command's job, for use in a chain (a sequence of pipelined commands). The copy does not
+// run if an earlier command of the chain was refused or has an unknown outcome. In that case, the original job can be
+// submitted separately later. ended() is called when the copy finishes, whatever its outcome.
 func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()) *optimistic.Job {
 	j := new(*original)
 	j.Run = func(ctx context.Context, tx *optimistic.Tx) error {
@@ -118,8 +118,8 @@ func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()
 	j.Done = func(err error) {
 		defer ch.pending.Done()
 		ended()
-		// If this command has failed, keep the later commands from running. An error raised by a script does not
-		// count as a failure here, because it is an ordinary reply. d is nil for such an error.
+		// If this command has failed, keep the later commands from running. Let them run, however, if the error is
+		// only a script's own error reply. Such an error has no ErrorDetail, so d is nil.
 		d := kvpb.DetailOf(err)
 		if d != nil || err != nil && l.Function == nil {
 			ch.breakAt(index)
@@ -219,9 +219,9 @@ func (r *chainedRequests) run(ctx context.Context, tx *optimistic.Tx) error {
 	return nil
 }
 
-// checkEdits keeps edits of long strings out of jobs, because a job's commit would have to send the whole string. It
-// returns errLeftChain if a command such as APPEND has produced a string longer than maxEditedBytes. That error makes
-// the command run as an ordinary request instead.
+// checkEdits returns errLeftChain if an edit in r, such as APPEND, has produced a string longer than maxEditedBytes.
+// That error makes the command run as an ordinary request instead of a job. An ordinary request sends only the edit,
+// whereas a job's commit would send the whole string.
 func checkEdits(tx *optimistic.Tx, r *kvpb.Request) error {
 	for _, op := range asTxn(r).GetTxn().ThenOps {
 		if !EditsString(op) {

@@ -13,16 +13,16 @@ import (
 
 // Store is the Executor's access to the cluster. It sends each request to the shards that hold the request's keys.
 type Store interface {
-	// Start executes a request and calls the callback exactly once, possibly before returning. The callback must not
-	// block, and the request must not be modified afterwards.
+	// Start executes a request, and calls respond() exactly once, possibly before Start returns. respond() must not
+	// block. Do not modify a request after passing it to Start.
 	Start(ctx context.Context, r *kvpb.Request, respond func(*kvpb.Response))
 	// Timeout returns how long Start retries a request. If a command needs several requests, they share one such
 	// timeout.
 	Timeout() time.Duration
 	// StartUntil is like Start, but gives up at the given deadline instead of waiting for the whole timeout.
 	StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Time, respond func(*kvpb.Response))
-	// StartTxn is like Start, but for a Txn or an atomic batch whose keys may lie in any shards. Rules X16 and X30
-	// limit its size.
+	// StartTxn is like Start, but executes a Txn or an atomic batch that may span several shards. The size limits for
+	// transactions apply (X16, X30).
 	StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result))
 }
 
@@ -31,8 +31,8 @@ type Config struct {
 	Store Store
 	// Runner runs the commands that become jobs.
 	Runner *optimistic.Runner
-	// Sample reports a request to the router's load statistics. It is called for requests that have run as jobs,
-	// because such requests do not pass through Config.Store.
+	// Sample adds a request to the router's load statistics. The Executor calls it for requests that have run as
+	// jobs. Those requests bypass Config.Store, and would otherwise go uncounted.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
 	// RetryTime limits how long a transaction is retried after conflicts. During that time it may switch back and
 	// forth between two strategies: running as a job, and taking locks.
@@ -90,15 +90,14 @@ type Command struct {
 	// NeedsVersions is true if the response should include the versions of the keys, which WATCH needs. A job's
 	// response has no versions, so the Executor then avoids running the request as a job.
 	NeedsVersions bool
-	// KeepsEachWrite is true if the request combines several commands that write the same key. Watch streams and
-	// keyspace events must show each of those writes (X25). A job would commit only the last one, so the request does
-	// not run as a job.
+	// KeepsEachWrite is true if the request combines several writes to the same key, and so should not run as a job.
+	// A job would commit only the last write, but watch streams and keyspace events must show every write (X25).
 	//
-	// This does not hold for a request that edits a large string many times. Such a request is too expensive for a
-	// store, and runs as a job anyway (edits.go).
+	// The flag is ignored if the request edits a large string many times. Such a request is too expensive for a
+	// store, and must run as a job (edits.go).
 	KeepsEachWrite bool
-	// SharedRead is true if the request is a Txn that combines the reads of several commands. If they all read the
-	// same collection, use Executor.NthRead to get each command's response.
+	// SharedRead is true if the request is a read-only Txn that combines the reads of several commands. The Executor
+	// then sends it in a way that needs no Raft log entry.
 	SharedRead bool
 }
 

@@ -6,9 +6,9 @@ const (
 	// maxQueuedRuns is how many times a transaction is tried as a job. If every run conflicts, the transaction takes
 	// locks instead. A job normally needs far fewer runs, because its claim holds back the competing writers (X18).
 	maxQueuedRuns = 8
-	// A transaction that was refused as a job may be sent directly to the stores instead. That retry needs more than
-	// 1/minTimeLeftShare of the request timeout to be left. With less time, it would often time out and leave the
-	// outcome unknown.
+	// A transaction that was refused as a job with BUSY may be retried directly on the stores. That retry is skipped
+	// unless more than 1/minTimeLeftShare of the request timeout remains. With less time, it would often time out and
+	// leave the outcome unknown.
 	minTimeLeftShare = 10
 	// maxInFlight limits the concurrent requests of a command, such as a non-atomic MSET, that sends one request for
 	// each key.
@@ -17,8 +17,8 @@ const (
 	// maxCopiedBytes in total, it should run as a job instead. The threshold is high because a job is expensive too:
 	// it reads, sends and replicates the whole string.
 	maxCopiedBytes = command.MaxOutput / 4
-	// minEditsForJob is the fewest string edits, such as SETRANGE, for which running a request as a job can pay off.
-	// A store copies the string for each edit. With fewer edits the copies stay below maxCopiedBytes, even for the
-	// largest strings.
+	// A request with fewer than minEditsForJob string edits, such as SETRANGE, is cheap enough for a store, and needs
+	// no job. The store copies the string for each edit. But so few copies total less than maxCopiedBytes, even for
+	// the largest string.
 	minEditsForJob = maxCopiedBytes / command.MaxValue
 )

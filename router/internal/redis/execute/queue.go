@@ -13,10 +13,10 @@ import (
 
 // This file runs contended requests as jobs, so that they share commits instead of competing for their keys.
 //
-// A transaction that writes, or a write to a collection, starts as a job in two cases:
-//   - Queued jobs use one of its partition hashes. The request then joins their queue. Sent directly, it would change
-//     what those jobs have read, and make their commit fail (C17).
-//   - A router has claimed one of its partition hashes.
+// It applies to transactions that write, and to writes to collections. Such a request starts as a job in two cases:
+//   - One of its partition hashes is in use by queued jobs. The request joins their queue, because a direct write
+//     could make their commit conflict (C17).
+//   - One of its partition hashes is claimed.
 
 // errTooManyConflicts is returned when a transaction has run as a job maxQueuedRuns times without committing.
 var errTooManyConflicts = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kept changing the command's keys; nothing was written: try again")
@@ -65,8 +65,8 @@ func keysOf(r *kvpb.Request) (all, read [][]byte) {
 	return all, read
 }
 
-// enqueue runs the request as a job. The job's commit is sent under the router's identity, and is not charged to the
-// user. So enqueue charges the user's quotas for the stored data and for the size of the response.
+// enqueue runs the request as a job. It also charges the user's quotas for the written data and for the size of the
+// response. These would otherwise go uncharged, because the router sends a job's commit under its own identity.
 func (x *execution) enqueue() {
 	e, caller := x.executor, x.client.Caller
 	if x.queuedAt.IsZero() {
@@ -110,11 +110,11 @@ func (x *execution) enqueue() {
 	})
 }
 
-// handleJobError is called when a command has failed as a job. It passes the error on, so that the next strategy can
-// be chosen.
+// handleJobError is called when a command has failed as a job. It passes the error to handleResponse, which may try
+// another strategy.
 //
-// The command may become a job again only if it failed from too many conflicts. Even that ends once Config.RetryTime
-// has passed since its first job was queued.
+// The command may be retried as a job only if the error is errTooManyConflicts. Such retries stop once
+// Config.RetryTime has passed since the command was first queued.
 func (x *execution) handleJobError(err error) {
 	d := kvpb.DetailOf(err)
 	if d == nil {

@@ -20,9 +20,9 @@ const (
 	// queued is the strategy that runs the request as a job. The job shares its commit with other jobs on the same
 	// keys (queue.go).
 	queued
-	// onlyQueued is the strategy that runs the request as a job, with no fallback. It is for a write with a very
-	// large result. Such a write must never be sent to a shard directly, because the shard could not save the result
-	// to answer a retry (C12).
+	// onlyQueued is the strategy that runs the request as a job, and never falls back to sending it directly. One use
+	// is a write with a very large result. A shard must save the result of each direct write for retries, and cannot
+	// save one that large (C12).
 	onlyQueued
 	// persistent is like the strategy "direct", which sends the request straight to the stores. The difference is
 	// that a transaction is retried after lock conflicts, until its deadline.
@@ -32,11 +32,11 @@ const (
 	// perKey sends each request of the command by itself, which is not atomic (atomic.go).
 	perKey
 	// joined is the strategy that combines consecutive commands of a pipeline into one Txn, so that they take effect
-	// in order (X28). Package resp builds the Txn. This package tries the usual strategies on it. If they all end in
-	// a refusal, nextStrategies[joined] says whether to run the commands one by one.
+	// in order (X28). Package resp builds the Txn, and this package runs it like any other request. If the Txn is
+	// refused in the end, the commands may be retried one by one.
 	joined
-	// perCommand runs the commands of a pipeline one after the other, after the Txn that joined them was refused.
-	// Package resp implements this strategy.
+	// perCommand is the strategy that runs pipelined commands one by one. It is the fallback if the commands were
+	// refused as one combined Txn. Package resp implements it.
 	perCommand
 )
 
@@ -45,16 +45,17 @@ const (
 // outcome (X10).
 var nextStrategies = map[strategy]map[transact.Refusal]strategy{
 	// A request that was sent directly is retried as a job after two kinds of refusal:
-	//   - LockedOut: cross-shard transactions on the same keys abort each other, so under heavy contention hardly any
-	//     succeeds. Jobs share one commit instead.
-	//   - ResultNotKept: a shard saves each result to answer retries, and this result is too large for that. A job
-	//     computes its result in the router instead (C12).
+	//   - LockedOut: transactions on the same keys keep aborting each other. As jobs, they can share a commit instead
+	//     of competing.
+	//   - ResultNotKept: the request's result is too large for the shard to save for retries. A job computes the
+	//     result in the router, so the shard need not save it (C12).
 	direct: {
 		transact.LockedOut: queued, transact.ResultNotKept: queued,
 		transact.Unavailable: perKey, transact.Unimplemented: perKey, transact.TooLarge: perKey,
 	},
-	// After most refusals of a job, send the request directly to the stores, as a transaction with locks. That avoids
-	// three causes of a job's refusal: repeated conflicts, lack of memory for its reads, and its lower size limits.
+	// If the request was refused as a job, it is usually sent directly to the stores next, as a transaction with
+	// locks. That can succeed where the job kept conflicting, lacked memory for its reads, or exceeded the size
+	// limits for jobs.
 	queued: {
 		transact.Busy:       direct,
 		transact.CrossShard: persistent, transact.TooLarge: persistent, transact.ResultNotKept: persistent,
@@ -108,8 +109,8 @@ type execution struct {
 	atomic []Request
 	// quiet is true if the stores need not return a result for each write. It is set for a large MSET.
 	quiet bool
-	// ops is true if the request changes collections, all within one partition hash. It can then go to one shard as
-	// an ordinary request. Otherwise the request is a transaction that may span shards.
+	// "ops" is true if the request changes collections, and all its keys have one partition hash. Such a request can
+	// go straight to one shard. If the field is false, the request is a transaction that may span shards.
 	ops bool
 	// needsVersions is true if the response should include the keys' versions, which WATCH needs. The command then
 	// does not start as a job unless it has to, because a job's response has no versions.

@@ -2,15 +2,15 @@ package optimistic
 
 import "time"
 
-// A round backs off if it keeps conflicting although it holds a claim (X32). That happens if its keys expire, or if a
-// router that has not heard of the claim writes them. Further attempts would only block the round's queue and all
-// writers that respect the claim. In a one-shard namespace, that could be all other clients.
+// A round backs off if it keeps conflicting although it holds a claim (X32). Claimed keys can still change: they may
+// expire, or a router may have missed the claim. More attempts would only block the round's queue and the writers
+// that wait for the claim. In a one-shard namespace, this could block all other clients.
 //
-// So the round ends, releases its claim, and divides its jobs:
+// To back off, the round releases its claim and ends. Its jobs fall into two groups:
 //
-//   - Jobs that read the changing keys are called contested. They are parked for as long as the failed attempts took
+//   - A contested job has read a key that keeps changing. It is parked for about as long as the failed attempts took
 //     (parked.go).
-//   - The other jobs continue in the next round. No new job shares their commit, because a new job could be contested
+//   - The other jobs run in the next round. No new job shares their commit, because a new job could cause conflicts
 //     too.
 //
 // The failed attempts wrote nothing, so no job takes effect twice or out of order.
@@ -54,11 +54,11 @@ func (c *contention) noteRead(j *Job, key []byte) {
 	}
 }
 
-// backOff ends a round that has had too many conflicts. c is the last conflict. The jobs that read frequently
-// changing keys are parked, or fail if they have no time left. The other jobs move to the next round.
+// backOff ends a round that has had too many conflicts. c is the last conflict. The jobs that caused the conflicts
+// are parked, or fail if they have no time left. The other jobs move to the next round.
 //
-// The round may not know which jobs read such keys, for example if locks caused the conflicts. Then all jobs that use
-// the partition hash c.hash are parked or failed.
+// The round blames the jobs that have read a key which keeps changing. It may find none, for example if the conflicts
+// came from locks. It then blames every job that uses the partition hash c.hash.
 func (r *round) backOff(contention *contention, c *conflict, conflicts int) {
 	usesHash := func(j *Job) bool { return j.usesHash(c.hash) }
 	for _, j := range r.jobs {

@@ -39,9 +39,9 @@ type changes struct {
 	renames bool
 	// opWork estimates how many bytes the stores will process to execute the ops on collections (C11).
 	opWork int
-	// conditional is true if any write in the commit has the condition "the key exists". One job may give a key an
-	// expiry time that passes before the commit. The condition keeps a later job's write from creating that key again
-	// (conditionAfter).
+	// conditional is true if any write in the commit has the condition "the key exists". A write may need this
+	// condition if an earlier job of the round has given the key an expiry time. Without it, the write could bring
+	// back a key that has just expired.
 	conditional bool
 }
 
@@ -104,8 +104,8 @@ func (e *entry) write(condition *kvpb.Condition) write.Write {
 	switch {
 	case !e.exists:
 		return write.Write{Op: command.Delete, Key: e.key}
-	// If only the expiry has changed, send an Expire. Leave out the argument "condition". It only requires that the
-	// key exists, and an Expire fails on an absent key anyway.
+	// If only the expiry has changed, send an Expire. It needs no "key exists" condition, because an Expire fails on
+	// an absent key anyway.
 	case !e.newValue:
 		return write.Write{Op: command.Expire, Key: e.key, Expiry: e.expiry}
 	}

@@ -7,17 +7,17 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// A round sends its requests under the router's identity, because its jobs may belong to several users. So the round
-// itself must charge each user's quota for the work that the user's jobs cause in the stores. Work is an estimate of
-// the bytes that a store processes (docs/operations/quotas.md).
+// This file charges each user's quota for the work that the user's jobs cause in the stores. That work would
+// otherwise go uncharged: a round may serve several users, and sends its requests under the router's identity. Work
+// is an estimate of the bytes that a store processes (docs/operations/quotas.md).
 //
-//   - A read costs its size plus the work that the store reports. The first job that requests the read pays, even if
-//     that job fails.
-//   - A commit costs the size of the job's writes plus the work of its ops. The round has already run those ops with
-//     the same code as a store, so it knows their work in advance.
+//   - A read costs a fixed amount, plus its size, plus the work that the store reports. The first job that requests
+//     the read pays, even if that job fails.
+//   - A commit costs the size of the job's writes plus the work of its ops. The round knows that work, because it has
+//     already run the ops.
 //
-// Some ops, such as LREM, take more work the larger the collection is. A job is called costly if such ops add up to
-// transact.CostlyWork. Costly writes are throttled per user, so a costly job commits alone.
+// The work of some ops, such as LREM, grows with the collection. A job is called costly if the work of such ops
+// reaches transact.CostlyWork. A costly job commits alone, so that its commit can be throttled for its user only.
 
 // Payer is charged for the resources that a job uses. Its methods must not block.
 type Payer interface {
@@ -37,8 +37,9 @@ type commitCost struct {
 	openEnded int
 }
 
-// add adds the cost of one command's ops. "work" is the number of bytes that the stores will process for them. If the
-// command has changed no collection (noOps), nothing is added, because the commit does not include its ops.
+// add adds one command's work to the cost of the commit. "work" is the number of bytes that the stores will process
+// for the command's ops. A command that has changed no collection (noOps) adds nothing, because it puts no ops into
+// the commit.
 func (c *commitCost) add(work int, ops changedBy) {
 	if ops != noOps {
 		c.work += work
@@ -65,8 +66,8 @@ const (
 	openEndedOps
 )
 
-// with returns c updated for one more op of the command. The result is openEndedOps once any op has a cost that grows
-// with the collection's size, as LREM does. Otherwise it is boundedOps.
+// "with" returns the new value of c after the command has run one more op. The value becomes openEndedOps for an op
+// such as LREM, whose cost grows with the collection, and then stays so. Until then it is boundedOps.
 func (c changedBy) with(op []byte) changedBy {
 	if collection.IsOpenEnded(op) {
 		return openEndedOps

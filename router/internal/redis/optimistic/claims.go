@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// ticketMark is the first character of a claim's ID. Routers of release 0.2 use purely random IDs, which sort
-	// before this character. A lower ID has priority, so the claims of those routers are served first.
+	// ticketMark is the first character of each claim ID that this router issues. It makes these IDs sort after the
+	// purely random IDs that routers of release 0.2 issue. So the claims of those older routers have priority.
 	ticketMark = "~"
 	// ticketDigits is the width, in hexadecimal digits, of the sequence number (ticket) in a claim's ID. An ID
 	// consists of ticketMark, that number and a random suffix.
@@ -54,16 +54,15 @@ type Claim struct {
 // block writes to another tenant's key.
 type Fingerprint uint64
 
-// fingerprint returns the 64-bit digest that stands for a key in a claim. To get the digest that stands for all keys
-// of a one-shard namespace, pass the namespace's hash tag.
+// fingerprint returns the 64-bit digest by which a claim identifies a key. A claim can also cover a whole one-shard
+// namespace. To get the digest for such a claim, pass the namespace's hash tag as the key.
 func fingerprint(key []byte) Fingerprint {
 	sum := sha256.Sum256(key)
 	return Fingerprint(binary.LittleEndian.Uint64(sum[:]))
 }
 
-// fingerprintsOver returns the fingerprints to look up when checking whether a key is claimed. A claim lists its keys
-// as fingerprints (64-bit digests). The result always has the key's own fingerprint. A one-shard namespace can also
-// be claimed as a whole, so for a key there, the namespace's fingerprint follows.
+// fingerprintsOver returns the fingerprints (64-bit digests) under which a key may be claimed. The first is the key's
+// own fingerprint. A key in a one-shard namespace has a second one, which stands for the whole namespace.
 func fingerprintsOver(key []byte) []Fingerprint {
 	if !keyspace.InOneShard(key) {
 		return []Fingerprint{fingerprint(key)}
@@ -181,8 +180,8 @@ func (all *Claims) coverAny(jobs []*Job) bool {
 	return false
 }
 
-// newID returns a claim ID that sorts after every ID that this router has seen. The ID contains a counter and not a
-// timestamp. Lower IDs have priority, so timestamps would always favour a router with a slow clock.
+// newID returns a claim ID that sorts after every ID that this router has seen. Lower IDs have priority. The IDs use
+// a counter, because with timestamps a router whose clock lags would always go first.
 func (all *Claims) newID() string {
 	all.mu.Lock()
 	defer all.mu.Unlock()

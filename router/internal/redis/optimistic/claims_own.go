@@ -27,13 +27,13 @@ type ownClaim struct {
 	stopRefreshing func()
 }
 
-// waitBeforeReading delays a new round if another round has claimed one of its partition hashes. The other round
-// commits first, so anything read now would become stale. The method announces a claim for the new round, and waits
-// for the earlier claims to end. More jobs may arrive during the wait. The method adds them by calling withWaiting,
-// and returns all jobs.
+// waitBeforeReading delays a new round while another round has a claim on one of its partition hashes. Reading now
+// would be pointless, because the other round's commit could make the reads stale.
 //
-// Two queues that keep using the same keys thus take turns without conflicts. Each new round finds the other queue's
-// claim and waits for it.
+// The new round announces its own claim before it waits. So two queues that keep using the same keys take turns,
+// without conflicts.
+//
+// The result is "jobs" plus the jobs that were queued during the wait, which withWaiting() appends.
 func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Job) []*Job {
 	if !c.runner.claims.coverAny(jobs) {
 		return jobs
@@ -55,9 +55,10 @@ func (c *ownClaim) waitBeforeReading(jobs []*Job, withWaiting func([]*Job) []*Jo
 	return jobs
 }
 
-// addKeys extends the claim to all keys that the attempt has read. wasIncomplete is true if the claim already had
-// keys, but lacked some of these. The missing keys may have caused the conflict, so the round then gets more
-// attempts.
+// addKeys is called after a conflict. It adds the keys that the failed attempt has read to the claim.
+//
+// wasIncomplete is true if the claim already covered some keys, and has now grown. An unclaimed key may then have
+// caused the conflict, so the caller allows more attempts.
 func (c *ownClaim) addKeys(tx *Tx) (wasIncomplete bool) {
 	if c.keys == nil {
 		c.keys = map[Fingerprint]bool{}
@@ -89,12 +90,11 @@ func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint)
 	return missing
 }
 
-// renew starts or extends the round's claim after a conflict (X18). The claim covers the jobs' partition hashes and
-// "contested", the hash on which the conflict occurred.
+// renew starts or extends the round's claim after a conflict (X18). The claim covers the jobs' partition hashes, and
+// the hash on which the conflict occurred ("contested").
 //
-// The claim's duration is based on attemptTime, the round's longest attempt so far. The next attempt may take longer,
-// because conflicts may have cut the earlier ones short. So a goroutine keeps extending the claim until the round
-// ends.
+// The claim's duration is based on attemptTime, the length of the round's longest attempt so far. The next attempt
+// could take longer and outlast the claim. So a goroutine keeps extending the claim until the round ends.
 func (c *ownClaim) renew(contested partition.Hash, jobs []*Job, attemptTime time.Duration) {
 	if c.id == "" {
 		c.begin(contested)
@@ -143,8 +143,8 @@ func (c *ownClaim) add(jobs []*Job) {
 	}
 }
 
-// announce sends the claim to all routers, and returns what it has sent. The claim lasts for a minimum lifetime plus
-// "extra", up to a maximum. The minimum and the maximum are fractions of Config.RetryTime.
+// announce sends the claim to all routers, and returns the Claim that it has sent. The claim's normal lifetime is a
+// fraction of Config.RetryTime. "extra" extends that lifetime, but the total is capped.
 func (c *ownClaim) announce(extra time.Duration) Claim {
 	config := &c.runner.config
 	hashes := slices.AppendSeq([]partition.Hash{c.first}, maps.Keys(c.hashes))
@@ -170,11 +170,11 @@ func (c *ownClaim) end() {
 	}
 }
 
-// awaitClaims waits until no earlier claim covers a key that this round writes, or that key's partition hash. If the
-// round has no claim of its own, every claim counts as earlier. After a timeout, ok is false, and "claimed" is the
-// hash of the blocked key.
+// awaitClaims waits for the claims that block this round's writes. A claim blocks a write if it covers the key or the
+// key's partition hash. If the round has a claim too, it waits only for claims with lower IDs.
 //
-// The round holds no lock while it waits. The deadlines of its jobs are extended by the length of the wait.
+// After a timeout, ok is false, and "claimed" is the hash of the blocked key. The time spent waiting is added to the
+// jobs' deadlines. No lock is held during the wait.
 func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 	if !r.runner.HasClaims() || len(r.jobs) == 0 {
 		return 0, true

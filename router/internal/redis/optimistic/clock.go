@@ -10,24 +10,23 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// clock holds the time that jobs see during one attempt of a round. That time does not advance, so all TTLs count
-// from the same moment. Each partition hash has its own time, because the clocks of shards differ.
+// clock holds the time that jobs see during one attempt of a round. That time does not advance. Each partition hash
+// has its own time, because the clocks of shards differ.
 //
-// A new TTL normally starts at the commit. But a job may read a TTL and write it back. Each such job would extend the
-// key's life by the delay between the read and the commit. So once a job has read a TTL, its new TTLs count from the
-// shard's time at that read.
+// A new TTL normally starts at the commit. But a job that reads a TTL and writes it back would then extend the key's
+// life. So once a job has read a TTL, its new TTLs start at the time of that read.
 //
-// Counting from the read is safe even if the key is a lock that must not expire early. A client may only assume that
-// the TTL starts after it sent the command, and the read happens after that. The time must come from the key's own
-// shard, though. Any other clock could lag, and would then shorten the TTL.
+// This earlier start is safe even for a lock that must not expire early. The TTL still starts after the client has
+// sent its command, and a client can rely on nothing more. The start time must come from the key's own shard, because
+// any other clock could lag and shorten the TTL.
 type clock struct {
 	// routerMs is the router's Unix time at the start of the attempt.
 	routerMs uint64
-	// firstHash is the first partition hash for which a shard has reported its time. Most rounds use only one hash,
-	// so storing it here avoids allocating a map.
+	// firstHash is the first partition hash whose shard has reported its time. Further hashes go into the map
+	// othersMs. Most rounds use only one hash, and so never allocate that map.
 	firstHash partition.Hash
-	// firstMs is the Unix time on the first shard that has reported its time in this attempt. It applies to keys with
-	// the partition hash firstHash. It is zero if no shard has reported yet.
+	// firstMs is the Unix time on the shard that owns the partition hash firstHash. It is zero until a shard has
+	// reported its time in this attempt.
 	firstMs uint64
 	// othersMs maps each partition hash other than firstHash to the Unix time on the shard that owns it.
 	othersMs map[partition.Hash]uint64
@@ -35,9 +34,9 @@ type clock struct {
 
 func newClock() clock { return clock{routerMs: uint64(time.Now().UnixMilli())} }
 
-// learn records the time on the shard that owns a partition hash. It computes that time from a key that was read
-// there, as the expiry time minus the remaining TTL. It does nothing if the key has no expiry, or if the time is
-// known already.
+// learn derives a shard's current time from the response r, and records it for the given partition hash. The time is
+// the key's expiry time minus its remaining TTL. learn does nothing if the key has no expiry, or if the shard's time
+// is already known.
 func (c *clock) learn(hash partition.Hash, r *kvpb.GetResponse) {
 	if r.ExpiryMs != 0 && c.shardMs(hash) == 0 {
 		c.set(hash, r.ExpiryMs-r.TtlMs)
@@ -85,11 +84,11 @@ func (tx *Tx) SawTTL(key []byte) {
 	}
 }
 
-// ttlStartsAtCommit reports whether a TTL that the job sets counts from the commit, which is the normal case. "hash"
-// is the partition hash of the key.
+// ttlStartsAtCommit reports whether a new TTL on a key with this partition hash starts at the commit, as it normally
+// does.
 //
-// The result is false if the job has read a TTL and has learned the time on the key's shard. The router then adds the
-// new TTL to the shard's time, and commits an absolute expiry.
+// A job that has read a TTL might write it back, which must not extend the key's life. So such a job's TTLs start at
+// its read instead, provided that the shard's time at that read is known.
 func (tx *Tx) ttlStartsAtCommit(hash partition.Hash) bool {
 	return !tx.ttlFromRead || tx.clock.shardMs(hash) == 0
 }
@@ -98,8 +97,8 @@ func expiryAt(ms uint64) *kvpb.Expiry {
 	return &kvpb.Expiry{Is: &kvpb.Expiry_AtMs{AtMs: min(ms, command.MaxTime)}}
 }
 
-// needsTime reports whether a command needs the shard's current time to compute or compare TTLs. Commands such as TTL
-// read a key without its value, so every read of that form is assumed to need the time. Other reads do not need it.
+// needsTime reports whether a command needs the shard's current time to compute or compare TTLs. A read needs the
+// time only if it omits the key's value, because commands such as PTTL are sent that way.
 func needsTime(c *command.Command) bool {
 	return c.Kind == command.Read && !c.ReturnPrevious || c.When != command.Always || c.Expiry.Lifetime == command.Until ||
 		slices.ContainsFunc(c.Writes, func(part command.Command) bool { return needsTime(&part) })

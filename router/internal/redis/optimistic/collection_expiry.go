@@ -10,11 +10,11 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// isCacheable reports whether a record may be used for speculative reads. It returns false for a Redis hash with
-// expiring fields.
+// isCacheable reports whether a record may be cached for speculative reads. A Redis hash with expiring fields may
+// not.
 //
-// A shard removes expired fields only when the hash is really read (C29), and the key's version stays the same until
-// then. So the commit would not notice that a job had seen an expired field in the cache.
+// A cached copy of such a hash could show a job an expired field, and the commit would not detect that. The key's
+// version changes only when a read on the shard removes the expired fields (C29).
 func isCacheable(r *kvpb.GetResponse) bool {
 	return firstFieldExpiry(r) == 0
 }
@@ -36,8 +36,8 @@ func (tx *Tx) ensureShardTimeForFields(e *entry) error {
 		return nil
 	}
 	nowMs := tx.reads[string(e.key)].GetNowMs()
-	// If no read of this key has returned the shard's time, ask the shard. That happens if the key came from the
-	// router's cache, or was overwritten without a read.
+	// nowMs is zero if the key came from the router's cache, or was overwritten without being read. In that case, ask
+	// the shard for its time.
 	if nowMs == 0 {
 		return tx.fetchShardTime(e)
 	}
@@ -46,11 +46,11 @@ func (tx *Tx) ensureShardTimeForFields(e *entry) error {
 }
 
 // checkFieldExpiry returns a conflict if a field of a Redis hash may have expired before the transaction's last read.
-// The reads might then be inconsistent: a job reads the field, the field expires, another client writes a second key,
-// and the job reads that key. The commit would not notice, because it does not check for expired fields (C29).
+// A job could otherwise see that field together with a value that was written after the field expired. The commit
+// would not detect this, because it does not check for expired fields (C29).
 //
-// After such a conflict, the next attempt reads only the hashes with expiring fields again, and reuses all other
-// reads. Those hashes are then the last keys to be read, so the attempt succeeds even if fields expire all the time.
+// The next attempt rereads the hashes that have expiring fields, and reuses all other reads. Those hashes are then
+// read last, so the attempt succeeds even if fields keep expiring.
 func (tx *Tx) checkFieldExpiry() error {
 	// Find the field that expires soonest. expiryMs is its expiry time, and "first" is the Redis hash that holds it.
 	var first entry
@@ -88,11 +88,11 @@ func (tx *Tx) compares(key string) bool {
 	return used && !e.blind
 }
 
-// lastReadMs returns the latest time at which any of the transaction's reads may have happened. The result is by the
-// clock of the shard that holds e.key.
+// lastReadMs returns an upper bound on the time of the transaction's last read. It uses the clock of the shard that
+// holds e.key.
 //
-// The response to a get includes the shard's time. Scans and speculative reads have no such timestamp. For them, the
-// method takes the time at which e.key was read, and adds the duration of the attempt so far.
+// The response to a get includes the time of the read. The time of a scan or a speculative read must be estimated.
+// The estimate is the time at which e.key was read, plus the duration of the attempt so far.
 func (tx *Tx) lastReadMs(e *entry) (lastMs uint64) {
 	readMs := cmp.Or(tx.reads[string(e.key)].GetNowMs(), tx.clock.nowMs(e.hash))
 	boundAt := func(t time.Time) uint64 { return readMs + uint64(t.UnixMilli()) + 1 - tx.clock.routerMs }
@@ -103,9 +103,9 @@ func (tx *Tx) lastReadMs(e *entry) (lastMs uint64) {
 	for key, r := range tx.reads {
 		switch {
 		case r.reused, !tx.compares(key):
-		// A speculative read may have assumed that the key is absent. The key might really exist now, and expire just
-		// before the commit checks it. So the read is known to be true only at the commit. Use the deadline, because
-		// the commit cannot be later than that.
+		// If a speculative read has assumed that the key is absent, count it as a read at the time of the commit. The
+		// commit proves nothing about earlier times, because the key may have expired just before it. The commit's
+		// time is still unknown, so use the deadline as an upper bound.
 		case r.speculative && !r.Found:
 			lastMs = max(lastMs, boundAt(tx.deadline))
 		case r.speculative:

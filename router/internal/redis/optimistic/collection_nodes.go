@@ -24,11 +24,11 @@ type nodes struct {
 	fetched map[nodeID][]byte
 	// changed holds the nodes that jobs have created or modified in the B+trees that store collections.
 	changed map[nodeID][]byte
-	// undo is for rolling back the current job. It holds the previous content of each node that the job has changed
-	// in the B+trees that store collections.
+	// undo holds the previous content of each B+tree node that the current job has changed. It is used to roll back
+	// that job's changes to collections.
 	undo nodeUndo
-	// sweeps helps a job that loops over a large collection. For each collection's key, it tracks what the current
-	// job has fetched from the shard. After many fetches, the job starts to read ahead in that collection.
+	// sweeps holds the current job's read-ahead state for each collection, by key. A Sweep detects that the job is
+	// looping over a large collection, and decides which parts to prefetch.
 	sweeps map[string]*readahead.Sweep
 	// bytes is the total memory of the data in nodes.fetched and nodes.changed.
 	bytes int
@@ -42,8 +42,8 @@ type nodes struct {
 type treeID struct {
 	// storedAt is the key that the collection has in its shard, before any rename in this transaction.
 	storedAt string
-	// created is a serial number if this transaction has created the collection, and otherwise zero. Until the
-	// commit, a new collection exists only in the router's memory. It is never fetched from a shard.
+	// "created" numbers the collections that this transaction has created. It is zero for a collection that already
+	// existed. A new collection is only in the router's memory until the commit, so it is never fetched from a shard.
 	created int
 }
 
@@ -66,8 +66,8 @@ type nodeID struct {
 	number uint64
 }
 
-// nodeUndo is for rolling back changes to the B+trees that store collections. It maps each changed node to its
-// earlier uncommitted content. Nil means that the transaction had not changed the node before.
+// nodeUndo is an undo log for the B+trees that store collections. It maps each changed node to the node's previous
+// value in nodes.changed. That value is nil if the transaction had not changed the node before.
 type nodeUndo map[nodeID][]byte
 
 // find returns the current content of a node in the B+tree that stores a collection. It returns nil if the node has
@@ -79,9 +79,10 @@ func (n *nodes) find(id nodeID) []byte {
 	return n.fetched[id]
 }
 
-// apply records an op's changes to the B+tree that stores a collection. It keeps the written nodes, and drops the
-// freed ones. It saves their previous contents in n.undo, for rolling back the job. If "savepoint" is not nil, it
-// saves them there too, for rolling back only the current command.
+// apply records an op's changes to the B+tree that stores a collection. The previous content of each written or freed
+// node is saved for rollbacks, in up to two places:
+//   - n.undo, which can undo the whole job.
+//   - "savepoint", if not nil, which can undo only the current command.
 func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
 	if len(c.Written)+len(c.Freed) == 0 {
 		return

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// To change a collection, a commit sends the ops that the jobs have run, and not the resulting data (C15). The shard
-// runs those ops again, with the same code and on the same version of the collection. So it gets the same replies as
-// the router did, which it verifies with a checksum of each reply.
+// To change a collection, a commit sends the jobs' ops instead of the resulting data (C15). The shard runs those ops
+// with the same code as the router, on the same version of the collection. So the replies should be identical. To
+// verify that, the shard compares each reply with a checksum from the router.
 
 // sentOp is an op on a collection in the form in which the commit sends it.
 type sentOp struct {
@@ -39,8 +39,8 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 		op.Time = s.Now()
 	}
 	sent := sentOp{collection.AppendOp(nil, &op), c.Op.Reply.Checksum(), c.Op.Work}
-	// e.ops need not be cloned before this append. An entry that was saved for a rollback may share the backing
-	// array, but its slice is shorter and does not see the new op.
+	// Record the op for the commit. The undo log may hold an older copy of e.ops with the same backing array.
+	// Appending is still safe, because the older slice ends before the new element.
 	e.ops = append(e.ops, sent)
 	e.opBytes += len(e.key) + len(sent.encoded)
 	e.exists = !c.Deleted
@@ -88,12 +88,13 @@ func (e opsRefused) Error() string { return e.cause.Error() }
 
 func (e opsRefused) Unwrap() error { return e.cause }
 
-// errRolledBack means that a shard has rolled back a commit although all version checks passed. There are two causes:
+// errRolledBack means that a shard has rolled back a commit although all version checks passed. There are two
+// possible causes:
 //   - An op gave a different reply in the shard than in the router.
-//   - One job set an expiry time that has passed, and a later job's write needed that key to exist.
+//   - One job made a key expire, but another job in the same commit needed that key to exist.
 //
-// After this error each job is retried alone. The second cause takes two jobs, so it never reaches a client. That is
-// why the message names only the first.
+// The message mentions only the first cause. A client sees the error only after its job has been tried alone, which
+// rules out the second cause.
 var errRolledBack = opsRefused{kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
 	"a store got another result than this router for a command on a collection; nothing was written: run one release on all routers and stores")}
 
@@ -124,10 +125,10 @@ func refusesOps(d *kvpb.ErrorDetail) bool {
 	return false
 }
 
-// separateJobs is called after a shared commit has failed. If some jobs could succeed without the others, it marks
-// every job to commit alone, and returns true. That applies in two cases:
-//   - The shard has refused an op or a condition (opsRefused), which may belong to just one job.
-//   - The disks are full. A job that only deletes can then still commit.
+// separateJobs decides whether the jobs of a failed commit should be retried one by one. If so, it marks each job to
+// commit alone, and returns true. Separate commits help in two cases:
+//   - The shard has refused an op or a condition (opsRefused). Perhaps only one job is at fault.
+//   - The disks are full. A job that only deletes can still commit.
 func (r *round) separateJobs(err error) (separated bool) {
 	if err == nil || len(r.jobs) < 2 {
 		return false

@@ -6,9 +6,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file commits renames of collections (C28). Normally a commit may list one job's writes to different keys in
-// any order. But a rename must come after the job's earlier ops on the source key. So each rename is stored together
-// with those ops, and the commit lists these groups before the job's other writes.
+// This file commits renames of collections (C28). Normally the order of a job's writes to different keys does not
+// matter. But a rename must follow the job's earlier ops on the source key. So the commit lists those ops first, then
+// the rename. The job's other writes come after all its renames.
 
 // rename is the part of a commit that moves a collection to another key.
 type rename struct {

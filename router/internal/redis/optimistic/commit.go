@@ -24,7 +24,7 @@ type commit struct {
 	// oneHash is true if all keys of the commit have the same hash.
 	oneHash bool
 	// small is true if the commit is sent to one shard as an ordinary Txn (T1). That requires few keys, a single
-	// partition hash, and no speculative reads.
+	// partition hash, and no ops on collections.
 	small bool
 	// ops is true if the commit changes collections.
 	ops bool
@@ -43,8 +43,8 @@ type commit struct {
 	ranges []*kvpb.RangeCompare
 }
 
-// commitRequest builds the commit for the jobs that have succeeded. It returns an empty commit if no request is
-// needed, because nothing was written and the reads are known to be consistent.
+// commitRequest builds the commit for the jobs that have succeeded. If they wrote nothing and their reads are known
+// to be consistent, no request is needed. The result is then an empty commit.
 func (tx *Tx) commitRequest() commit {
 	writes := tx.accepted.writes
 	if len(writes) == 0 && tx.needsNoComparison() {
@@ -101,10 +101,11 @@ func (tx *Tx) comparison() commit {
 		}
 	}
 	c.oneHash = !several
-	// Choose between a single-shard Txn (c.small) and a transaction that may span shards. The single-shard Txn can
-	// return the keys' current values after a conflict. Avoid it after speculative reads, for two reasons:
-	//   - It needs a Raft log entry even if it only validates reads (X12).
-	//   - Its returned values would not refresh the cache, whereas new reads in the next attempt do.
+	// Decide whether to send a single-shard Txn (c.small) instead of a transaction that may span shards. Its
+	// advantage is that it can return the keys' current values after a conflict. After speculative reads, two
+	// drawbacks outweigh that:
+	//   - A single-shard Txn needs a Raft log entry even if it writes nothing (X12).
+	//   - The values that it returns bypass the router's cache, which would stay stale.
 	c.small = c.oneHash && len(tx.entries) <= smallTx.keys && !tx.speculative
 	if c.small && !heads && tx.compared <= maxRereadKeys && tx.readBytes <= maxRereadBytes {
 		for _, compare := range c.txn.Compare {
@@ -114,8 +115,9 @@ func (tx *Tx) comparison() commit {
 	return c
 }
 
-// Unchanged returns a comparison which checks that a key has not changed since the read "was". If that read found the
-// key, the version must be the same. If it found nothing or is nil, the key must be absent.
+// Unchanged returns a comparison that holds if a key has not changed since it was read. The second argument is the
+// response to that read. If the read found the key, the key's version must be the same. If the read found nothing, or
+// the response is nil, the key must be absent.
 func Unchanged(key []byte, was *kvpb.GetResponse) *kvpb.Compare {
 	return &kvpb.Compare{Key: key, Condition: conditionOf(was)}
 }
@@ -127,9 +129,8 @@ func conditionOf(was *kvpb.GetResponse) *kvpb.Condition {
 	return &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}
 }
 
-// send executes a commit and waits for its response. It returns a conflict only if the commit had no effect, so that
-// the jobs may run again. After an error that is neither a conflict nor a refusal, the commit may have taken effect
-// (X20).
+// send executes a commit and waits for its response. If the error is a conflict or a refusal, the commit had no
+// effect, and the jobs can safely run again. After any other error, the commit may have taken effect (X20).
 func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 	if err := c.checkWork(); err != nil {
 		return nil, err

@@ -9,14 +9,14 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// Every job gets its answer no later than its deadline (X26). To ensure that, a round stops at the earliest deadline
-// among its jobs. If it has committed nothing by then, it fails only the jobs that are out of time. Jobs that wait in
-// the queue were submitted later, so they still have time too. Only a job with very many keys can delay other jobs
-// beyond their deadlines (wide.go).
+// A job must get its answer by its deadline (X26). So an attempt stops at the earliest deadline among the round's
+// jobs. If nothing was committed, only the overdue jobs fail. Jobs that are still in the queue arrived later, and so
+// are not overdue yet. There is one exception: a job with very many keys can delay others beyond their deadlines
+// (wide.go).
 //
 // A slow job needs extra time to run again after a conflict. So a round measures the time that it loses to conflicts
-// and to waiting for claims. It adds that time to its jobs' deadlines, up to a limit. This is called a refund. The
-// jobs in the queue get the same refund, because they were delayed just as long.
+// and to waiting for claims. It adds that time to its jobs' deadlines, up to a limit. This extension is called a
+// refund. The jobs in the queue get the same refund, because they were delayed just as long.
 
 // errLate ends an attempt when one of its jobs has too little time left to run or commit (see Job.lastStart).
 var errLate = errors.New("a job of the round has no time left")
@@ -81,11 +81,11 @@ func (tx *Tx) late() bool { return !time.Now().Before(tx.lastStart) }
 // shard has no leader.
 func (tx *Tx) options() transact.Options { return transact.Options{Until: tx.deadline, FailFast: true} }
 
-// dropOverdue fails the jobs that are out of time, and removes them from the round. It does the same to jobs older
-// than abandonAfter whose clients have disconnected.
+// dropOverdue fails the jobs that are out of time, and removes them from the round. It also drops a job whose client
+// has disconnected, once the job is older than abandonAfter.
 //
-// "cause" is the error of the previous attempt, if any. An overdue job normally fails with that error. Conflicts and
-// errLate are internal, so j.errOverdue() replaces them.
+// An overdue job fails with "cause", the error of the previous attempt. It gets a timeout error instead if "cause" is
+// nil or an internal error, such as a conflict.
 func (r *round) dropOverdue(cause error) {
 	now, all := time.Now(), r.jobs
 	r.jobs = r.jobs[:0]
@@ -114,8 +114,8 @@ func hadNoEffect(err error) bool {
 	return errors.Is(err, errLate) || isConflict(err) || kvpb.DetailOf(err).GetKind() == kvpb.Kind_KIND_REFUSED
 }
 
-// asRefusal turns an error with an unknown outcome into a refusal, and returns any other error unchanged. It is for
-// requests that only read keys or check their versions. Even if such a request was executed, it has written nothing.
+// asRefusal turns an error with an unknown outcome into a refusal, which promises that nothing was written. Use it
+// only for requests that cannot write, such as reads and version checks. Other errors are returned unchanged.
 func asRefusal(err error) error {
 	d := kvpb.DetailOf(err)
 	if d.GetKind() != kvpb.Kind_KIND_UNKNOWN {

@@ -17,19 +17,20 @@ import (
 //     fails with CROSS_SHARD.
 //   - If a shard cannot rename a collection, jobs copy its elements instead.
 
-// Confine restricts each round that starts within the next confineTime to keys with one partition hash. Call it when
-// a shard has refused a transaction over several hashes because its feature level is too low.
+// Confine temporarily restricts each new round to keys with one partition hash. The restriction lasts for
+// confineTime. Call it when a shard's feature level has proved too low for a transaction over several hashes.
 func (r *Runner) Confine() { r.confinedUntil.Store(new(time.Now().Add(confineTime))) }
 
-// Confined reports whether each new round may use only keys with one partition hash. That is the case for confineTime
-// after a shard has refused a transaction over several hashes.
+// Confined reports whether each new round is restricted to one partition hash. The restriction begins when a shard
+// refuses a transaction over several hashes, and lasts for confineTime.
 func (r *Runner) Confined() bool {
 	until := r.confinedUntil.Load()
 	return until != nil && time.Now().Before(*until)
 }
 
-// postponeOtherHashes reduces the round to jobs with one partition hash. It keeps the first job, and the jobs
-// directly after it whose declared keys all have that job's hash. The others move to the next round.
+// postponeOtherHashes restricts the round to the partition hash of its first job. It looks for the next job that
+// declares a key with a different hash. That job and all later jobs move to the next round. If the first job declares
+// several hashes, it runs alone.
 func (r *round) postponeOtherHashes() {
 	first, n := r.jobs[0], 1
 	for first.oneHash && n < len(r.jobs) && r.jobs[n].oneHash && r.jobs[n].hashes[0] == first.hashes[0] {
@@ -63,10 +64,10 @@ func (tx *Tx) CanRename() bool {
 	return until == nil || time.Now().After(*until)
 }
 
-// fallBackToCopy handles a commit that a shard has refused because it cannot rename collections. It returns a
-// conflict, so that the jobs run again and copy the collections instead. Any other error is returned unchanged. The
-// refusal can occur even if the cluster is at the newest feature level, because shards adopt a new level with some
-// delay.
+// fallBackToCopy checks whether err says that a shard does not support renaming collections. If so, it returns a
+// conflict, which makes the jobs run again and copy the collections instead. Otherwise it returns err.
+//
+// This can happen even at the newest feature level, because a raised level takes some time to reach each shard.
 func (r *Runner) fallBackToCopy(c commit, err error) error {
 	refused, ok := errors.AsType[opsRefused](err)
 	if !ok || !c.renames || refused == errRolledBack || kvpb.DetailOf(refused.cause).GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED {

@@ -30,8 +30,8 @@ type fetch struct {
 // collection.
 type lookup struct {
 	key []byte
-	// node says which part of a collection to read. A collection is stored as a B+tree with numbered nodes. The field
-	// is used only if lookup.op is set.
+	// node is the number of the node to read from the B+tree that stores the key's collection. It is used only if
+	// lookup.op is set.
 	node uint64
 	// op, if set, is an encoded op on a collection. Instead of the key's record, the read then returns the parts of
 	// the collection (B+tree nodes) that this op needs.
@@ -51,8 +51,8 @@ type fetched struct {
 
 // prefetch reads the declared keys of all jobs concurrently, so that most jobs never wait for a read while they run.
 //
-// Without this prefetch, serving a single BullMQ worker outside a namespace takes 14 % more CPU, and 24 round trips
-// per BullMQ job instead of 12. These are the medians of seven pairs of benchmark runs.
+// The benefit was measured with one BullMQ worker and no namespace (medians of seven pairs of runs). Without the
+// prefetch, each BullMQ task takes 14 % more CPU, and 24 round trips instead of 12.
 func (tx *Tx) prefetch(jobs []*Job) {
 	var f fetch
 	for _, j := range jobs {
@@ -121,8 +121,8 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 
 // await sends the reads in f and waits for them. inRun is true if the caller is a running job.
 //
-// The scheduler limits the number of running jobs, and a job still counts while it waits here. If a read is slow and
-// that limit is near, await may return the error "suspended". The job is then aborted, and runs again later.
+// Only a limited number of jobs may run at once, including those that wait here. So if a read is slow and the router
+// is close to that limit, await may return the error "suspended". That error aborts the job, which runs again later.
 func (tx *Tx) await(f *fetch, inRun bool) error {
 	if inRun && len(f.unsent) > 0 {
 		tx.pacer.Pause()
@@ -173,8 +173,8 @@ func (tx *Tx) countWait(began time.Time) {
 	tx.waited += time.Since(began)
 }
 
-// clone copies f, so that a job's reads in flight can be awaited after the job was aborted. A fetch normally lives on
-// the stack. Keeping a pointer to f itself would force every fetch onto the heap, and not only this rare one.
+// clone returns a copy of f on the heap. When a job is aborted, the round uses the copy to wait for the reads that
+// are still in flight. Keeping a pointer to f instead would make the compiler allocate every fetch on the heap.
 func (f *fetch) clone() *fetch {
 	c := *f
 	return &c
@@ -202,8 +202,8 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 			tx.failed = map[partition.Hash]*kvpb.ErrorDetail{}
 		}
 		tx.failed[partition.Of(result.key)] = d
-		// After a failure, drop the reads that have not been sent. Only a limited number of reads are in flight at
-		// once. With an unavailable shard, each further group of reads would wait for another timeout.
+		// After a failure, drop the reads that have not been sent yet. Otherwise an unavailable shard could cost many
+		// timeouts in a row, because only fetchWindow reads are sent at a time.
 		f.unsent = nil
 		return nil
 	}
@@ -216,8 +216,9 @@ func (tx *Tx) completeRead(f *fetch, result fetched) error {
 	return nil
 }
 
-// addFetched stores the result of a read in the Tx. The result is a key's record, or parts of a collection (B+tree
-// nodes). A record is also passed to Cache.Score, which tracks how often a speculative read would have been right.
+// addFetched stores the result of a read in the Tx. The result holds either a key's record or B+tree nodes of a
+// collection. For a cacheable key, the method also lets the cache count whether a speculative read would have been
+// right.
 func (tx *Tx) addFetched(result fetched) error {
 	if got := result.response.GetFetchNodes(); got != nil {
 		return tx.addNodes(result.key, got)

@@ -15,16 +15,16 @@ import (
 
 // Job is a function that runs as one transaction, such as a script or an EXEC.
 //
-// The Runner calls Run with a Tx, and commits its writes if nothing that it has read has changed. Otherwise it calls
-// Run again. A run may see stale or inconsistent data, so it must have no effect outside the Tx. Only the last run
-// counts, and only when Done is called.
+// The Runner calls Job.Run with a Tx. It commits the job's writes if the keys that the job has read are unchanged.
+// Otherwise it calls Run again. Run may see stale or inconsistent data, so it must have no effect outside the Tx.
+// Wait for Job.Done before using the results of the last run.
 //
 // The caller sets the exported fields before Submit, and must not change them until Done is called.
 type Job struct {
 	// Context is the parent of the context of each run. Once it has ended, the job does not run again.
 	Context context.Context
-	// User is the name of the user who runs the job. The scheduler's limits apply per user, and the user affects
-	// which queue the job joins (queues.go).
+	// User is the name of the user who runs the job. The Runner needs it to apply its per-user limits, and to choose
+	// the job's queue (queues.go).
 	User string
 	// Namespace is the ID of the caller's namespace. It keeps the job from seeing cached records of an earlier
 	// namespace with the same name (X29).
@@ -48,9 +48,9 @@ type Job struct {
 	// leaders may answer those reads without confirming their leadership (X23). A wrong hint affects only
 	// performance.
 	Writes bool
-	// JoinsOnly lets the job join a queue without drawing more jobs into it. Normally, while a job is unfinished,
-	// later jobs with the same partition hash follow it into its queue. No job follows a JoinsOnly job. So the queue
-	// can drain even if JoinsOnly jobs keep arriving (C17). These jobs have no guaranteed order.
+	// JoinsOnly is true if the job must not affect which queue later jobs join. Normally, later jobs on the same
+	// partition hash join the queue of an unfinished job. A steady stream of jobs can then keep that queue busy
+	// forever, which JoinsOnly prevents (C17). JoinsOnly jobs may run in any order.
 	JoinsOnly bool
 	// After, if set, is a job that was submitted earlier and must take effect first. Both jobs must declare keys.
 	After *Job
@@ -64,8 +64,9 @@ type Job struct {
 	// error to forbid the use of that hash. It must not block. If Enter is set, all of Job.Keys must have the same
 	// hash.
 	Enter func(partition.Hash) error
-	// Held, if set, returns how many bytes the job has reserved in Config.Budget outside its Tx. When memory runs
-	// out, the Runner uses it to tell whether the job could ever fit. It is never called concurrently with Job.Run.
+	// Held, if set, returns how much memory the job has reserved outside its Tx, in bytes. When memory runs out, the
+	// Runner uses it to check whether the job needs more than all of Config.Budget. Held is never called concurrently
+	// with Job.Run.
 	Held func() int
 	// Payer, if set, counts the job's time in the router and its work in the stores against the user's quota.
 	Payer Payer
@@ -78,8 +79,8 @@ type Job struct {
 	user *scheduler.User
 	// submitted is the time at which Submit was called.
 	submitted time.Time
-	// allowed is the job's timeout, counted from its submission. It excludes the extra time that the job gets to make
-	// up for conflicts and claims.
+	// "allowed" is the job's timeout, counted from its submission. It does not grow when conflicts or claims cause
+	// the job's deadline to be extended.
 	allowed time.Duration
 	// margin is the time before the job's deadline that is reserved for the commit.
 	margin time.Duration
@@ -93,9 +94,9 @@ type Job struct {
 	timesParked int
 	// alone is true if the job must not share a commit with other jobs.
 	alone bool
-	// uncontested is true if the job's previous round gave up because of conflicts that other jobs caused. A round
-	// that starts with an uncontested job commits only uncontested jobs. That protects them from another job that
-	// might cause conflicts (backoff.go).
+	// uncontested is true if the job's previous round gave up because of conflicts that other jobs caused. The next
+	// round then commits the uncontested jobs by themselves, so that no new job can make them conflict again
+	// (backoff.go).
 	uncontested bool
 	// hashes are the distinct partition hashes of the first maxLeadingKeys keys in Job.Keys.
 	hashes []partition.Hash
@@ -107,11 +108,11 @@ type Job struct {
 	// each hash it keeps one key, by which Job.keyIn can look up the shard.
 	entered map[partition.Hash][]byte
 
-	// conflicts is the total number of conflicts in the job's earlier rounds that gave up (backoff.go). It appears in
-	// the error message if the job fails in the end.
+	// "conflicts" counts the job's failed attempts, for the error message if the job runs out of time. It is updated
+	// whenever a round gives up because of this job's conflicts (backoff.go).
 	conflicts int
-	// After repeated conflicts, a job pauses and then tries again in a later round. retryUntil is the time after
-	// which it fails instead. It is zero before the first such pause.
+	// retryUntil is the deadline for retrying the job after conflicts. It is zero until the job is first parked
+	// because of repeated conflicts.
 	retryUntil time.Time
 
 	// commitCost is the work that the job's writes will cause in the stores.
@@ -166,8 +167,9 @@ func HashOf(keys [][]byte) (partition.Hash, bool) {
 	return hash, true
 }
 
-// enter records that the job is about to use a key. If the key's partition hash is new to the job, it first calls
-// j.Enter. That callback may forbid the hash, for example to keep a client's pipeline in order.
+// enter records that the job is about to use a key. If the job has not declared or used the key's partition hash,
+// enter first asks j.Enter for permission. That callback may refuse, for example if another command of the client's
+// pipeline is using the hash.
 func (j *Job) enter(key []byte, hash partition.Hash) error {
 	if j.usesHash(hash) {
 		return nil

@@ -11,14 +11,13 @@ import (
 const (
 	// maxRoundJobs is the maximum number of jobs in one round.
 	maxRoundJobs = 256
-	// idleTime is how long a goroutine that has emptied its queue waits for another queue before it exits. Goroutines
-	// are reused because a new one must grow its stack. That growth would take a sixth of the router's CPU time per
-	// script.
+	// idleTime is how long an idle goroutine waits for a new queue to serve before it exits. Reusing goroutines saves
+	// the cost of growing a new stack. That cost would be a sixth of the CPU time that the router spends on a script.
 	idleTime = 50 * time.Millisecond
 )
 
-// maxLeadingKeys is how many of a job's declared keys are prefetched, and are used to choose the job's queue. It
-// limits the overhead of a job that declares many keys.
+// maxLeadingKeys limits the overhead of a job that declares many keys. The Runner looks at only the first
+// maxLeadingKeys keys when it prefetches, and when it chooses the job's queue.
 const maxLeadingKeys = 64
 
 // MaxKeys is the maximum number of keys in a job or any other Redis transaction (X16). As an exception, a job in a
@@ -51,45 +50,45 @@ var (
 // (readahead_pages.go). Beyond MaxKeys keys, the job is called wide, and its commit checks key ranges for changes
 // instead of single keys (wide.go).
 const (
-	// MaxWideKeys is the maximum number of keys for a job in a one-shard namespace, where a job may exceed MaxKeys.
-	// Keys that the job only reads and finds absent do not count.
+	// MaxWideKeys is the maximum number of keys for a job in a one-shard namespace. Elsewhere the lower limit MaxKeys
+	// applies. Reading an absent key does not count towards MaxWideKeys.
 	MaxWideKeys = 128 << 10
 	// WideTimes multiplies the timeout of a wide job (one with more than MaxKeys keys). The factor gives a job enough
 	// time to use MaxWideKeys keys.
 	WideTimes = 6
-	// After a job has used pagesAfterKeys keys, it reads whole ranges of keys (pages) to save round trips. An
-	// ordinary script never reaches this number. Yet reading this many keys one by one takes only a small part of a
-	// job's timeout.
+	// pagesAfterKeys is how many keys a job uses before it starts to read whole key ranges (pages), which saves round
+	// trips. The value is high enough that ordinary scripts never reach it. It is low enough that the single reads
+	// until then take only a small part of the job's timeout.
 	pagesAfterKeys = 256
-	// pagesShare limits the memory for the results of a job's range scans (pages) to 1/pagesShare of the memory
-	// budget. Jobs with more than MaxKeys keys are exempt (wide.go).
+	// The results of a job's range scans (pages) may take 1/pagesShare of the memory that Config.Budget allows. A job
+	// with more than MaxKeys keys is exempt from this limit.
 	pagesShare = 8
 )
 
-// A commit can ask the shard to return the current records in case of a conflict, so that the next attempt need not
-// read them again. It does so only within these limits. The commit's result must stay small, because the shard saves
-// it to answer a retried request (T4).
+// When a commit conflicts, the shard can return the current records of the checked keys. The next attempt then need
+// not read them. Only a commit within the following limits asks for these records. The limits keep the commit's
+// result small, because the shard must save it for retries (T4).
 const (
-	// A commit can ask the shard to return its keys' current records after a conflict, which saves the retry a read.
-	// It asks only if it checks at most maxRereadKeys keys.
+	// A small commit asks the shard to reread the checked keys after a conflict, so that the next attempt need not
+	// read them. maxRereadKeys is the most keys that such a commit may check.
 	maxRereadKeys = 16
-	// A commit can ask the shard to return its keys' current records after a conflict. It asks only if the round has
-	// read at most maxRereadBytes in total, so that the response stays small.
+	// A small commit asks the shard to reread the checked keys after a conflict. To keep the response small, it does
+	// not ask if the round has read more than maxRereadBytes in total.
 	maxRereadBytes = 16 << 10
 )
 
 // These durations limit how long a round runs jobs before it sends its commit (round.go).
 const (
-	// maxRunTime is how long a round keeps starting jobs. After that it commits the finished jobs, and leaves the
+	// maxRunTime is how long a round keeps starting jobs. The round then commits the finished jobs, and leaves the
 	// rest to the next round. So slow jobs do not hold up the commit of earlier ones.
 	//
-	// The limit also helps if a shard is unavailable. The first read that times out uses up the limit, and so ends
-	// the round. The next round prefetches the keys of all remaining jobs at once. Those jobs then share one timeout
-	// instead of waiting for one each.
+	// The limit also keeps jobs from waiting for an unavailable shard one after another. The first read that times
+	// out ends the round. The next round reads the keys of all remaining jobs concurrently, so their timeouts
+	// overlap.
 	maxRunTime = 20 * time.Millisecond
-	// A round may start jobs only for a limited time, maxRunTime. Each job that succeeds extends that time by
-	// runTimePerJob, so a series of quick jobs stays in one round. A second round would need its own commit, and a
-	// commit over several shards takes longer than runTimePerJob.
+	// runTimePerJob is the extra time that a round gets for starting jobs, on top of maxRunTime, whenever a job
+	// succeeds. So a long series of quick jobs shares one commit. The value is less than the time that an extra
+	// commit over several shards would take.
 	runTimePerJob = 2 * time.Millisecond
 	// A round may start jobs only for a limited time, maxRunTime. Waiting for reads does not count towards that time,
 	// up to a total of maxUncountedWait. The first jobs often fetch data that the later jobs need too. If their
@@ -102,14 +101,16 @@ const (
 	// marginShare reserves the last 1/marginShare of a job's time for its commit. With less time, a commit would
 	// often time out and leave its outcome unknown.
 	marginShare = 20
-	// A job gets extra time to make up for conflicts and claims. contestedTimes limits its total time to three times
-	// its timeout. A timeout is longer than a script may run, so even the slowest script has time for five runs.
+	// contestedTimes limits a job's total time, as a multiple of its timeout. The total can exceed the timeout,
+	// because time lost to conflicts and claims is added to the job's deadline. The value is chosen so that even the
+	// slowest permitted script can run five times.
 	contestedTimes = 3
-	// minRefund is the smallest deadline extension (refund) that a round gives its jobs for time lost to conflicts or
-	// claims. A smaller one is not worth updating every job in the queue.
+	// A round adds the time that it loses to conflicts or claims to its jobs' deadlines. This is called a refund. A
+	// loss below minRefund is ignored, because it is not worth updating every job in the queue.
 	minRefund = 10 * time.Millisecond
-	// A job whose client has disconnected is dropped once it has waited for longer than abandonAfter. It is not
-	// dropped at once, because some clients close or half-close the connection right after sending a script.
+	// abandonAfter is the age at which a waiting job is dropped if its client has disconnected. Younger jobs are
+	// kept, because some clients close or half-close the connection right after sending a script, and still expect it
+	// to run.
 	abandonAfter = time.Second
 )
 
@@ -117,9 +118,10 @@ const (
 // so unlimited reads could exceed the router's memory budget.
 const fetchWindow = 64
 
-// slowRead is the time after which a read counts as slow. A round stops waiting for a slow prefetch of data that
-// might not be needed. A job that waits for a slow read may be aborted and run again later. The value is far above
-// the latency of a healthy shard, and far below a read's timeout.
+// slowRead is the time after which a read counts as slow. It is far above the latency of a healthy shard, and far
+// below a read's timeout. It has two effects:
+//   - A round stops waiting for an optional prefetch that is slow.
+//   - A job that waits for a slow read may be aborted, and restarted later.
 const slowRead = 100 * time.Millisecond
 
 // validateEvery is how often a long-running job is checked for stale reads. Most jobs finish long before the first
@@ -131,8 +133,8 @@ const validateEvery = 50 * time.Millisecond
 // park and resume over and over.
 const maxTimesParked = 8
 
-// confineTime is how long a router stops using a feature, such as cross-shard transactions, after a shard has refused
-// it as unsupported. The router then tries again, and so notices if the feature level has been raised.
+// confineTime is how long a router avoids a feature that a shard has refused as unsupported, such as cross-shard
+// transactions. Afterwards the router tries the feature again, in case the feature level has been raised.
 const confineTime = time.Second
 
 // These limits apply to a round that keeps conflicting. The round first announces a claim (claims*.go). If that does
@@ -144,15 +146,14 @@ const (
 	// were already in flight.
 	claimedAttempts = 2
 	// backOffAfter is the number of conflicts after which a round normally gives up, and leaves its jobs to later
-	// rounds. If an attempt has read keys that the round had not claimed, the round claims them and gets more
-	// attempts. maxConflicts is the hard limit.
+	// rounds. A round whose claim turns out to lack some keys may continue, up to maxConflicts conflicts.
 	backOffAfter = claimAfter + claimedAttempts
 	// maxConflicts is the number of conflicts after which a round always gives up. Most rounds give up earlier, after
 	// backOffAfter conflicts. A round continues beyond that only if its attempts keep reading keys that it has not
 	// claimed yet.
 	maxConflicts = 2 * backOffAfter
-	// slowAttemptShare defines a slow round: one of its attempts took more than Config.RetryTime/slowAttemptShare. A
-	// slow round has time for only a few attempts, so it announces a claim after its first conflict.
+	// A round counts as slow if one of its attempts takes longer than Config.RetryTime/slowAttemptShare. A slow round
+	// has time for only a few attempts, so it announces a claim right after its first conflict.
 	slowAttemptShare = 5
 	// claimShare is the divisor that gives a claim's minimum lifetime. After each announcement, a claim lasts for at
 	// least 1/20 of Config.RetryTime.
@@ -160,9 +161,9 @@ const (
 	// longestClaimShare sets the maximum lifetime of a claim that is not renewed: Config.RetryTime/longestClaimShare.
 	// If a router crashes, its claims block writers for at most that long.
 	longestClaimShare = 2
-	// drainShare sets a pause of Config.RetryTime/drainShare between announcing a claim and the next attempt. The
-	// pause lets writes that were already in flight finish before the round reads. Only rounds with slow attempts
-	// pause (round.isSlow).
+	// After announcing a claim, a round with slow attempts sleeps for Config.RetryTime/drainShare. The pause lets
+	// other routers finish the writes that they had already sent. Those writes could otherwise make the next attempt
+	// conflict too.
 	drainShare = 50
 	// claimWaitPercent limits how long a job waits for other rounds' claims. It is a percentage of the job's timeout
 	// or of Runner.defaultTimeout, whichever is shorter.
@@ -172,9 +173,9 @@ const (
 	claimWaitPercent = 75
 	// refreshShare makes a round announce its claim again after 1/refreshShare of the claim's duration.
 	refreshShare = 3
-	// A write outside a job waits briefly if a round has claimed its partition hash (Runner.Yield). The wait is at
-	// most Config.RetryTime divided by yieldShare. It is short because a write that only shares the hash rarely
-	// conflicts with the round.
+	// A write outside a job waits at most Config.RetryTime/yieldShare for a claim on its partition hash
+	// (Runner.Yield). The wait is short, because a write rarely conflicts with the claiming round unless its key is
+	// claimed too.
 	yieldShare = 100
 	// maxClaimHashes is the most partition hashes that one claim can cover. It is enough for a full round of jobs
 	// with a few keys each.
@@ -192,11 +193,11 @@ const (
 // These limits apply to prefetching and caching the data that jobs will probably read (readahead_*.go). Package
 // readahead has further limits.
 const (
-	// maxPredictions limits prefetching. After one call of a script has run, a round may guess and prefetch the keys
-	// of that script's queued calls. It does so for at most this many scripts per attempt.
+	// maxPredictions is the maximum number of scripts for which one attempt predicts keys. To predict, the round
+	// observes one call of a script, and prefetches the keys that its queued calls will probably read.
 	maxPredictions = 8
-	// After one call of a script has run, a round guesses which keys the script's queued calls will read.
-	// maxPrefetchedReads limits how many of those keys it prefetches, per script and attempt.
+	// maxPrefetchedReads limits how many predicted keys a round prefetches, per script and attempt. Predicted keys
+	// are those that the waiting calls of a script will probably read.
 	maxPrefetchedReads = 1024
 	// sweepShare limits prefetching for a script that loops over a collection. The prefetching stops once the
 	// attempt's data takes 1/sweepShare of the router's memory budget.
@@ -210,11 +211,11 @@ const (
 // These constants are used to count a job's work in the stores against its user's quota (charge.go). Work is measured
 // in bytes processed (C11).
 const (
-	// A user's quota is charged for the bytes that the stores process for a job. The charges are made in whole
-	// multiples of chargedWork. A store needs about a millisecond for that many bytes.
+	// chargedWork is the unit in which a job's work in the stores is charged to the user's quota. It is a number of
+	// bytes, which a store processes in about a millisecond.
 	chargedWork = scheduler.MinChargedWork
-	// readWork is the fixed amount that each read is charged against the user's quota, on top of its size. The unit
-	// is bytes processed. The amount corresponds to about 20 microseconds in a store.
+	// readWork is the fixed cost of one read, expressed in bytes processed. The user's quota is charged this cost in
+	// addition to the read's size. It corresponds to about 20 microseconds in a store.
 	readWork = 1 << 10
 )
 
@@ -231,6 +232,6 @@ const (
 	opOverhead = 256
 )
 
-// Later rounds reuse the maps of a Tx, unless a map has ever held more than maxReusedKeys keys. A Go map holds this
-// many keys before it first has to grow.
+// maxReusedKeys is the most keys that the maps of a Tx may have held, if a later round is to reuse them. The value is
+// the initial capacity of a Go map, so maps that have grown are never reused.
 const maxReusedKeys = 8

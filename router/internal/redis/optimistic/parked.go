@@ -115,11 +115,11 @@ func (r *round) moveParkedJobs() {
 	}
 }
 
-// unpark ends the wait of the parked job "waiter". It returns that job and the client's other parked jobs to their
-// queue, in their original order.
+// unpark puts the parked job "waiter" back into its queue, together with the same client's other parked jobs. The
+// jobs keep their original order.
 //
-// "failure" is set if the job was waiting for a shard that is still unavailable. The job then fails with that error,
-// and only the others are queued.
+// "failure" is set if the shard that "waiter" needs is still unavailable. That job then fails, and only the other
+// jobs are queued.
 func (r *Runner) unpark(waiter *Job, failure *kvpb.ErrorDetail) {
 	r.mu.Lock()
 	jobs := r.parked[waiter.pipeline()]

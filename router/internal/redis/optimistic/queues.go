@@ -9,21 +9,21 @@ import (
 // assignments chooses the queue of each job (X17). Runner.mu guards it.
 //
 // The choice has two goals. Unrelated jobs of different users must not delay each other, even if their keys have the
-// same partition hash, as shop/{42} and bank/{42} do. But all users of one hot key should share a queue, or their
-// jobs would conflict all the time. So the rules are:
+// same partition hash, as shop/{42} and bank/{42} do. But all jobs on one hot key should share a queue, or they would
+// conflict all the time. So the rules are:
 //
-//  1. If the same user has unfinished jobs that share a partition hash with the new job, the new job joins their
-//     queue. That keeps a pipeline in order and avoids conflicts. The queue is said to hold those hashes.
-//  2. If there are several such queues, the job joins the oldest. That queue has been busy the longest, so it has the
-//     hottest keys. Later jobs on this job's other hashes go there too, unless that could reorder them.
-//  3. Otherwise the job's first key selects a queue, which is the same for all users.
+//  1. A new job joins a queue in which the same user has an unfinished job on one of its partition hashes. That
+//     keeps a pipeline in order and avoids conflicts.
+//  2. If there are several such queues, the job joins the oldest, which probably has the hottest keys. All the job's
+//     hashes are then assigned to that queue, unless that could reorder jobs.
+//  3. If there is no such queue, the job's first key determines the queue, regardless of the user.
 //
 // Queues never merge. If two queues use the same keys, their commits can conflict until the younger queue is empty.
 type assignments struct {
 	// seed is the seed for hashing a key to a queueID.
 	seed maphash.Seed
-	// byUser says which queue a user's next job on a partition hash should join. It has an entry while the user has
-	// unfinished jobs that declare a key with that hash.
+	// byUser maps a user and a partition hash to a queue, so that the user's jobs on that hash run in the same queue.
+	// An entry is removed when the last of those jobs has finished.
 	byUser map[userHash]assignment
 	// created counts the queues that have been started. Each new queue takes the count as its serial number, so an
 	// older queue has a lower number.
@@ -52,8 +52,9 @@ type assignment struct {
 	// jobs counts the user's unfinished jobs on this partition hash. The assignment is deleted when the count reaches
 	// zero.
 	jobs int
-	// ordered counts the unfinished jobs whose declared keys all have this partition hash. While there are any,
-	// assignment.queue must not change. Otherwise a later job could overtake them in another queue.
+	// "ordered" counts the unfinished jobs that must stay in order, because they declare no partition hash but this
+	// assignment's. While it is above zero, assignment.queue must not change. Otherwise a new job could join a
+	// different queue and overtake them.
 	ordered int
 }
 
@@ -77,8 +78,9 @@ func (all *assignments) add(j *Job) {
 	}
 }
 
-// choose picks a queue for the job. It prefers the oldest queue in which the same user has jobs on one of this job's
-// partition hashes. If there is none, the job's first key selects the queue.
+// choose picks a queue for the job. To avoid conflicts, it looks for queues in which the same user has jobs on one of
+// this job's partition hashes. It returns the oldest such queue. If there is none, it derives a queue ID from the
+// job's first key.
 func (all *assignments) choose(j *Job) (oldest queueRef) {
 	for _, hash := range j.hashes {
 		a := all.byUser[userHash{j.User, hash}]

@@ -14,11 +14,11 @@ import (
 // pageReader saves round trips for a job that uses many keys in a one-shard namespace (X30). Instead of reading one
 // key, it scans the range around that key. The result of one scan is called a page.
 //
-// The pageReader decides when to scan, sends the scans and accounts for their memory. All pages of an attempt lie in
-// one namespace.
+// The pageReader decides when to scan, sends the scans, and reserves memory for the pages. It serves only one
+// namespace per attempt.
 type pageReader struct {
-	// An attempt may scan only one namespace. prefix is the hash tag at the start of all keys in that namespace. It
-	// is nil until a job first wants to scan.
+	// prefix is the hash tag with which all keys of the scanned namespace begin. It is nil until a job first wants a
+	// range scan. Once it is set, the attempt scans no other namespace.
 	prefix []byte
 	// hash is the partition hash that all keys of the scanned namespace share.
 	hash partition.Hash
@@ -32,11 +32,11 @@ type pageReader struct {
 	loaded readahead.Pages
 	// bytes is the memory that the scan results take. It counts toward the memory of the Tx.
 	bytes int
-	// reads counts the records in Tx.reads that came from range scans. If a job has very many keys, its commit checks
-	// these records for changes by range instead of one by one (wide.go).
+	// "reads" is the number of records in Tx.reads that came from range scans. A job with very many keys needs no
+	// version check for each of these records, because its commit checks whole ranges (wide.go).
 	reads int
-	// readKeyBytes is the total length of the keys that jobs have read through range scans. A commit that checks
-	// whole ranges need not list these keys, so checkWide subtracts this amount from its size.
+	// readKeyBytes is the total length of the keys that jobs have read through range scans. checkWide subtracts it
+	// from the commit's estimated size, because a commit that checks whole ranges does not list these keys.
 	readKeyBytes int
 }
 
@@ -116,9 +116,8 @@ func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 	return false, tx.addRead(key, read{GetResponse: record, paged: true})
 }
 
-// A job with many keys reads ahead with two range scans, one forwards and one backwards from the key that it needs.
-// nextLimit returns the maximum number of records for each scan of the next pair. Zero means that the job may not
-// scan any more.
+// nextLimit returns the maximum number of records per scan for the job's next read-ahead. A read-ahead consists of
+// two range scans, one forwards and one backwards from the needed key. Zero means that the job may not scan any more.
 func (p *pageReader) nextLimit(tx *Tx) int {
 	switch {
 	case tx.wide:

@@ -21,9 +21,9 @@ type Call interface {
 	MayRead(key []byte) bool
 }
 
-// predict guesses which keys the waiting jobs will read besides their declared ones, and prefetches those keys. The
-// guess is based on "example", a job that has just run and had to wait for reads. Only calls of the same script by
-// the same user are considered, and each script only once per attempt.
+// predict guesses which undeclared keys the waiting jobs will read, and prefetches those keys. The guess is based on
+// the reads of "example", a script call that has just run. It covers only the waiting jobs with the same script and
+// user. An attempt makes at most one prediction per script.
 func (tx *Tx) predict(example *Job, waiting []*Job) {
 	if example.Call == nil || tx.confined || len(tx.predicted) == maxPredictions || slices.Contains(tx.predicted, example.Call.Function()) {
 		return
@@ -48,9 +48,8 @@ func (j *Job) arguments() readahead.Arguments {
 	return readahead.Arguments{Keys: j.leadingKeys(), Args: j.Call.Args()}
 }
 
-// prediction holds the state for guessing and prefetching the keys that the waiting jobs of a round will read. The
-// jobs all run the same script. Tx.predict creates it, and package readahead uses it through the interface
-// readahead.Round.
+// prediction is the state of one call of Tx.predict. That method guesses which keys the waiting calls of a script
+// will read, and prefetches them. prediction implements readahead.Round.
 type prediction struct {
 	tx *Tx
 	// calls are the waiting jobs for which keys are guessed and prefetched. They all call the same script.
@@ -74,9 +73,11 @@ func (p *prediction) Expect(call int, key []byte) {
 	}
 }
 
-// Read lets package readahead look into a collection, to guess what the round's remaining jobs will read. It runs a
-// read-only op and returns the reply, which is empty after a failure. The round must already have used the key. Data
-// that the op fetches stays in the Tx, so those jobs need not fetch it again.
+// Read runs a read-only op on a collection, and returns the op's reply. The reply is empty after a failure. The key
+// must already be in tx.entries.
+//
+// Package readahead uses the reply to guess what the waiting jobs will read. Any data that the op fetches stays in
+// the Tx for those jobs.
 func (p *prediction) Read(key []byte, op *collection.Op) collection.Reply {
 	e := p.tx.entries[string(key)]
 	nodes := &bestEffortNodes{tx: p.tx, tree: e.treeID(), op: op}
@@ -84,20 +85,19 @@ func (p *prediction) Read(key []byte, op *collection.Op) collection.Reply {
 	return result.Reply
 }
 
-// To prefetch data for its remaining jobs, a round may run an extra read-only op on a collection. bestEffortNodes
-// supplies that op with the nodes of the collection's B+tree. It reads from the shard at most once. If the read
-// fails, no job is affected.
+// bestEffortNodes supplies the B+tree nodes of a collection to a read-only op that serves only for prefetching. It
+// asks the shard for missing nodes at most once. If that request fails, no job is affected.
 type bestEffortNodes struct {
 	tx   *Tx
 	tree treeID
 	op   *collection.Op
-	// fetched is true once the shard has been asked for missing parts of the collection. The op is only a prefetch,
-	// so it gives up instead of asking again.
+	// fetched is true once the shard has been asked for missing B+tree nodes. The shard is not asked a second time,
+	// because the nodes are needed only for an optional prefetch.
 	fetched bool
 }
 
-// errNodeNotFetched ends a prefetch from a collection. The prefetch may ask the shard only once for nodes of the
-// collection's B+tree. The error means that a needed node is still missing after that.
+// errNodeNotFetched means that a prefetch still lacks a node of a collection's B+tree after one request to the shard.
+// The prefetch then gives up, because it may send only one such request.
 var errNodeNotFetched = errors.New("the prediction has not fetched the node")
 
 func (n *bestEffortNodes) Node(number uint64) ([]byte, error) {

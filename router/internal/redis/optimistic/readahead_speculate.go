@@ -13,11 +13,11 @@ import (
 // In a one-shard namespace, the first attempt of a round makes speculative reads (X29). It assumes that a cached key
 // is unchanged, and that any other key is absent. The commit is then usually the round's only request.
 //
-// A speculative read is treated like a real read that may have become stale. The shard checks its version before the
-// job's result or error is reported (validate.go). After a conflict, the round reads every key from the shard.
+// The shard verifies these assumptions before a job's result or error is reported (validate.go). If one was wrong,
+// the next attempt reads every key from the shard.
 //
-// Without speculative reads, BullMQ in such a namespace takes 37 % more CPU at a concurrency of 1, and 17 % more at
-// 64. These are the medians of five pairs of benchmark runs.
+// Without speculative reads, BullMQ takes 37 % more CPU with concurrency 1, and 17 % more with concurrency 64. The
+// figures are medians of five pairs of benchmark runs in a one-shard namespace.
 
 // usesCacheFor reports whether the round uses the router's cache for this key. If so, it may read the key
 // speculatively, and it updates the cached record after its commit.
@@ -49,8 +49,8 @@ func (j *Job) reader() readahead.Reader {
 	return r
 }
 
-// useSpeculativeRead records that the current job uses a speculative read, which the commit must then verify. The job
-// is charged for that verification as it would be for a read.
+// useSpeculativeRead records that the current job relies on a speculative read, which the commit must verify. For
+// that verification, the user's quota is charged the fixed cost of one read.
 func (tx *Tx) useSpeculativeRead() {
 	tx.mu.Lock()
 	tx.speculative = true
@@ -129,9 +129,9 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 			cache.Remove(key)
 			return
 		}
-		// Tell the cache which version of the key the round started from. The cache may hold B+tree nodes of that
-		// version of a collection, and can keep the unchanged ones. A new or renamed collection has no earlier
-		// version under this key, so "base" stays zero.
+		// Set "base" to the version that the key had when the round read it. If the key holds a collection, this lets
+		// the cache keep the B+tree nodes that the round has not changed. For a new or renamed collection, "base"
+		// stays zero, because no nodes cached under this key belong to it.
 		var base uint64
 		if of.storedAt == key {
 			base = tx.reads[key].GetVersion()

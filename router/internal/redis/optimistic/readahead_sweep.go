@@ -17,9 +17,9 @@ func (n *nodes) sweepOf(key string) *readahead.Sweep {
 	return n.sweeps[key]
 }
 
-// sweep prefetches more of a collection if the current job seems to loop over it. It is called whenever an op has had
-// to fetch a part of the collection (a B+tree node) from the shard. "id" names that node, and "missed" is the encoded
-// op. readahead.Sweep decides what to prefetch, if anything.
+// sweep prefetches more of a collection if the current job seems to be looping over it. Call it whenever an op has
+// had to fetch a node of the collection's B+tree from the shard. "id" identifies that node, and "missed" is the op in
+// encoded form.
 func (tx *Tx) sweep(id nodeID, missed []byte) {
 	s, stored := tx.nodes.sweepOf(id.storedAt), tx.reads[id.storedAt]
 	f := fetch{maxBytes: int(tx.runner.config.Budget.Max / sweepShare)}

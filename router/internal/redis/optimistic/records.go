@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// records is an adapter through which effect.Evaluator reads and writes a Tx. Shards execute commands with the same
-// Evaluator. A job's commands thus behave as they would on a shard. Each command gets a new adapter.
+// "records" lets effect.Evaluator use a Tx as its storage. Shards execute commands with the same Evaluator, so a
+// command behaves the same in a job as on a shard. The struct is reset for each command.
 type records struct {
 	tx *Tx
 	// hash is the partition hash of the key that was last passed to Get. The method Now uses it to return the time on
@@ -24,13 +24,13 @@ type records struct {
 	// an op such as LREM whose cost grows with the collection.
 	changedBy changedBy
 
-	// needsTime is true if the command's result can depend on the TTL of a key. records.Get then makes sure that the
-	// shard's time is known, because a cached record does not include that time.
+	// needsTime is true if the command's result can depend on a key's TTL. Computing a TTL requires the shard's
+	// current time, which a cached record lacks. So records.Get asks the shard for its time if necessary.
 	needsTime bool
 	// usesFieldTTL is true if the command sets or reads the TTL of a field of a hash.
 	usesFieldTTL bool
-	// sharesValues is true if the job may keep a reference to a value that the command returns. That value must then
-	// no longer be edited in place.
+	// sharesValues is true if the job may keep a reference to a value that the command returns. A later command, such
+	// as SETBIT, must then copy that value before editing it.
 	sharesValues bool
 }
 
@@ -101,8 +101,8 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 
 var never = &kvpb.Expiry{Is: &kvpb.Expiry_Never{Never: true}}
 
-// changed returns a key's entry as it is after the write c. The new entry also records what the commit must send. For
-// an op on a collection, use afterOp instead.
+// "changed" applies the write c to a copy of the entry e, and returns the copy. The copy also records what the commit
+// must send. For an op on a collection, use afterOp instead.
 func (s *records) changed(e entry, c *effect.Change) entry {
 	if c.Deleted {
 		return entry{key: e.key, hash: e.hash, blind: e.blind, written: true, newExpiry: never, change: change{newValue: true, expiry: never}}

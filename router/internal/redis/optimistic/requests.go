@@ -16,9 +16,9 @@ import (
 // three differences:
 //
 //   - A record that the round has written has no version yet.
-//   - If a write's condition fails, the response has the current record only if the request asks for it. An unwanted
-//     record would count against the job's size limits.
-//   - A returned TTL may be based on the router's clock. Only a get with OmitValue always uses the shard's clock.
+//   - A write whose condition fails returns the key's current record only on request. Otherwise the record would
+//     needlessly count against the job's size limits.
+//   - A returned TTL may be based on the router's clock. To be sure of the shard's clock, use a get with OmitValue.
 func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	if get := r.GetGet(); get != nil {
 		c := write.ReadOf(get)
@@ -43,8 +43,8 @@ func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	return response, nil
 }
 
-// correctTTLs fixes the TTLs that the gets of a Txn return. They were all computed from one time, but the keys may
-// lie in shards whose clocks differ. So each TTL is computed again from the clock of its key's shard.
+// correctTTLs recomputes each TTL in a Txn's result from the clock of the key's own shard. The Txn was evaluated with
+// a single clock, but its keys may lie in shards whose clocks differ.
 func (tx *Tx) correctTTLs(txn *kvpb.TxnRequest, result *kvpb.TxnResponse) {
 	for i, a := range result.GetAnswers() {
 		if got := a.GetGet(); got.GetExpiryMs() != 0 {
@@ -62,11 +62,11 @@ func (tx *Tx) get(c *command.Command, sharesValue bool) (*kvpb.Response, error) 
 	return write.AnswerGet(c, &out, tx.records.Now()), nil
 }
 
-// failsOnExistingKey reports whether an atomic batch, such as MSETNX, must fail because one of its keys exists. The
-// caller then skips the batch, and responds with an empty list of writes.
+// failsOnExistingKey reports whether an atomic batch, such as MSETNX, must fail because one of its keys exists. If
+// so, the caller skips the batch.
 //
-// The check stops at the first existing key. Otherwise the remaining keys would count as read by the job, and could
-// cause a needless conflict. They could also be added to Tx.Found.
+// The check stops at the first existing key. Otherwise the remaining keys would count as read by the job, and a
+// change to them would cause a needless conflict.
 func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 	if c.Kind != command.Batch || !c.Atomic {
 		return false, nil
@@ -83,8 +83,8 @@ func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 	return false, nil
 }
 
-// evaluate executes a command on the Tx, with the same code that a shard uses. It reports the command's work to the
-// CPU scheduler, and adds that work to the estimated cost of the commit.
+// evaluate executes a command on the Tx, with the same code that a shard uses. The bytes that the command processes
+// (its work) count towards the job's CPU use, and towards the estimated cost of the commit.
 func (tx *Tx) evaluate(c *command.Command, sharesValues bool) (effect.Outcome, error) {
 	tx.records = records{tx: tx, needsTime: needsTime(c), usesFieldTTL: usesFieldTTL(c), sharesValues: sharesValues}
 	if !tx.savepoint.open {
@@ -126,10 +126,10 @@ func (tx *Tx) Holds(compares []*kvpb.Compare) (bool, error) {
 	return response.GetTxn().Succeeded, nil
 }
 
-// CopyExpiry gives the key "to" the same expiry as the key "from". The job must have just written "to".
+// CopyExpiry copies the expiry of the first key to the second key. The job must have just written the second key.
 //
-// Reading one key's expiry time and setting it on the other would not always work. If this round has set the TTL, it
-// usually counts from the commit, so the exact expiry time is still unknown.
+// Use it instead of reading the expiry time and setting it. The exact time may still be unknown, because a TTL that
+// was set in this round usually starts at the commit.
 func (tx *Tx) CopyExpiry(from, to []byte) error {
 	source, e := tx.entries[string(from)], tx.entries[string(to)]
 	if source.expiryMs == 0 {

@@ -37,12 +37,12 @@ type round struct {
 	// postponed holds the jobs that go first in the queue's next round.
 	postponed []*Job
 	// deadline is the time at which the round's jobs stop retrying after conflicts. A job that is parked after
-	// conflicts saves this time in Job.retryUntil. Otherwise each later round would give it a fresh deadline.
+	// conflicts keeps this deadline in Job.retryUntil, so that its retry time does not start over in each round.
 	deadline time.Time
 	// began is when the first attempt started.
 	began time.Time
-	// refunded is the total extra time that the round has given its jobs since its first attempt, to make up for
-	// conflicts and claims (deadline.go).
+	// refunded is the total time that the round has added to its jobs' deadlines since its first attempt. A round
+	// adds the time that it loses to conflicts and to waiting for claims (deadline.go).
 	refunded time.Duration
 	// parked holds the jobs that will wait outside the queue, for a shard's leader or for a backoff (parked.go).
 	parked []parkedJob
@@ -66,11 +66,11 @@ func (r *round) run() {
 	}
 }
 
-// commit runs the jobs and commits them, and tries again after a conflict. After too many conflicts it gives up
-// (backoff.go).
+// commit runs the round's jobs and commits their writes. It tries again after a conflict, and gives up after too many
+// conflicts (backoff.go).
 //
-// A job that fails, is parked or is postponed is removed from r.jobs. The returned error, or nil, is the outcome of
-// all jobs that are left there.
+// The result applies to the jobs that are still in r.jobs when commit returns. Jobs that have failed individually, or
+// were parked or postponed, are no longer in that list.
 func (r *round) commit() (err error) {
 	tx := newTx(r.runner)
 	defer tx.close()
@@ -186,10 +186,9 @@ func (r *round) attempt(tx *Tx) error {
 }
 
 // commitRequest builds the commit of an attempt. A conditional put is cheaper than a Txn, but costs an extra read
-// after a conflict. So a put is tried only if both of these suggest that the key is not hot:
+// after a conflict. So a put is tried only if a conflict seems unlikely:
 //   - The round has a single job.
-//   - The job has not conflicted yet. tx.unconfirmed shows that: it is set for a job that is expected to write, and a
-//     conflict normally clears it.
+//   - tx.unconfirmed is set. This normally means that the job was expected to write, and has not conflicted yet.
 func (r *round) commitRequest(tx *Tx) commit {
 	if tx.unconfirmed && len(r.jobs) == 1 && !tx.wide {
 		if c, ok := tx.commitAsPut(); ok {
@@ -199,12 +198,14 @@ func (r *round) commitRequest(tx *Tx) commit {
 	return tx.commitRequest()
 }
 
-// removeJobsOfShard handles a commit that one shard has refused. It parks or fails the jobs that use that shard. It
-// returns true if it did, and the other jobs must then run again.
+// removeJobsOfShard handles a commit that one shard has refused. It takes the jobs that use that shard out of the
+// round, and parks or fails them. If it returns true, the caller must run the remaining jobs again.
 //
-// If the shard has no leader, its jobs are always removed. After any other refusal, they are removed only if other
-// jobs remain and still have time. An error that is not a refusal is ignored, because the commit may have taken
-// effect (X20).
+// The method acts in two cases:
+//   - The shard has no leader.
+//   - Some jobs do not use the shard, and there is time to retry them.
+//
+// It ignores an error that is not a refusal, because the commit may then have taken effect (X20).
 func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
 	if err == nil || isConflict(err) {
 		return false
@@ -251,8 +252,8 @@ func (r *round) postponeAllBut(affected func(*Job) bool) bool {
 // again.
 func (r *round) runJobs(tx *Tx) error {
 	began, rest := time.Now(), r.jobs
-	// last is the previous job, or nil if that job has failed. A failed job has been handed back to its caller, so
-	// the round must not touch it again.
+	// "last" is the job that ran just before the current one. It is nil after a failure, because a failed job belongs
+	// to its caller again, and the round must not touch it.
 	var last *Job
 	waits := tx.waits
 	inTime := func() bool { return time.Since(began)-min(tx.waited, maxUncountedWait) < runTime(len(r.jobs)) }
@@ -310,9 +311,8 @@ func (r *round) runJobs(tx *Tx) error {
 	return nil
 }
 
-// Before a round reports a job's error, it validates the reads of all its jobs so far. That validation fails if an
-// earlier job's shard has no leader. failedForOthers reports whether err is such a failure, which is not the current
-// job's fault.
+// failedForOthers reports whether the current job got err only because an earlier job's shard has no leader. That can
+// happen because the round validates the reads of all jobs so far before it reports a job's error.
 func (r *round) failedForOthers(tx *Tx, err error) bool {
 	shard := leaderlessShard(err)
 	return shard != 0 && !tx.readFailed && slices.ContainsFunc(r.jobs, func(j *Job) bool { return j.keyIn(shard, r.runner.config.ShardOf) != nil })

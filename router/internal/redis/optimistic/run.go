@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// suspended is the error that aborts a job's run to make room for other jobs. It is used if the job waits for a slow
-// read while nearly the maximum number of jobs are running. The job releases its place in the scheduler and its Lua
-// interpreter. Once the read has returned, the job runs again from the start.
+// suspended is the error that aborts a job which is waiting for a slow read. It is used only if the router is close
+// to its limit on running jobs. The aborted job frees its Lua interpreter, and another job can run in its place. Once
+// the read has returned, the job restarts.
 type suspended struct{ fetch *fetch }
 
 func (suspended) Error() string { return "the job waits for a slow read" }
 
 // run runs a job on the Tx.
 //
-// A job that waits for a slow read may be aborted to make way for other jobs (see the type suspended). run then waits
-// for the read, and starts the job again. The second run is never aborted like this. Otherwise a job that reads
-// different keys in each run might never finish.
+// Only a limited number of jobs may run at once. So a job that waits for a slow read may be aborted with the error
+// "suspended". This method then waits for the read, and restarts the job. It does so only once, because a job that
+// reads different keys each time might otherwise never finish.
 func (tx *Tx) run(j *Job) error {
 	for tx.rerun = false; ; tx.rerun = true {
 		tx.begin(j)

@@ -84,8 +84,8 @@ type Runner struct {
 	// confinedUntil, if not nil, is the time until which each round may use only one partition hash. It is set when a
 	// shard's feature level turns out to be too low for cross-shard transactions (fallback.go).
 	confinedUntil atomic.Pointer[time.Time]
-	// noRenamesUntil, if not nil, is the time until which jobs must move a collection by copying its elements,
-	// instead of renaming it in place (fallback.go).
+	// noRenamesUntil is set when a shard refuses to rename a collection because it lacks that feature. Until this
+	// time, jobs copy a collection's elements to the new key instead (fallback.go).
 	noRenamesUntil atomic.Pointer[time.Time]
 
 	// mu guards the fields below.
@@ -118,8 +118,8 @@ func New(c Config) *Runner {
 // Claims returns the claims for which the Runner's rounds wait.
 func (r *Runner) Claims() *Claims { return r.claims }
 
-// Jobs returns the number of jobs that are waiting or running. Submit counts and queues a job with declared keys
-// under one lock. So once the count includes such a job, Runner.Queued sees it too.
+// Jobs returns the number of jobs that are waiting or running. The count never runs ahead of Runner.Queued for a job
+// with declared keys, because Submit holds r.mu while it both counts and queues such a job.
 func (r *Runner) Jobs() int64 { return r.scheduler.Jobs() }
 
 // Queued reports whether a new job with these keys would have to wait. That is so if one of the keys' partition
@@ -145,8 +145,8 @@ func (r *Runner) Submit(j *Job) {
 	}
 	r.mu.Lock()
 	if j.After != nil {
-		// Use the queue of the job that must run first. Do so even if r.admit refuses j below, because a later job
-		// may name j in Job.After and copy j.queue in turn.
+		// Give j the same queue as the job that it must follow. Set j.queue even if j is refused below, because a job
+		// that must follow j will copy it.
 		j.queue = j.After.queue
 	}
 	err := r.admit(j)
@@ -165,15 +165,15 @@ func (r *Runner) Submit(j *Job) {
 // defaultTimeout returns the timeout of a job that has no Deadline.
 func (r *Runner) defaultTimeout() time.Duration { return 2 * r.config.RetryTime }
 
-// admit adds a job to the scheduler's count of jobs, and returns an error if there are too many. Even a refused job
-// is counted. The caller must pass it to Runner.finish, which lowers the count again.
+// admit counts a new job in the scheduler, and returns an error if there are too many jobs. The job is counted even
+// then, so the caller must always end it with Runner.finish.
 func (r *Runner) admit(j *Job) (err error) {
 	j.user, err = r.scheduler.Admit(j.User)
 	return err
 }
 
-// errLocated stops the run of a job without declared keys as soon as the job uses its first key. That run only serves
-// to find a key by which to choose the job's queue.
+// errLocated aborts a job's trial run as soon as the job uses a key. A job gets a trial run if it declares no keys,
+// because the Runner needs a key to choose the job's queue.
 var errLocated = errors.New("the job has shown its first key")
 
 // locate finds the queue for a job that declares no keys. It runs the job until the job first accesses a key, aborts

@@ -15,8 +15,8 @@ import (
 type size struct {
 	// commitBytes is the size of the keys, values and ops in the commit.
 	commitBytes int
-	// The size checks assume one write per key, but a changed collection needs one write per op. The field "writes"
-	// counts those additional writes.
+	// The field "writes" counts the writes that the commit needs beyond one per key. A changed collection needs such
+	// extra writes, because each op is a separate write.
 	writes int
 	// headBytes is the total size of the heads of changed collections. A head is the record under the collection's
 	// key. Heads take memory in the router. They add nothing to the commit, which sends the ops instead of their
@@ -45,8 +45,8 @@ func (e *entry) size() size {
 		s.headBytes = len(e.value)
 	}
 	switch {
-	// A changed collection needs up to len(e.ops)+2 writes: a delete, the ops, and a new expiry. s.writes leaves out
-	// each key's first write, which gives len(e.ops)+1.
+	// A changed collection needs up to len(e.ops)+2 writes: a delete, the ops, and a new expiry. One write per key is
+	// counted elsewhere, so count len(e.ops)+1 here.
 	case len(e.ops) > 0:
 		s.commitBytes += len(e.key) + e.opBytes
 		s.writes = len(e.ops) + 1
@@ -60,9 +60,9 @@ func (e *entry) size() size {
 type limit struct {
 	// keys is the maximum number of keys for all jobs of the commit together.
 	keys int
-	// ops is the maximum number of version checks and writes in the commit. Each key is counted as one check and one
-	// write. The commit lists every job's writes separately, so the writes of the round's finished jobs are counted
-	// on top of that.
+	// ops is the maximum number of version checks and writes in the commit. Each key counts twice: as one check and
+	// one write. It counts once more for each earlier job of the round that has written it, because the commit lists
+	// each job's writes separately.
 	ops int
 }
 

@@ -9,10 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file lets a job edit a string in place, as with SETBIT. The job copies the string at its first edit, and makes
-// further edits in that private copy. The copy stops being private when a response or the commit may point to it. The
-// next edit then makes a new copy. An edit thus never changes a record that was read from a shard, or a value of an
-// earlier job.
+// This file lets a job edit a string in place, as with SETBIT. The job's first edit makes a private copy of the
+// string, and later edits change that copy. Once a response or the commit may refer to the copy, the next edit makes
+// a new one. So an edit never changes bytes that came from a shard or from an earlier job.
 
 // overwritten saves the old bytes when a command such as SETRANGE edits a string in place. They are restored if the
 // command is undone.

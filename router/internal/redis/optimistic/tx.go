@@ -67,8 +67,8 @@ type Tx struct {
 	// failed holds the errors of this attempt's failed reads, by the partition hash of the key.
 	failed map[partition.Hash]*kvpb.ErrorDetail
 
-	// contention finds out which jobs cause the round's conflicts. It compares one attempt with the next, so it is
-	// kept when the Tx is reset.
+	// "contention" tracks which jobs cause the round's conflicts. It survives a reset of the Tx, because it compares
+	// the reads of consecutive attempts.
 	contention contention
 	// accepted holds the writes of the jobs that have succeeded in this attempt.
 	accepted changes
@@ -76,8 +76,8 @@ type Tx struct {
 	nodes nodes
 	// pages holds the key ranges that this attempt has read by scans.
 	pages pageReader
-	// Tx.predict guesses and prefetches the keys of a script's queued calls, at most once per script and attempt.
-	// predicted lists the scripts for which it has done so. Each element is a result of Call.Function.
+	// The field "predicted" lists the scripts for which this attempt has already guessed which keys to prefetch. It
+	// keeps Tx.predict from handling the same script twice.
 	predicted []any
 	// waits counts how often jobs have waited for reads during their runs.
 	waits int

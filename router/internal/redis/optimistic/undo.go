@@ -50,9 +50,9 @@ func (tx *Tx) rollBack() {
 
 // restart empties the Tx for a new attempt after the conflict c.
 //
-// c may include records, such as those that the shard returned with the failed commit. restart keeps them, so that
-// the new attempt need not read those keys. A record that does not fit into memory is dropped, and is read again when
-// needed.
+// The error c may carry the records of some keys, for example from the response to the failed commit. restart puts
+// them into the Tx, so that the new attempt need not read those keys. A record that does not fit into memory is
+// skipped.
 func (tx *Tx) restart(c *conflict) {
 	tx.reset()
 	tx.clock = newClock()
@@ -96,8 +96,8 @@ type savepoint struct {
 	// open is true while a command runs that may have to be undone. Each write then saves the previous state in this
 	// savepoint.
 	open bool
-	// entries has one element for each write of the current command, oldest first. It is the written key's state
-	// before that write, which an undo restores.
+	// entries is the undo log of the current command. Each write appends the previous state of the key that it
+	// changes.
 	entries []entry
 	// overwritten holds the old bytes of strings that the command has edited in place, as SETRANGE does. The oldest
 	// edit comes first.
@@ -130,8 +130,8 @@ func (tx *Tx) openSavepoint() {
 
 func (tx *Tx) closeSavepoint() { tx.savepoint = savepoint{} }
 
-// returnToSavepoint undoes the writes of a failed command, back to the call of openSavepoint. The commit still checks
-// that the keys which the command has read are unchanged, because its failure depends on their values.
+// returnToSavepoint undoes the writes that a failed command has made since openSavepoint. The command's reads stay in
+// the Tx. The commit must still verify them, because the command may have failed on stale data.
 func (tx *Tx) returnToSavepoint() error {
 	tx.nodes.restore(tx.savepoint.nodes)
 	tx.dropRenames(tx.savepoint.renames)

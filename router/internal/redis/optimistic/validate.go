@@ -24,8 +24,8 @@ type conflict struct {
 	// confine is true if the attempt failed because of a low feature level, and not because a key changed. The next
 	// attempt may use only one partition hash.
 	confine bool
-	// reads are the gets that the commit asked the shard to run in case of a conflict. They supply fresh records for
-	// the next attempt.
+	// "reads" lists the gets that the shard ran after the commit's version check had failed. Their results give the
+	// next attempt fresh records.
 	reads []*kvpb.TxnOp
 	// answers holds the result of each get in conflict.reads, in the same order.
 	answers []*kvpb.TxnAnswer
@@ -47,9 +47,9 @@ func (tx *Tx) validateFailure(failure error) error {
 	if isConflict(failure) || errors.Is(failure, errLate) || tx.readFailed || tx.needsNoComparison() {
 		return failure
 	}
-	// If a job with very many keys has hit a size limit, report that error at once. Skipping the check for stale
-	// reads is safe, because this error cannot show stale data to the client. A failed check would make the job run
-	// again, which takes seconds.
+	// If a job with very many keys has hit a size limit, report that error without checking for stale reads. The
+	// check could make the job run again, which would take seconds. Skipping it is safe, because this error shows no
+	// data to the client.
 	if tx.wide && exceedsCapacity(failure) {
 		return failure
 	}
@@ -108,8 +108,8 @@ func (tx *Tx) runExceedsClaim(ctx context.Context) bool {
 // while it waits.
 func (tx *Tx) validateNewReads(ctx context.Context) error {
 	tx.mu.Lock()
-	// Skip the check if the run has ended, or if the reads need no check. Also skip it for a job with very many keys
-	// (tx.wide). For such a job the store would check whole key ranges, and could apply no other log entry meanwhile.
+	// Skip the validation if the job's run has ended, or if its reads are known to be valid. Also skip it for a job
+	// with very many keys (tx.wide). Validating that job's key ranges would hold up the shard's other log entries.
 	if ctx.Err() != nil || tx.wide || tx.consistent() && (!tx.newlyClaimed || tx.compared == 0) {
 		tx.mu.Unlock()
 		return nil
@@ -128,18 +128,17 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 	return err
 }
 
-// needsNoComparison reports whether a finished job's reads are known to be valid without asking a shard.
+// needsNoComparison reports whether a finished job's reads are known to be valid, so that no shard has to check them.
 //
-// A job with very many keys (tx.wide) always needs the shard's check if it has used range scans. Such a job does not
-// list the keys that it has found absent, so tx.consistent would overlook those reads.
+// tx.consistent is not enough for a job with very many keys (tx.wide) that has used range scans. The Tx has no
+// entries for the absent keys that such a job has read, so tx.consistent overlooks them.
 func (tx *Tx) needsNoComparison() bool { return tx.consistent() && (!tx.wide || !tx.pages.used) }
 
-// consistent reports whether the attempt's reads are known to form a consistent snapshot, taken after all jobs of the
-// round were submitted. That is so in three cases:
-//   - The shards have confirmed that none of the keys has changed since it was read.
+// consistent reports whether the attempt's reads are known to form a consistent snapshot. The snapshot must be newer
+// than the submission of every job in the round. Any one of these conditions is enough:
+//   - The shards have confirmed that all the keys are unchanged.
 //   - Only one key was read, from a leader that confirmed its leadership.
-//   - A shard returned all the records at once, when it rejected the previous commit. A small commit asks for its
-//     keys' current records in case of a conflict.
+//   - All the records came in one response: the shard's rejection of the previous commit.
 func (tx *Tx) consistent() bool {
 	if tx.compared <= tx.validated || tx.compared == 1 && !tx.unconfirmed && !tx.speculative {
 		return true

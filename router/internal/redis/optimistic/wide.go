@@ -6,17 +6,17 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// A job with many keys reads them by range scans. Up to MaxKeys keys, its commit still checks each key for changes
+// A job with many keys reads them by range scans. If it has at most MaxKeys keys, its commit still checks each key
 // individually. So writes to other keys in a scanned range cause no conflict.
 //
 // A job may use more than MaxKeys keys if they all lie in the same one-shard namespace. Such a job is called wide
 // (X30):
 //
 //   - The job commits alone, as one request to that shard.
-//   - For keys that came from scans, the commit checks whole key ranges.
-//   - The ranges also cover the absent keys that the job only reads. Those keys are thus left out of Tx.entries, and
-//     count against no limit.
-//   - The job gets more time. The jobs behind it in its queue wait, even beyond their own deadlines.
+//   - The commit checks the scanned key ranges for changes, instead of each key in them.
+//   - Reading an absent key adds nothing to Tx.entries, and counts against no limit. The range check detects if that
+//     key is created.
+//   - The job gets more time. Later jobs in its queue wait for it, even beyond their own deadlines.
 
 // Wide reports whether the current job uses more than MaxKeys keys. Such a job is called wide, and is allowed only in
 // a one-shard namespace.
@@ -61,9 +61,9 @@ func (tx *Tx) checkWide(keys int, s size) error {
 	return nil
 }
 
-// wideComparison returns a commit that only validates the reads of a wide job (one with more than MaxKeys keys). For
-// keys that came from scans, it checks that the used key ranges are unchanged. For keys that were read individually,
-// it checks their versions.
+// wideComparison returns a commit that only validates the reads of a wide job (one with more than MaxKeys keys). Keys
+// that came from range scans are checked a whole range at a time. Each key that was read individually gets a version
+// check.
 func (tx *Tx) wideComparison() commit {
 	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}, hash: tx.pages.hash, oneHash: true, wide: true, ranges: tx.pages.loaded.Comparisons()}
 	for key, e := range tx.entries {

@@ -97,11 +97,11 @@ func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
 	return result
 }
 
-// PublishEvent queues a keyspace notification for this router's subscribers only. A subscription gets it only if its
-// channel or pattern begins with namePrefix. So a catch-all pattern such as "*" can be left out.
+// PublishEvent queues a keyspace notification for this router's subscribers only. It skips any subscription whose
+// channel or pattern does not begin with namePrefix. This lets the caller hide the event from patterns such as "*".
 //
-// "key" is the key that the event is about, and is later returned by Delivery.Key. The arguments are retained without
-// being copied.
+// "key" is the key that the event is about, which subscribers get from Delivery.Key. The Hub keeps the arguments
+// without copying them.
 func (h *Hub) PublishEvent(namePrefix string, channel, payload, key []byte) (receivers int64) {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: Channel, Name: channel, Payload: payload}
 	h.mu.RLock()

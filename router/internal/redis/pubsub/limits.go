@@ -42,7 +42,8 @@ const (
 	// sentinelDownAfter is how long a router may take to answer before Sentinel considers it down. A router that
 	// refuses the connection is considered down at once.
 	sentinelDownAfter = 3 * time.Second
-	// sentinelPause is the longest normal gap between two calls of Mesh.Sentinels. After a longer gap, the router
-	// assumes that its own process was paused, and treats what it knows about the other routers as out of date.
+	// sentinelPause lets a router notice that its own process was paused. Mesh.Sentinels is normally called several
+	// times a second. If two calls are more than sentinelPause apart, the router treats its knowledge of the other
+	// routers as out of date.
 	sentinelPause = sentinelDownAfter / 2
 )

@@ -140,10 +140,11 @@ func (m *Mesh) addPeer(r *pdpb.RouterReport) {
 	}
 }
 
-// removeIfGone forgets an unreachable peer if the placement driver no longer lists it, and then returns true.
+// removeIfGone is called for an unreachable peer. It removes the peer if the placement driver no longer lists it, and
+// reports whether it has done so.
 //
-// A peer that has recently sent a request is kept, because it may retry the request. This router recognizes a retry
-// by the sequence number stored in p. Without that number, the request would run twice.
+// A peer is kept for a while after its last request to this router, because it may retry that request. Without the
+// sequence number stored in p, this router would run the request twice.
 func (m *Mesh) removeIfGone(p *peer) bool {
 	p.receiving.Lock()
 	defer p.receiving.Unlock()
@@ -158,8 +159,8 @@ func (m *Mesh) removeIfGone(p *peer) bool {
 	return !p.listed
 }
 
-// join sends an empty operation to all routers, and waits for their answers. Another router answers only once it
-// knows this router, and from then on forwards its messages here.
+// join waits until the other routers know this router, and so forward published messages to it. It sends them an
+// empty operation. Each of them delays its answer until it knows the sender.
 func (m *Mesh) join() {
 	m.broadcast(&relaypb.Op{}).Wait()
 	m.setJoined()
@@ -227,9 +228,9 @@ type Handler func(*relaypb.Op) *relaypb.Result
 // SCAN cursor. Until Handle is called, such operations return empty results.
 func (m *Mesh) Handle(h Handler) { m.handler.Store(&h) }
 
-// Do runs an operation that is not about Pub/Sub, by passing it to the Handler of every router with a Redis port. A
-// claim (a request to hold back writes) also goes to the routers without one. Do waits up to Config.MaxWait for the
-// results.
+// Do passes an operation other than Pub/Sub to the Handler of every router with a Redis port. It waits up to
+// Config.MaxWait for the results. If the operation is a claim (a request to hold back writes), routers without a
+// Redis port get it too.
 func (m *Mesh) Do(op *relaypb.Op) *relaypb.Result { return m.broadcast(op).Wait() }
 
 // Ask runs an operation on the routers whose IDs pass the given filter. It waits up to Config.MaxWait for their

@@ -43,8 +43,8 @@ type peer struct {
 	receivedAt time.Time
 }
 
-// batch holds the operations of one request to another router, and later their results. Once "sealed" is true, the
-// batch takes no more operations. The method release sets the final results. peer.mu guards the fields.
+// batch holds the operations of one request to another router, and later their results. Once "sealed" is true, no
+// more operations may be added. peer.mu guards the fields.
 type batch struct {
 	ops      []*relaypb.Op
 	bytes    int
@@ -149,9 +149,9 @@ func (p *peer) run() {
 	}
 }
 
-// next returns the operations of the first queued batch, which is about to be sent to the peer. It seals the batch,
-// so that no more operations are added. If nothing is queued, the result is empty, and the request only checks that
-// the peer is up.
+// next returns the operations for the next request to the peer. They come from the first queued batch, which then
+// accepts no more operations. If nothing is queued, the result is empty. An empty request only checks that the peer
+// is up.
 func (p *peer) next() []*relaypb.Op {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -213,8 +213,8 @@ func (p *peer) markLagging() {
 	if p.lagging {
 		return
 	}
-	// Wake the clients that wait for the queued batches. If the queue is empty, the peer has just caught up, so
-	// p.lagging deliberately stays false.
+	// Mark the peer as lagging, and wake the clients that wait for its answers. The mark is set inside the loop on
+	// purpose: a peer with an empty queue has caught up.
 	for _, b := range p.queue {
 		p.lagging, b.sealed = true, true
 		b.release(nil)

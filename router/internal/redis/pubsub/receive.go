@@ -42,9 +42,9 @@ func (m *Mesh) authenticate(ctx context.Context, r *relaypb.ForwardRequest) (*pe
 		return nil, m.refuse(ctx, codes.FailedPrecondition,
 			"another router answers at this address: unless one has just restarted, give each its own --advertise-peer-addr")
 	}
-	// A new router may call before the placement driver has told this router about it. The caller's first request is
-	// a small probe, so let small requests wait for an updated list of routers. Larger requests do not wait, because
-	// unknown callers could then tie up memory.
+	// The caller may be a new router that this router does not know yet. A new router starts with a small probe, so
+	// let small requests wait for an updated list of routers. If large requests waited too, unknown callers could tie
+	// up memory.
 	const maxProbeBytes = 256
 	p := m.findPeer(ctx, idOf(r.Token), r.SizeVT() <= maxProbeBytes)
 	if p == nil || r.Cluster != m.cluster.Load() {

@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// A router that acts as a Redis Sentinel includes its Redis and Sentinel addresses in each response to another
-// router. It also probes the other routers more often than usual. From their responses it knows which routers serve
-// clients, without asking the placement driver.
+// This file lets a Redis Sentinel learn which routers serve clients, without asking the placement driver. Each router
+// that acts as a Sentinel probes the other routers frequently. It also includes its own Redis and Sentinel addresses
+// whenever it responds to another router.
 
 // sentinelOffer supplies what this router, as a Redis Sentinel, tells the other routers: its addresses, and which
 // routers it names as masters. The functions are nil if this router has no Sentinel port.
@@ -38,11 +38,11 @@ func (m *Mesh) OfferSentinel(describe func() *relaypb.Sentinel, choices func() *
 	m.sentinel.describe, m.sentinel.choices = describe, choices
 }
 
-// Sentinels returns the routers that act as Redis Sentinels and are up, including this router.
+// Sentinels returns the routers that act as Redis Sentinels and are up, including this router. Call it several times
+// a second. After a long gap between calls, it assumes that this process was paused.
 //
-// If this process has just started or was suspended, the list may omit routers that are up. The result "current" is
-// then false, until every router has been contacted again or sentinelDownAfter has passed. A suspension is detected
-// by a long gap between two calls, so call this method several times a second.
+// Right after a start or a pause, the list may be incomplete. The result "current" is then false until every router
+// has been probed, but for at most sentinelDownAfter.
 func (m *Mesh) Sentinels() (all []Sentinel, current bool) {
 	if own := m.ownSentinel(); own != nil {
 		all = append(all, Sentinel{Addrs: own})
@@ -97,9 +97,9 @@ func (m *Mesh) ownSentinel() *relaypb.Sentinel {
 	return m.sentinel.describe()
 }
 
-// ownChoicesUnless returns the list of masters, one per namespace, that this router announces as a Redis Sentinel.
-// The argument is the version of the list that the asking router already has. If that version is current, the result
-// is nil, which keeps responses small.
+// ownChoicesUnless returns this Sentinel's choice of master for each namespace, to be sent to another router. The
+// argument is the version of the choices that the other router already has. If that version is current, the result is
+// nil, which keeps the response small.
 func (m *Mesh) ownChoicesUnless(version uint64) *relaypb.Choices {
 	if m.sentinel.choices == nil {
 		return nil

@@ -75,8 +75,9 @@ func (s *Subscriber) Owner() string { return s.owner }
 // Subscribe subscribes to the given channels or patterns. The result "added" says for each name whether the
 // subscription is new.
 //
-// A router has a fixed amount of memory for all subscriptions. Each user gets a share of this memory, and one
-// subscriber may take at most half of the memory. If the names do not all fit, Subscribe adds none and returns false.
+// If the names do not all fit into memory, Subscribe adds none and returns false. The router has a fixed total of
+// memory for subscriptions. One subscriber may take at most half of this total, and must also stay within its user's
+// share.
 func (s *Subscriber) Subscribe(kind Kind, names [][]byte) (added []bool, ok bool) {
 	h, reserved := s.hub, 0
 	for _, name := range names {

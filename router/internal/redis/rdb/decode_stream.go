@@ -182,8 +182,8 @@ func (d *decoder) pendingEntries(group, consumer []byte, unowned deliveries) {
 	}
 }
 
-// skipProducers skips the data with which Redis detects duplicate XADDs. With Redis's option XADD IDMP, a client (the
-// producer) gives each entry an ID for this purpose. Miruvor's XADD has no such option.
+// skipProducers skips the data of Redis's option XADD IDMP, which Miruvor does not support. Redis keeps this data for
+// each producer (a client that adds entries), in order to detect duplicate XADDs.
 func (d *decoder) skipProducers() {
 	d.length() // skip the setting for how long Redis remembers an XADD to detect duplicates
 	d.length() // skip the setting for how many XADDs Redis remembers to detect duplicates

@@ -1,13 +1,13 @@
-// Package rdb converts between the payloads of Redis's DUMP and RESTORE, and strings or the pieces of
-// package collection. A payload is one value in the format of an RDB file, a version and a checksum.
+// Package rdb encodes and decodes the payloads of Redis's DUMP and RESTORE. A payload consists of one value in RDB
+// format, a version and a checksum. A decoded value is a string, or a collection in chunks called pieces.
 //
-// Decode reads what Redis 6 to 8 and Valkey write for the six types. Encode writes the oldest format that
-// holds the value, because a server refuses any version above its own.
+// Decode reads what Redis 6 to 8 and Valkey write for strings, lists, sets, sorted sets, hashes and streams. Encode
+// writes the oldest format that holds the value, because a server refuses any version above its own.
 //
-// A payload is untrusted, since anyone can compute its checksum. Decode therefore bounds and charges
-// what it expands before it allocates it. That rules out parsers of RDB files such as hdt3213/rdb,
-// which allocate whatever length the input announces. Decode checks the structure. The rules of a
-// type, such as that members are unique, are left to collection.Load.
+// A payload is untrusted, since anyone can compute its checksum. So Decode checks each size against its limits, and
+// reserves the memory before allocating it. RDB parsers such as hdt3213/rdb are unsuitable, because they allocate
+// whatever length the input announces. Decode checks only the structure. collection.Load checks the contents, for
+// example that members are unique.
 //
 // The package has no state, and imports nothing else of the router.
 //

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// streamEncoder collects the parts of a stream in order to write them as a DUMP payload. The parts must be reordered:
-// collection.Dump lists groups, consumers and pending entries separately, but the payload nests the last two in their
-// consumer group.
+// streamEncoder collects the parts of a stream, and rearranges them for a DUMP payload. In its input, the groups,
+// consumers and pending entries are listed separately. In the payload, each group contains its own consumers and
+// pending entries.
 type streamEncoder struct {
 	streamExtent
 	added      int64
@@ -51,9 +51,9 @@ func encodeStream(v Value, charge Charge) ([]byte, error) {
 	}
 	s.nodes.closeNode()
 	f, version := s.oldestFormat()
-	// Redis versions differ in how they encode the size that follows certain listpack items (see hasTwoTrailers). An
-	// older server would silently misread such an item, because it does not validate listpacks by default. So raise
-	// the payload's version, which makes that server refuse it.
+	// An older Redis server would silently misread listpack items of certain sizes (see hasTwoTrailers), because it
+	// does not validate listpacks by default. If the stream has such an item, raise the version, so that older
+	// servers refuse the payload.
 	if s.nodes.newTrailer {
 		version = redis88
 	}
@@ -73,8 +73,8 @@ func encodeStream(v Value, charge Charge) ([]byte, error) {
 	return appendFooter(b, version), nil
 }
 
-// add records one part of a stream, as the op collection.Dump has returned it. The part is a list of strings. Its
-// first string says what kind of part it is, such as collection.StreamEntry, and the others are its data.
+// add records one part of a stream, such as an entry or a consumer group. The part e comes from the op
+// collection.Dump. e[0] says what kind of part it is, and the rest of e is its data.
 func (s *streamEncoder) add(e collection.Element, charge Charge) error {
 	switch string(e[0]) {
 	case collection.StreamCounters:
@@ -140,12 +140,13 @@ func (g *group) appendTo(b []byte, f format) []byte {
 	return b
 }
 
-// nodeWriter packs the entries of a stream into listpacks, which Redis calls nodes. It packs them about as tightly as
-// Redis would, because Redis's RESTORE keeps the nodes as they are.
+// nodeWriter packs the entries of a stream into listpacks, which Redis calls nodes. Redis's RESTORE does not repack
+// the nodes, so loose packing would waste memory in Redis. nodeWriter therefore packs about as tightly as Redis does.
 type nodeWriter struct {
 	closed records
-	// Each listpack item ends with a trailer, which holds the item's size. For a few sizes, older Redis versions
-	// misread the trailer (see hasTwoTrailers). newTrailer is true if a finished listpack has an item of such a size.
+	// newTrailer is true if older Redis versions would misread one of the finished listpacks. Each listpack item ends
+	// with a trailer, which holds the item's size. For a few sizes, newer versions encode the trailer differently
+	// (see hasTwoTrailers).
 	newTrailer bool
 	// base and baseWords are the ID and the field-value pairs of the first stream entry in the listpack that is being
 	// written. Later entries with the same field names omit the names.

@@ -85,10 +85,11 @@ const (
 var ErrTooLarge = errors.New("the payload expands beyond the limit")
 
 // isAmbiguous reports whether this package could misinterpret the format number f. Redis and Valkey give different
-// meanings to the numbers above streamActivity. The payload's RDB version shows which of the two servers wrote it.
+// meanings to the numbers above streamActivity. The payload's RDB version is the only hint as to which server wrote
+// it.
 //
-// The decoder needs the version for nothing else, because each new encoding gets a new format number. The version is
-// also unreliable: the migration tool RedisShake marks every payload with the oldest version.
+// Do not use the version for anything else, because the migration tool RedisShake always writes the oldest version.
+// The format number is enough to identify all other encodings.
 func (f format) isAmbiguous(version uint16) bool {
 	if version >= valkey9 {
 		return f > valkeyHashExpiry

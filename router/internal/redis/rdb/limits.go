@@ -1,9 +1,9 @@
 package rdb
 
 const (
-	// expansionFactor limits how much Decode decompresses. If the decoded value may have maxBytes, the decompressed
-	// data may have expansionFactor * maxBytes. The extra room is for overhead that decoding discards. A listpack
-	// takes up to twice as many bytes as its elements, and a stream's listpack also holds deleted entries.
+	// expansionFactor limits how much Decode decompresses, as a multiple of its size limit for the decoded value. The
+	// factor is above 1 because the decompressed data includes overhead. For example, a listpack can be twice as
+	// large as its elements, and can hold deleted stream entries.
 	expansionFactor = 3
 	// maxEntryFields bounds the fields of a stream's entry. No XADD command is large enough to reach this limit.
 	maxEntryFields = 350_000
@@ -21,8 +21,8 @@ const (
 	// wordBytes is roughly the memory overhead of one word. A word is a string in a collection, such as a hash field
 	// or its value.
 	wordBytes = 48
-	// recordBytes estimates the memory for tracking one part of a stream in a slice or map: a listpack, a consumer
-	// group, a consumer or a pending entry.
+	// recordBytes is roughly the memory overhead of each listpack, consumer group, consumer and pending entry of a
+	// stream.
 	recordBytes = 128
 	// encodingFactor is roughly the memory that the buffers of Encode take, as a multiple of the value's size.
 	encodingFactor = 3

@@ -3,9 +3,9 @@ package rdb
 // lzfMaxRatio is the most that LZF can expand: a back reference of 3 bytes produces up to 264 bytes.
 const lzfMaxRatio = 88
 
-// decompress reads an LZF-compressed string. LZF data is a series of literals and references to earlier output, and
-// each starts with a control byte. The top three bits of that byte are zero for a literal. For a reference they hold
-// the first part of its length.
+// decompress reads an LZF-compressed string. LZF data is a series of blocks, and each block starts with a control
+// byte. If the top three bits of this byte are zero, literal bytes follow. Otherwise the block repeats bytes from the
+// earlier output.
 func (r *reader) decompress() []byte {
 	compressed, size := r.length(), r.length()
 	in := reader{r.decoding, r.bytes(compressed)}

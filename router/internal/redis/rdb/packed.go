@@ -18,8 +18,9 @@ const (
 	uncounted = 1<<16 - 1
 )
 
-// framed returns a reader for the items of a listpack or ziplist. Both have the same layout: the total size, "skip"
-// further header bytes, the item count, the items, and the byte packedEnd.
+// framed returns a reader for the items of a listpack or ziplist. The two formats share one layout: the total size,
+// the item count, the items, and an end byte. The argument "skip" is the number of extra header bytes between the
+// size and the count.
 func (r *reader) framed(skip uint64, item func(*reader) []byte) *packed {
 	in := r.nested()
 	size := uint64(len(in.rest))

@@ -6,9 +6,9 @@ import (
 	"math/bits"
 )
 
-// These values of a listpack item's first byte say how the item is encoded. The number in each name is the width in
-// bits of the integer, or of the string's length. With widths of 6, 12 and 13, the first byte also holds the upper
-// bits of that integer or length. A byte below 0x80 is itself a 7-bit integer.
+// A listpack item is an integer or a string, and its first byte says how it is encoded. For example, itemInt16 starts
+// a 16-bit integer, and itemString32 starts a string with a 32-bit length. With 6, 12 or 13 bits, the integer or
+// length begins in the low bits of the first byte. A first byte below 0x80 is a complete 7-bit integer.
 const (
 	itemString6  = 0x80
 	itemInt13    = 0xc0
@@ -55,9 +55,9 @@ func listpackItem(r *reader) (item []byte) {
 	return item
 }
 
-// hasTwoTrailers reports whether the trailer of a listpack item of this size has two possible encodings. The trailer
-// follows the item and holds its size. For these sizes Redis 7.0 begins the trailer with a zero byte, whereas Redis
-// 8.8 and Valkey 9.1 do not. Nothing else in a payload shows which encoding it uses.
+// hasTwoTrailers reports whether Redis versions disagree on the trailer of a listpack item of this size. The trailer
+// follows the item and holds its size. For the two sizes below, Redis 7.0 begins the trailer with a zero byte. Redis
+// 8.8 and Valkey 9.1 omit this byte. A payload does not declare which encoding it uses.
 func hasTwoTrailers(size int) bool { return size == 1<<14-1 || size == 1<<21-1 }
 
 // appendTrailer appends the size of a listpack item in groups of 7 bits. Redis uses this trailer to walk a listpack

@@ -2,8 +2,8 @@ package rdb
 
 import "encoding/binary"
 
-// decoding is the state that all parts of one Decode share. It keeps the first error. After that all
-// reads return zero values and all loops end, so the code of a format need not check each step.
+// decoding is the shared state of one call of Decode. It keeps the first error. Once there is an error, all reads
+// return zero values and all loops end. So the parsing code need not check for an error after each step.
 type decoding struct {
 	err               error
 	charge            Charge
@@ -109,8 +109,8 @@ func (r *reader) lengthFrom(first uint64) uint64 {
 	return r.bigEndian(8)
 }
 
-// counted reads a number n, and then iterates n times. The loop body must read some input, so that even a huge n
-// stops at the end of the input.
+// counted reads a number n, and then iterates n times, or until a read fails. The loop body must consume some input.
+// Otherwise a payload with a huge n could keep the loop running almost forever.
 func (r *reader) counted(yield func() bool) {
 	for n := r.length(); n > 0 && r.ok(); n-- {
 		if !yield() {

@@ -87,8 +87,9 @@ func (w *pieceWriter) add(words ...[]byte) {
 	w.reserveWords(0)
 }
 
-// reserveWords reserves memory so that the given number of words can be added. A word is a string in a collection,
-// such as a hash field. Words that are already encoded no longer need their reservation, so it is reused.
+// reserveWords makes sure that memory is reserved for the given number of additional words. A word is a string in a
+// collection, such as a hash field. A word needs this memory only until w encodes it, so later words can reuse the
+// reservation.
 func (w *pieceWriter) reserveWords(more int) {
 	if missing := w.openWords + more - w.chargedWords; missing > 0 {
 		missing += w.chargedWords / 4 // Reserve extra, so that not every element needs a new reservation.
@@ -105,8 +106,8 @@ func (w *pieceWriter) closePiece() {
 	w.openWords, w.openBytes = 0, 0
 }
 
-// finish encodes the last piece (chunk of elements), and returns all pieces. If there are no elements, it marks the
-// payload as malformed. Otherwise RESTORE would write an empty collection, which deletes the key.
+// finish encodes the last piece (chunk of elements), and returns all pieces. It rejects an empty collection as
+// malformed, because restoring an empty collection would delete the key.
 func (w *pieceWriter) finish() [][]byte {
 	w.require(len(w.open.Elements) > 0)
 	w.open.Last = true

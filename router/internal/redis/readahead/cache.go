@@ -30,8 +30,8 @@ type Cache struct {
 
 	// mu guards the fields below.
 	mu sync.Mutex
-	// young and old map keys to entries. New entries go into the young map, which replaces the old map when it is
-	// full. No key is in both maps.
+	// The maps "young" and "old" hold the cached entries by key. New entries go into the young map. When the young
+	// map is full, it replaces the old map. No key is in both maps.
 	young, old map[string]*entry
 	// youngBytes is the total memory of the entries in c.young.
 	youngBytes int
@@ -44,10 +44,11 @@ type Cache struct {
 type entry struct {
 	// record is the key's value and metadata. It is never modified, so several rounds can share it.
 	record *kvpb.GetResponse
-	// namespace is the ID of the entry's namespace. Only readers with this ID get the entry.
+	// namespace is the ID of the namespace for which the entry was cached. The entry is hidden from all other
+	// namespaces.
 	//
-	// A new namespace can have the same name and key prefix as a removed one. Without the ID check, its scripts could
-	// read the removed namespace's cached data. Their commits would fail, but MONITOR could already have shown the
+	// The key prefix is not enough for this, because a new namespace can reuse the prefix of a removed one. A script
+	// could then read the removed data. The script's commit would fail, but MONITOR might already have shown the
 	// data.
 	namespace uint64
 	// A large collection is stored as a tree. The map "nodes" holds the cached nodes of this tree, by node number. It
@@ -60,8 +61,8 @@ type entry struct {
 // NewCache returns a Cache that takes at most maxBytes of memory. A size of zero disables the Cache.
 func NewCache(maxBytes int) *Cache { return &Cache{maxBytes: maxBytes, seed: maphash.MakeSeed()} }
 
-// Covers reports whether a key is eligible for caching. Only keys of one-shard namespaces are. The Cache needs the
-// new version of each written key, and a commit over several shards does not return versions.
+// Covers reports whether a key may be cached. The key must belong to a one-shard namespace. In other namespaces a
+// commit may span several shards. Such a commit does not return the new key versions, which the Cache needs.
 func (c *Cache) Covers(key []byte) bool { return keyspace.InOneShard(key) && c.maxBytes > 0 }
 
 // Node returns a cached part of a large collection. Such a collection is stored as a tree of numbered nodes. The
@@ -77,11 +78,11 @@ func (c *Cache) Node(key string, version, number uint64) []byte {
 
 // Store replaces the cached record of a key. The caller must not modify the record afterwards.
 //
-// A large collection is stored as a tree. The argument "nodes" holds some nodes of the tree, and Store copies as many
-// as fit.
+// A large collection is stored as a tree. The argument "nodes" holds tree nodes to cache with the record. Store
+// copies them, up to maxCachedNodeBytes.
 //
-// "base" is zero, or an earlier version of the key. If it is a version, "nodes" must include all nodes changed since
-// then. Store can then keep the unchanged nodes that it has cached for the earlier version, provided that they fit.
+// Store can also keep the nodes that it has cached for an earlier version of the key. To allow this, pass that
+// version as "base", and include all changed nodes in "nodes". Otherwise pass zero.
 func (c *Cache) Store(namespace uint64, key string, record *kvpb.GetResponse, nodes map[uint64][]byte, base uint64) {
 	next := &entry{record: record, namespace: namespace}
 	if record.Type == kvpb.ValueType_VALUE_TYPE_STRING || !next.copyNodes(nodes) {

@@ -1,8 +1,8 @@
-// Package readahead helps scripts to find their keys without waiting for one read after another.
+// Package readahead prefetches and caches keys, so that scripts need not wait for one read after another.
 //
-// A script runs in the router and its keys are in the stores, so every key that the router lacks costs a
-// round trip. Package optimistic runs jobs, such as scripts, in groups called rounds, and the whole round waits
-// for that read. Five mechanisms avoid the wait:
+// A script runs in the router and its keys are in the stores, so every key that the router lacks costs a round trip.
+// Package optimistic runs jobs, such as scripts, in groups called rounds, and the whole round waits for that read.
+// Five mechanisms avoid the wait. The last column names their types in this package:
 //
 //	mechanism          supplies                                    applies               here
 //	declared keys      the keys in KEYS, before the round runs     everywhere            -
@@ -11,16 +11,16 @@
 //	pages              the neighbours of a job's many keys         one-shard namespaces  Pages
 //	sweep              many nodes of a collection, for a loop      everywhere            Sweep
 //
-// The gain of each mechanism is stated beside its code. It is the CPU time of the router and the stores, in pairs
-// of runs with and without that one mechanism, on two virtual cores of an Intel Xeon.
+// The gain of each mechanism is stated beside its code. The figures compare the CPU time of the router and the stores
+// with and without that mechanism. They come from pairs of runs on two virtual cores of an Intel Xeon.
 //
-// This package holds the heuristics and data structures that need no transaction. It sends no request and
-// must not import package optimistic, which does the reading.
+// This package holds the heuristics and data structures that need no transaction. It sends no request and must not
+// import package optimistic, which does the reading.
 //
-// No result of a script depends on a heuristic being right. A job sees only the keys that it asks for, and
-// its commit verifies all of them. A wrong prediction wastes a read, and a wrong speculative read an attempt.
+// No result of a script depends on a heuristic being right. A job sees only the keys that it asks for, and its commit
+// verifies all of them. A wrong prediction only wastes a read. A wrong speculative read makes the round run again.
 //
-// All rounds of a router share one Cache. An Example, Pages and a Sweep belong to the goroutine of one round.
+// All rounds of a router share one Cache. Each Example, Pages or Sweep value belongs to the goroutine of one round.
 //
 //	to change                               edit
 //	any limit                               limits.go

@@ -21,15 +21,14 @@ const (
 const (
 	// scoreSlots is the size of the hash table that records how often speculative reads would have been right.
 	scoreSlots = 1 << 14
-	// AbsentAfterReads decides when the Cache starts to assume that uncached keys do not exist. First, this many
-	// reads of similar uncached keys must find nothing. If a read does find its key, the count starts again at
-	// -ReadsAfterMismatch. Keys are similar if they differ only in parts with digits, like job:17:lock and
-	// job:18:lock.
+	// AbsentAfterReads decides when the Cache starts to guess that uncached keys do not exist. First, this many reads
+	// of similar uncached keys must find nothing. For example, job:17:lock and job:18:lock are similar. After a read
+	// that does find its key, AbsentAfterReads + ReadsAfterMismatch empty reads are needed.
 	AbsentAfterReads = 8
-	// ReadsAfterMismatch decides how long the Cache is distrusted after a real read has contradicted it. Speculative
-	// reads of similar keys then stop. They resume once this many real reads in a row have agreed with the Cache.
-	// With this value, at most 1 in 90 uses of a key is a wrong speculative read, however often other clients write
-	// the key.
+	// ReadsAfterMismatch is the length of a pause in speculative reads. The pause begins when a real read contradicts
+	// the Cache, and applies to all similar keys. It ends once this many real reads in a row have agreed with the
+	// Cache. As a result, at most 1 in 90 uses of a key is a wrong speculative read, however often other clients
+	// write the key.
 	ReadsAfterMismatch = 32
 )
 
@@ -39,8 +38,9 @@ const (
 	// maxMisses limits the misses that are recorded for one script call. A miss is a read that the script had to wait
 	// for. The router uses the misses to guess what later calls will read.
 	maxMisses = 16
-	// Scripts often get an ID from a command such as INCR or LPOP, and build key names from it. The router records
-	// such commands to guess the keys of later calls. maxIDSources is the most that it records per script call.
+	// maxIDSources limits how many ID sources are recorded for one script call. An ID source is a command such as
+	// INCR or LPOP, whose result may become part of a key name. The router uses the sources to guess the keys of
+	// later calls.
 	maxIDSources = 4
 	// maxSearchedArgs is how many of a script's KEYS, and how many of its ARGV, are searched for IDs such as the 17
 	// in job:17:lock. The router uses these IDs to guess which keys later calls will read.
@@ -55,12 +55,12 @@ const (
 
 // These limits apply to reading keys by range scans. A page is the result of one scan (pages.go).
 const (
-	// RecordsPerKey limits how much a job prefetches with range scans. For each key that the job has used, it may
-	// scan this many records. Such a scan costs about as much as one round trip. So useless scans at most double the
-	// cost of the job's reads. RecordsPerKey is also the size of the smallest scan that is worth sending.
+	// RecordsPerKey is how many records a job may prefetch with range scans, for each key that it has used. Scanning
+	// this many records costs about as much as one round trip. So useless scans at most double the cost of the job's
+	// reads. A smaller scan is not worth sending.
 	//
-	// Some jobs have so many keys that the commit cannot check each one for conflicts. These jobs must use scans, so
-	// the limit does not apply to them.
+	// The limit does not apply to a job with very many keys. Such a job needs the scans, because its commit checks
+	// scanned ranges for conflicts instead of single keys.
 	RecordsPerKey = 32
 	// maxPageRecords and maxPageBytes bound the result of one range scan (a page), so that a store reads it in about
 	// a millisecond.
@@ -83,9 +83,9 @@ const (
 	// roundTripBytes expresses the cost of a round trip in bytes. Reading this many bytes of a collection costs about
 	// as much as one round trip over loopback.
 	roundTripBytes = 12 << 10
-	// A job that loops over a collection may prefetch the whole collection, which is called a sweep. The job must
-	// first have waited for sweepAfterMisses reads of the collection. The number is high enough that scripts without
-	// a loop never start a sweep.
+	// sweepAfterMisses is the least number of misses in a collection before a job may sweep (prefetch) the whole
+	// collection. A miss is a read that the job had to wait for. A script reaches this number only if it loops over
+	// the collection.
 	sweepAfterMisses = 16
 	// segmentBytes is the intended size of a segment, the part of a collection that one read-ahead request covers.
 	segmentBytes = 64 << 10

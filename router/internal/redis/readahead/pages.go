@@ -69,9 +69,9 @@ func (p *Pages) find(key []byte) (at int, covered bool) {
 // most half of the remainder, because two scans are sent at a time, one in each direction.
 func (p *Pages) MaxLimit() int { return min(maxPageRecords, (command.MaxRangeRecords-p.records)/2) }
 
-// LimitAfter returns how many records a job's next scan may read, or zero if a scan is not worthwhile. In total, a
-// job may scan RecordsPerKey records for each key that it has used. Two scans are sent at a time, one in each
-// direction, so each gets half of the remainder. The result is at most MaxLimit.
+// LimitAfter returns how many records a job's next scan may read, or zero if a scan is not worthwhile. The job has an
+// allowance of RecordsPerKey records for each key that it has used. Scans are sent in pairs, so each scan gets half
+// of the unused allowance. The result is at most MaxLimit.
 func (p *Pages) LimitAfter(usedKeys int) int {
 	limit := min(p.MaxLimit(), (RecordsPerKey*usedKeys-p.records)/2)
 	if limit < RecordsPerKey {
@@ -80,11 +80,12 @@ func (p *Pages) LimitAfter(usedKeys int) int {
 	return limit
 }
 
-// Requests returns scan requests for the keys around the given key. The key must lie outside all earlier scans. The
-// first request reads forwards from the key, and the second, if any, backwards. Each stops at the record limit, at a
-// range that was already scanned, or at the boundary of the namespace.
+// Requests returns one or two scan requests for the neighbours of a key. The first scan reads forwards from the key,
+// and the second reads backwards. A scan stays within the namespace, and stops before any range that was already
+// scanned.
 //
-// All keys of the namespace must begin with the given prefix, which is a hash tag in braces.
+// The key must lie outside all earlier scans. The prefix must be the namespace's key prefix, which is a hash tag in
+// braces.
 func (p *Pages) Requests(prefix, key []byte, limit int) []*kvpb.ScanPageRequest {
 	start, end := prefix, append(bytes.Clone(prefix[:len(prefix)-1]), '}'+1)
 	at, _ := p.find(key)
@@ -162,9 +163,9 @@ func (g *page) search(key []byte) (at int, found bool) {
 	return slices.BinarySearchFunc(g.records, key, func(r *kvpb.Record, key []byte) int { return bytes.Compare(r.Key, key) })
 }
 
-// Comparisons returns the conditions that make a commit fail if a key looked up with Pages.Use has changed. Each
-// scanned range gets one condition, which reaches from the lowest to the highest key looked up in it. Writes to the
-// rest of the range cause no conflict.
+// Comparisons returns conditions for the commit, which make it fail if a used key has changed. A key counts as used
+// once Pages.Use has looked it up. Each scan result gets one condition, which covers the range from its lowest to its
+// highest used key. Writes outside these ranges cause no conflict.
 func (p *Pages) Comparisons() (ranges []*kvpb.RangeCompare) {
 	for i := range p.sorted {
 		g := &p.sorted[i]

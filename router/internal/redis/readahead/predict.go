@@ -10,22 +10,22 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// Example records what one call of a script had to read from the shards, and which IDs its writes returned. From
-// this, Predict guesses what the queued calls of the same script will read, so that the round can prefetch it (C25).
-// The zero value is empty.
+// Example is a record of one script call: what it had to read from the shards, and which IDs its writes returned.
+// Predict uses the record to guess what the script's queued calls will read, so that the round can prefetch the data
+// (C25). The zero value is empty.
 //
 // A script often builds a key name from an ID, as in "job:17:lock". It has received that ID as an argument, popped it
 // from a collection, or generated it with INCR. Later calls do the same with their own IDs. So Predict takes three
 // steps:
 //
-//  1. It collects the strings that may be IDs in the recorded call. For each, it works out what every queued call
-//     will use instead: the string at the same place in its arguments, the collection's next element, or the next
-//     number.
+//  1. It collects the strings that may be IDs in the recorded call. For each, it works out the corresponding ID of
+//     every queued call. For example, if INCR returned 17, the next call will get 18.
 //  2. It looks for those IDs in the names of the keys, fields and members that the recorded call had to read.
 //  3. It substitutes each queued call's IDs into those names, and the round reads them all in one round trip.
 //
-// Any key that Predict overlooks is read when the call needs it. Without this prefetching, BullMQ outside a namespace
-// takes 34 % more CPU with 64 BullMQ jobs at once (medians of five pairs of benchmark runs).
+// Any key that Predict overlooks is read when the call needs it. Without this prefetching, a BullMQ benchmark takes
+// 34 % more CPU. The figure is from the medians of five pairs of runs, in the root namespace with a concurrency of
+// 64.
 type Example struct {
 	misses  []miss
 	sources []idSource
@@ -34,8 +34,8 @@ type Example struct {
 // miss is a read that a running script had to wait for, because the data was not prefetched.
 type miss struct {
 	key []byte
-	// op is the encoded op, such as an HGET, that had to wait for a part of the collection at this key. It is nil if
-	// the script waited for the key itself.
+	// A large collection is read in parts. If the script waited for such a part, op is the encoded op that needed it,
+	// such as an HGET. If the script waited for the key's main record, op is nil.
 	op []byte
 }
 
@@ -65,11 +65,10 @@ type Round interface {
 	Calls() int
 	// Arguments returns the keys and arguments of the queued script call with the given index.
 	Arguments(call int) Arguments
-	// TypeOf returns the type of a key. Predictions are based on one finished call of the script, and that call must
-	// have used the key.
+	// TypeOf returns the type of a key. Pass only a key that was used by the script call recorded in the Example.
 	TypeOf(key []byte) collection.Type
-	// Read runs a read-only op on a collection, and so fetches the data that the op needs. The reply is empty after a
-	// failure. Predictions are based on one finished call of the script, and that call must have used the key.
+	// Read runs a read-only op on a collection, and fetches the data that the op needs. If the read fails, the reply
+	// is empty. Pass only a key that was used by the script call recorded in the Example.
 	Read(key []byte, op *collection.Op) collection.Reply
 	// Expect asks the round to prefetch a key that a queued script call will probably read. The first argument is the
 	// index of that call.
@@ -79,17 +78,16 @@ type Round interface {
 // Reset empties the Example, so that it can record another script call. It keeps the allocated slices.
 func (x *Example) Reset() { *x = Example{misses: x.misses[:0], sources: x.sources[:0]} }
 
-// NoteMiss records that the running script had to wait for a read. If the script waited for a part of a collection,
-// the second argument is the encoded op that needed that part. If it waited for the key itself, the second argument
-// is nil.
+// NoteMiss records a miss, which is a read that the running script had to wait for. If the read fetched a part of a
+// large collection, pass the encoded op that needed the part. For any other read of the key, pass a nil op.
 func (x *Example) NoteMiss(key, op []byte) {
 	if len(x.misses) < maxMisses {
 		x.misses = append(x.misses, miss{key: key, op: op})
 	}
 }
 
-// NoteWrite records a write of the running script if it is an increment or a pop. The script may use the result of
-// such a write as an ID in a key name.
+// NoteWrite records the result of an increment or a pop by the running script, and ignores other writes. Scripts
+// often build key names from such results, so Predict uses them to guess the keys of later calls.
 func (x *Example) NoteWrite(c *effect.Change) {
 	switch {
 	case len(x.sources) == maxIDSources:
@@ -102,11 +100,11 @@ func (x *Example) NoteWrite(c *effect.Change) {
 
 var pops = []collection.Code{collection.LPop, collection.RPop, collection.ZPopMin, collection.ZPopMax}
 
-// Predict guesses what the queued calls of a script will read, based on the earlier call that x has recorded. The
-// first parameter holds the KEYS and ARGV of that earlier call.
+// Predict guesses what the queued calls of a script will read, based on the earlier call recorded in x. The argument
+// "own" holds the KEYS and ARGV of the earlier call. Predict stops at the deadline, in case a read is slow.
 //
-// Predict passes each guessed key to round.Expect. It prefetches guessed fields and members of collections with
-// round.Read, and reports whether there were any. It stops at the deadline, in case a read is slow.
+// Predict passes each guessed key to round.Expect. If it guesses fields or members of a collection, it prefetches
+// them with round.Read and returns true.
 func (x *Example) Predict(own Arguments, round Round, deadline time.Time) (predictedNodes bool) {
 	ids := idsInArguments(own, round)
 	for _, s := range x.sources {
@@ -131,12 +129,10 @@ func (x *Example) Predict(own Arguments, round Round, deadline time.Time) (predi
 	return predictedNodes
 }
 
-// addIDsOfSource predicts the IDs that queued calls of a script will get from a counter or by popping a collection.
-// If an earlier call got 17 from INCR, the next calls will get 18, 19 and so on. If it popped an element, they will
-// pop the following elements.
-//
-// Looking up those elements may cost a read. So the method first checks that the popped element was used in a key
-// name. For example, the earlier call popped 17 and then had to read job:17:lock.
+// addIDsOfSource predicts the IDs that the queued calls of a script will get from s, a counter or a collection:
+//   - If an earlier call got 17 from INCR, the queued calls will get 18, 19 and so on.
+//   - If an earlier call popped an element, the queued calls will pop the next elements. Fetching these may cost a
+//     read. So they are fetched only if the earlier call built a key name from its element.
 func (x *Example) addIDsOfSource(ids ids, s idSource, round Round) {
 	if s.pop == 0 {
 		n, _ := strconv.ParseInt(string(s.value), 10, 64)
@@ -165,9 +161,9 @@ func firstBulk(reply collection.Reply) []byte {
 	return v.Bytes
 }
 
-// nextElements returns the elements that the queued calls of a script will pop from a collection. There is one per
-// call, unless the collection is too short. The elements may be in reverse order. That is harmless, because they
-// serve only to prefetch keys for all the calls together.
+// nextElements returns the elements that the queued calls of a script will pop from a collection, at most one per
+// call. The elements may be in reverse order. The order does not matter, because the keys built from them are all
+// prefetched at once.
 func nextElements(s idSource, round Round) []collection.Value {
 	n := round.Calls()
 	op := collection.Op{Code: collection.LRange, Ints: []int64{0, int64(n - 1)}}
@@ -188,9 +184,11 @@ var multiLookups = map[collection.Type]collection.Code{
 	collection.Hash: collection.HMGet, collection.Set: collection.SMIsMember, collection.SortedSet: collection.ZMScore,
 }
 
-// predictNodes prefetches the fields or members of a collection that the queued calls of a script will probably read.
-// It reports whether it has made any guess. The guesses are based on m, a read by an earlier call. For example, if
-// the call with the argument 17 read the field "job:17", the call with 18 will probably read "job:18".
+// predictNodes guesses which fields or members of a collection the queued calls of a script will read, and prefetches
+// them. It reports whether it has made a guess.
+//
+// The guess is based on m, a read by an earlier call. Suppose that call had the argument 17, and read the field
+// "job:17". Then a call with the argument 18 will probably read "job:18".
 func predictNodes(m miss, ids ids, round Round) bool {
 	missed, err := collection.ParseOp(m.op)
 	code := multiLookups[round.TypeOf(m.key)]

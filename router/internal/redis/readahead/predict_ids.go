@@ -5,9 +5,9 @@ import (
 	"iter"
 )
 
-// ids maps each ID that a finished script call has used, such as the 17 in job:17:lock, to the IDs that the script's
-// queued calls will use instead. For example, all["17"](0) returns the ID for the first queued call, or nil if that
-// is unknown.
+// ids predicts the IDs that the queued calls of a script will use in key names. Each map key is an ID from a finished
+// call, such as the 17 in job:17:lock. Its function returns the corresponding ID for the given queued call, such as
+// 18, or nil if the ID is unknown.
 type ids map[string]func(call int) []byte
 
 // add records a word as a likely ID, such as the 17 in job:17:lock, unless it is already recorded. later(i) must
@@ -18,11 +18,11 @@ func (all ids) add(word []byte, later func(call int) []byte) {
 	}
 }
 
-// addWords finds likely IDs, such as the 17 in job:17:lock, by comparing the inputs of two calls of a script. "text"
-// is an input of a finished call, such as an argument. later(i) returns the same input for queued call i.
+// addWords finds likely IDs by comparing two calls of a script word by word. If one call has job:17:lock and the next
+// has job:18:lock, it records 17 as an ID. This also works inside JSON or MessagePack.
 //
-// Each word that differs between "text" and later(0) is recorded as an ID. Comparing word by word also finds an ID
-// inside JSON or MessagePack.
+// "text" is a string from a finished call, such as its first argument. later(i) must return the corresponding string
+// from queued call i.
 func (all ids) addWords(text []byte, later func(call int) []byte) {
 	next := later(0)
 	if bytes.Equal(text, next) {

@@ -9,14 +9,14 @@ import (
 )
 
 // This file decides when the Cache allows a speculative read. A wrong speculative read makes the whole round run
-// again. So keys that other routers or plain commands change often should be read from their shards. To find such
-// keys, the Cache compares each real read with its own answer, and keeps a score.
+// again. So the Cache should not answer for keys that often change without its knowledge. To find such keys, the
+// Cache compares each real read with the answer that it would have given, and keeps a score.
 //
 // Scores are kept per script and key shape. A key's shape is its name without the parts that contain a digit. For
 // example, job:17:lock and job:18:lock have the same shape. Each pair of script and shape has two scores: one for
 // cached records, and one for keys that are assumed absent. A right answer adds one to the score. A wrong answer
-// makes the score negative, which turns those speculative reads off. Different shapes can collide in the table of
-// scores, which affects only performance.
+// makes the score negative, which turns speculative reads off for the keys with that score. Different shapes can
+// collide in the table of scores, which affects only performance.
 
 // Absent is the record that Speculate returns for a key that it assumes not to exist. It must not be modified.
 var Absent = &kvpb.GetResponse{}
@@ -47,8 +47,8 @@ func (c *Cache) Speculate(r Reader, key []byte, nowMs uint64) *kvpb.GetResponse 
 	return record
 }
 
-// Score is called after a real read of a key, and records whether a speculative read would have returned the same
-// version. The results decide whether Speculate allows such reads.
+// Score compares a real read of a key with the version that the Cache would have guessed, and records whether they
+// agree. Speculate allows speculative reads only while the Cache's recent guesses have been right.
 func (c *Cache) Score(r Reader, key []byte, nowMs uint64, actual *kvpb.GetResponse) {
 	shape := c.shapeOf(r, key)
 	c.mu.Lock()

@@ -13,16 +13,15 @@ import (
 // each leaf that the router lacks (a miss) costs a round trip. Sweep has two remedies:
 //
 //   - If the loop takes the names from the script's arguments, the job looks up the next arguments in one request.
-//   - Otherwise the job reads the whole collection, a few chunks at each further miss. It starts once its round trips
-//     have cost about as much as the whole collection will. So even if the loop ends right afterwards, the cost of
-//     the job's reads only doubles.
+//   - Otherwise the job reads the whole collection, a few chunks at each further miss. It starts only when its misses
+//     have already cost as much as a full read. So a needless full read at most doubles the job's cost.
 //
 // Without this prefetching, 10,000 HGETs in a hash of 100,000 short fields take three times as long.
 type Sweep struct {
 	// misses counts how often the job had to wait for a part of the collection to be read from its shard.
 	misses uint64
-	// elements and bytes count the elements that the job has read on demand, and their total size. They give the
-	// average size of an element of the collection.
+	// These are the number and total size of the elements that the job has read without prefetching. They serve to
+	// estimate the average size of the collection's elements.
 	elements, bytes uint64
 	// A collection is prefetched in parts, from start to end. "next" is the index of the first element of the next
 	// part.
@@ -46,10 +45,10 @@ func (s *Sweep) NoteNode(number uint64, data []byte) {
 	s.bytes += leaf.Bytes
 }
 
-// AfterMiss is called when an op has had to wait for a part of the collection to be read. It decides what the job
-// should prefetch, and returns read-only ops that need this data. The result may be empty. The arguments are:
-//   - t: the collection's type at the shard
-//   - head: the shard's value for the collection's key, which includes the collection's length
+// AfterMiss decides what to prefetch after an op has had to wait for a part of the collection. It returns zero or
+// more read-only ops. The caller should prefetch the data that these ops would read. The arguments are:
+//   - t: the collection's type
+//   - head: the value stored under the collection's key, which includes the collection's length
 //   - missed: the encoded op that had to wait
 //   - args: the script's arguments
 func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte) []collection.Op {
@@ -66,8 +65,8 @@ func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte)
 }
 
 // argsAfter guesses which fields or members a script will look up next, assuming that it loops over its arguments.
-// "missed" is the encoded op for the script's current lookup. argsAfter finds that op's field or member among the
-// arguments, and returns up to argsPerMiss of the arguments after it. The next call continues from there.
+// "missed" is the encoded op of the current lookup. For example, if the op looks up b and the arguments are a, b, c
+// and d, the guess is c and d. The result has at most argsPerMiss names, and no argument is returned twice.
 func (s *Sweep) argsAfter(missed []byte, args [][]byte) (names [][]byte) {
 	op, err := collection.ParseOp(missed)
 	if err != nil || len(op.Args) == 0 {
@@ -102,9 +101,8 @@ func (s *Sweep) nextSegments(t collection.Type, head []byte) (ops []collection.O
 		if s.needsRanks {
 			ops = append(ops, collection.DumpOp(s.next, count))
 		}
-		// A sorted set has a separate index of member names. Use ZScan to prefetch the next part of this index. ZScan
-		// starts at a cursor, which can only be estimated from the element index s.next. So read an eighth more
-		// elements than needed, to leave no gap before the next part.
+		// A sorted set has a separate index of member names. Prefetch the next part of this index with ZScan. The
+		// starting cursor is only an estimate, so read an eighth more elements to avoid gaps between the parts.
 		if t == collection.SortedSet {
 			cursor := collection.Cursors / length * s.next
 			ops = append(ops, collection.Op{Code: collection.ZScan, Ints: []int64{int64(cursor), int64(count + count/8)}})

@@ -90,9 +90,8 @@ func (c *conn) visibleActivities() []*activity {
 // it.
 type meter struct {
 	*activity
-	// INFO counts error replies per command, and "replying" says which command gets the next error. It is the command
-	// that is being answered, or else the one that is being dispatched. It is nil if the command is unknown, or was
-	// already counted as rejected.
+	// INFO counts error replies per command. The field "replying" is the command for which the next error will be
+	// counted. The field is nil if the command is unknown, or has already been counted as rejected.
 	replying *command
 }
 
@@ -117,8 +116,8 @@ func (c *conn) recordTransaction() {
 	}
 }
 
-// accept counts a command that has passed the checks, and shows it to MONITOR. A command inside MULTI is counted when
-// it is queued, but is shown only once EXEC has run it.
+// accept counts an accepted command for INFO, and shows it to MONITOR. A command inside MULTI is only counted here.
+// MONITOR sees it later, after EXEC has run it.
 func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 	m.commands[cmd.index].calls.Add(1)
 	if queued := c.tx.open && !cmd.immediate; !queued && !cmd.runsQueue {
@@ -172,9 +171,9 @@ func (a *activity) recordSlow(took time.Duration) {
 	a.slow = slowest{time.Now(), took, max(took, a.slow.longest)}
 }
 
-// beginSecond is called before each command, and updates the commands-per-second figure when a new second has begun.
-// It derives the figure from the existing per-command counters, which saves incrementing another counter for every
-// command.
+// beginSecond is called before each command. When a new second has begun, it computes how many commands ran in the
+// previous second. It does so by summing the counters in a.commands, so that commands need not also increment a
+// total.
 func (a *activity) beginSecond(second int64) {
 	if a.second.Load() == second {
 		return

@@ -13,16 +13,15 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// For a namespace in cluster mode, the routers pose as a Redis Cluster with one shard. The master is the router that
-// Sentinel announces. Each router is listed with the address of an extra Redis port, which its setting
-// SentinelMasterAddr configures.
+// This file lets the routers pose as a Redis Cluster with one shard, for a namespace in cluster mode.
 //
-// The other routers are listed as replicas. Client libraries forget their configured addresses, and reload the slots
-// only from listed nodes. If the master were the only listed node, a client would have no node to ask after the
-// master fails.
+// One router is listed as the master. It is the same router that Redis Sentinel clients get as their master. The
+// other routers are listed as replicas. Without them, a client would have no node to ask after the master fails,
+// because libraries forget their configured addresses.
 //
-// The ordinary Redis port reports the same topology, so a cluster client can be configured with that port. That port
-// never redirects, so it also serves clients without cluster support.
+// The listed address of each router is a separate port (SentinelMasterAddr), which redirects clients to the master.
+// The ordinary Redis port reports the same nodes, but never redirects. So clients with and without cluster support
+// can be configured with the ordinary port.
 
 const clusterSlots = 16384
 

@@ -167,8 +167,8 @@ func aclPatterns(grants []*pdpb.Grant, channels bool) (patterns []string) {
 	return patterns
 }
 
-// aclPattern formats a grant as an ACL rule, such as ~prefix*. It is the inverse of parsePattern. A rule cannot
-// contain white space, so such a byte appears as "?".
+// aclPattern formats a grant (permission entry) as an ACL rule, such as ~prefix*. It is the inverse of parsePattern.
+// It replaces white space with "?", because a rule cannot contain white space.
 func aclPattern(g *pdpb.Grant) string {
 	pattern := []byte(map[access.Right]string{access.Read: "%R", access.Write: "%W"}[access.RightsOf(g)])
 	if g.Channel {

@@ -23,20 +23,19 @@ const (
 // categoryNames holds the name of each category, in the order of the category bits.
 var categoryNames = []string{"@read", "@write", "@admin", "@pubsub"}
 
-// ruleSet is a user's ACL rules in Redis's form: key and channel patterns, and separately the allowed command
-// categories.
+// ruleSet is a user's ACL rules in Redis's form. It lists the key and channel patterns separately from the allowed
+// command categories.
 //
-// Miruvor enforces only grants, each of which gives rights on some keys or channels. A user's grants hold what both
-// the patterns and the categories allow. That loses information which a later ACL SETUSER needs: after -@all there
-// are no grants, yet +@all must make the old patterns effective again. So the rules are also stored as text in an
-// extra grant without rights, called the note. Every release stores and ignores such a grant, whereas a new field
-// would need a feature level (L12).
+// Miruvor enforces only grants (permission entries). For example, "~k +@read" becomes a grant to read k. Grants alone
+// lose information: after -@all there are none, yet a later +@all must bring back the old patterns. So the rules are
+// also stored as text, in an extra grant without rights. This grant is called the note. Unlike a new field, it needs
+// no feature level, because every release already stores and ignores such a grant (L12).
 //
-// @admin is stored only if it currently makes the user an administrator. Otherwise, merely adding a pattern later
-// could make the user one.
+// The note omits @admin unless the user really is an administrator. With a leftover @admin, merely adding a pattern
+// could turn the user into an administrator.
 type ruleSet struct {
-	// patterns are the ACL's key and channel patterns. A pattern's right, such as writing, takes effect only if
-	// s.allowed includes the matching command category.
+	// patterns are the ACL's key and channel patterns. A pattern gives access only together with a command category
+	// in s.allowed. For example, writing a key also needs @write.
 	patterns []*pdpb.Grant
 	allowed  category
 }

@@ -83,8 +83,9 @@ func runCommandInfo(c *conn, w *wire.Writer, args [][]byte) {
 
 var errTooManyCommandNames = "ERR a script can ask about at most " + itoa(maxCommandNames) + " commands at once: name fewer"
 
-// refusesNames writes an error and returns true if a script asks about too many commands. A reply to a script is
-// held in memory as a whole, whereas one to a client is streamed.
+// refusesNames limits how many names a script may pass to COMMAND INFO or COMMAND DOCS. If there are too many, it
+// writes an error and returns true. Only scripts need the limit, because their replies are held in memory instead of
+// being streamed.
 func (c *conn) refusesNames(w *wire.Writer, names [][]byte) bool {
 	if w == &c.writer || len(names) <= maxCommandNames {
 		return false

@@ -118,9 +118,8 @@ func errConfigSet(name []byte, why string) string {
 
 // setEvents changes notify-keyspace-events, and returns the error reply or "".
 //
-// Client libraries set this option whenever they start, even if their user may not change it. So such a user gets OK
-// if all the requested event classes are already enabled. The setting then stays as it is, including any classes that
-// the request has left out.
+// Client libraries set this option whenever they start, even if their user lacks the permission. Such a user still
+// gets OK if all the requested event classes are already enabled. The setting then stays unchanged.
 func (c *conn) setEvents(classes eventClasses) (errText string) {
 	s := c.server
 	s.syncEventsOf(c.namespace.Name)

@@ -80,9 +80,9 @@ type section struct {
 	// ownRows, if set, replaces the function "rows" for a client in a namespace. Such a client must not learn what
 	// the clients of other namespaces do.
 	ownRows func(*conn) []string
-	// visibleRows is for a section of INFO whose content depends on the connection. If set, it is called instead of
-	// "rows" and ownRows. The argument "named" is true if the client has asked for specific sections, as in INFO
-	// keyspace.
+	// visibleRows, if set, returns the section's fields for the given connection. It takes precedence over the two
+	// functions above. The argument "named" is true if the client has named the sections that it wants, as in "INFO
+	// keyspace".
 	visibleRows func(c *conn, named bool) []string
 	notDefault  bool
 }

@@ -118,6 +118,6 @@ func lookupsOf(cmd *command, refs []ref, responses []*kvpb.Response) (found comm
 	return found
 }
 
-// countsLookups reports whether a command's reads count toward keyspace_hits and keyspace_misses in INFO. The reads
-// of WATCH do not. A large MGET is executed in parts, for which cmd is nil, and their reads do count.
+// countsLookups reports whether a command's reads count toward keyspace_hits and keyspace_misses in INFO. It returns
+// false for WATCH, for example. A nil cmd stands for one part of a large command, such as an MGET that was split.
 func countsLookups(cmd *command) bool { return cmd == nil || cmd.Plan != nil || cmd.runsQueue }

@@ -171,8 +171,8 @@ func appendQuoted(text, arg []byte) []byte {
 	return append(text, '"')
 }
 
-// add queues lines for a MONITOR connection, and drops those that do not fit. The argument "skipped" is the number of
-// lines that the caller has already dropped. m.skipped counts both kinds of dropped lines.
+// add queues lines for a MONITOR connection. Lines that do not fit are dropped, and counted in m.skipped. If the
+// caller has dropped lines too, it passes their number as the first argument.
 func (m *monitor) add(skipped int, lines ...*monitorLine) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -19,12 +19,11 @@ import (
 // transaction is what a connection has collected for its next EXEC (T6).
 //
 // Nothing is locked, and nothing reaches a store between MULTI and EXEC. WATCH reads the versions of its keys, and
-// EXEC sends those versions as comparisons together with the queued commands (the type execution). A missing key has
-// no version, so EXEC checks that it is still missing. EXEC also fails if the client has seen that key exist
-// meanwhile (conn.noticeKey).
+// EXEC sends those versions as comparisons together with the queued commands. A missing key has no version, so EXEC
+// checks that it is still missing. EXEC also fails if the client has seen that key exist meanwhile (conn.noticeKey).
 //
 // Commands such as WATCH update this struct only when their reply is written. The connection writes those replies
-// before it parses MULTI, so the result is the same with or without pipelining.
+// before it parses MULTI. So even in a pipeline, MULTI sees the updates.
 //
 // After MULTI, the transaction stays open until EXEC, DISCARD or RESET even after an error, because the client's
 // remaining commands would otherwise run outside any transaction.
@@ -114,8 +113,8 @@ func runWatch(c *conn, q wire.Command) {
 		c.addReply(commands.Fails("ERR WATCH inside MULTI is not allowed"), q.Bytes)
 		return
 	}
-	// In an ordered pipeline, run the earlier commands first. WATCH's reads could otherwise be sent in one Txn with
-	// those commands, and such a Txn may not return the key versions that WATCH needs.
+	// In an ordered pipeline, run the earlier commands first. WATCH's reads could otherwise share one Txn with those
+	// commands. WATCH needs the keys' versions, and the response to a shared Txn might lack them.
 	if c.batch.order.on {
 		c.executeBatch()
 	}
@@ -182,8 +181,8 @@ func (c *conn) noticeResponse(req *batchRequest, response *kvpb.Response) {
 				c.noticeKey(write.Of(w).Key)
 			}
 		}
-	// An applied put also proves that its key exists. showsKey can overlook that for an atomic MSET (req.group !=
-	// nil), whose responses may lack the key's version.
+	// This case applies if the response shows that the key exists. A put of an atomic MSET (req.group != nil) needs
+	// its own check. Its response may lack the key's version, which showsKey relies on.
 	case showsKey(response), req.group != nil && response.GetPut().GetApplied():
 		c.noticeKey(req.Key)
 	}
@@ -192,8 +191,8 @@ func (c *conn) noticeResponse(req *batchRequest, response *kvpb.Response) {
 // showsKey reports whether a response suggests that the request's key existed, either before or after the request. It
 // also returns true for an error, because the key may have existed.
 func showsKey(response *kvpb.Response) bool {
-	// A Txn is a write with the option IFNE ("if not equal"). If its comparison has succeeded, the key exists.
-	// Otherwise check the answers to its operations.
+	// A write with the option IFNE ("if not equal") is sent as a Txn that compares the key's value. If the comparison
+	// has succeeded, the key exists. Otherwise check the answers to the Txn's operations.
 	if txn := response.GetTxn(); txn != nil {
 		return txn.Succeeded || slices.ContainsFunc(txn.Answers, func(a *kvpb.TxnAnswer) bool { return showsKey(write.FromTxn(a)) })
 	}

@@ -50,12 +50,12 @@ func (x *execution) tryAppends(c *conn) (done bool) {
 	return done
 }
 
-// appends returns the key of each APPEND in the EXEC, and the most bytes that all its writes may add. The caller
-// reads these keys to check that no string can grow too large. If none can, the EXEC need not run as a job.
+// appends returns the keys of the EXEC's APPEND commands. It also estimates how many bytes the whole EXEC adds. With
+// these results, the caller checks whether a string could grow too large. If not, the EXEC need not run as a job.
 //
-// appends returns no keys in two cases:
+// The method returns no keys in two cases:
 //   - A command other than APPEND could exceed a size limit, so a job is needed anyway.
-//   - The user lacks the right to read one of the keys, so the check is not allowed.
+//   - The user lacks the right to read one of the keys, so the caller must not look up its length.
 func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
 	for _, s := range x.Steps {
 		if s.OverLimit != "" {
@@ -78,8 +78,8 @@ func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
 // compareIfShort reads the length and version of each key. For each key whose value has at most maxBytes, it returns
 // a Txn condition that holds while the key is unchanged. The keys include their database prefix.
 func (c *conn) compareIfShort(keys [][]byte, maxBytes int) (compares []*kvpb.Compare) {
-	// Run the earlier commands first. The reads below could otherwise be sent in one request with earlier writes, and
-	// such a request may not return the keys' versions.
+	// Run the earlier commands first. The reads below could otherwise share one request with earlier writes. The
+	// response to a shared request might lack the keys' versions.
 	c.executeBatch()
 	for _, key := range keys {
 		head := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: key, OmitValue: true}}}

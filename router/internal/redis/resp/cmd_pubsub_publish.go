@@ -10,8 +10,8 @@ import (
 )
 
 // publishing holds a connection's PUBLISH commands that have no reply yet. The reply is the number of receivers,
-// which the other routers must report. The connection waits for these numbers only before its next flush, and then
-// inserts them into its output. So the PUBLISH commands of a pipeline can share one round trip to each router.
+// which the other routers must report. The connection puts off waiting for these numbers until it flushes its output.
+// This lets the PUBLISH commands of a pipeline share one round trip to each router.
 type publishing struct {
 	calls []publication
 	bytes int
@@ -24,8 +24,8 @@ type publication struct {
 	at int
 }
 
-// publish sends the message of a PUBLISH or SPUBLISH. It is called only after the replies to all earlier commands
-// have been written, so the message follows the earlier writes of its pipeline.
+// publish sends the message of a PUBLISH or SPUBLISH. It is called only after all earlier commands of the pipeline
+// have been answered. So the message cannot overtake an earlier write.
 func (f family) publish(c *conn, w *wire.Writer, args [][]byte) {
 	// Copy the arguments. Otherwise a small queued message would keep a whole buffer of the reader in memory.
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_PUBLISH, Kind: f.kind, Name: bytes.Clone(c.namespace.fullChannel(args[1])), Payload: bytes.Clone(args[2])}

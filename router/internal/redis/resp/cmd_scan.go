@@ -67,8 +67,8 @@ func writeKeys(w *wire.Writer, keys [][]byte) {
 	}
 }
 
-// resumeKey returns the key at which a scan resumes. That is the smallest possible key above the last visited one, or
-// the start of the scanned range if that is larger.
+// resumeKey returns the key at which a scan resumes, which is the smallest possible key above "after". If the scanned
+// range begins beyond that key, resumeKey returns the start of the range.
 func resumeKey(after, start []byte) []byte {
 	next := append(after, 0)
 	if bytes.Compare(next, start) < 0 {

@@ -13,16 +13,16 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
 )
 
-// cursors maps SCAN cursors to keys. A Redis cursor is a number, too small to hold the key at which a scan resumes.
+// cursors is a table that stores, for each SCAN cursor, the key at which the scan resumes. A Redis cursor is only a
+// number, too small to hold a key.
 //
-// A cursor has 52 bits, because some clients store it as a double. The first 12 bits are a hash of the ID of the
-// router that holds the cursor, so any other router knows which router to ask. The rest is random, so a cursor from
-// before a restart is rejected as unknown. A cursor of another namespace is rejected too, because it would reveal a
-// key of that namespace.
+// A cursor has 52 bits, because some clients store it as a double. The first 12 bits are a hash of this router's ID,
+// so other routers know whom to ask. The rest is random, so a cursor from before a restart is rejected as unknown. A
+// cursor is valid only in its own namespace, because it would reveal a key.
 //
-// A used cursor stays valid, because clients may retry. When the table is full, it evicts cursors of the user who
-// holds the most. It first removes cursors whose client has since sent a newer cursor of the same scan, so that a
-// fast scan cannot evict the cursor of a slow scan. It then removes the least recently used cursors.
+// A used cursor stays valid, because clients may retry. A full table evicts cursors of the user who holds the most.
+// Cursors whose scan has moved on go first, so that a fast scan cannot evict the cursor of a slow scan. The least
+// recently used cursors go next.
 type cursors struct {
 	mesh     *pubsub.Mesh
 	tag      uint64 // identifies this router; it forms the leading bits of its SCAN cursors
@@ -53,8 +53,8 @@ func newCursors(mesh *pubsub.Mesh, most, maxBytes int) *cursors {
 	return &cursors{mesh: mesh, tag: cursorTagOf(mesh.ID()), max: most, maxBytes: maxBytes, byID: map[uint64]*fairlru.Item[position]{}}
 }
 
-// cursorTagOf returns the tag of a router, which forms the leading bits of all its SCAN cursors. All releases must
-// compute the same tag. Two routers may have the same tag.
+// cursorTagOf hashes a router's ID into a tag. All SCAN cursors of that router begin with this tag. The tags of two
+// routers may collide. The hash function must not change between releases.
 func cursorTagOf(router string) uint64 {
 	return uint64(crc32.ChecksumIEEE([]byte(router))) % (1 << cursorTagBits)
 }
@@ -71,8 +71,8 @@ func (c *cursors) add(owner string, p position) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p.id = c.draw()
-	// Eviction takes cursors from the user with the highest total weight. A cursor weighs as much as its key, but at
-	// least maxBytes/max, because even a short key takes up one of the limited entries.
+	// When the table is full, the user with the highest total weight loses a cursor. A cursor's weight is the length
+	// of its key. The number of cursors is limited too, so each cursor weighs at least an equal share of c.maxBytes.
 	weight := max(1, len(p.after), c.maxBytes/c.max)
 	c.byID[p.id] = c.order.Push(owner, p, weight)
 	c.bytes += len(p.after)

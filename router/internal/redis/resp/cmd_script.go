@@ -36,8 +36,9 @@ func runEval(c *conn, cmd *command, q wire.Command) {
 		return
 	}
 	if c.batch.tags.unclassified == call.Script() {
-		// The batch holds this script's first call on this router, so run the batch now. Only that call can show
-		// which keys the script uses, and so whether further calls may run concurrently with other commands.
+		// This router has never run the script, and its first call is waiting in the batch. Run that call now, to
+		// learn which keys the script uses. The keys decide whether further calls may run concurrently with other
+		// commands.
 		c.executeBatch()
 	}
 	c.addPlan(c.planJob(c.jobs.ScriptJob(call)), q.Bytes)

@@ -80,8 +80,8 @@ func (x *execution) planSelect(c *conn, in invocation) eval.Step {
 	}
 	x.database = db
 	return eval.Step{Reply: func(w *wire.Writer, _ []*kvpb.Response) {
-		// Switch the connection to the selected database. This matters only if the transaction ends in a different
-		// database than it began in. In that case, execution.plan has set x.local.
+		// Switch the connection to the selected database. x.local is true if the EXEC may change the connection's
+		// state. If it is false, the transaction ends in its original database, so no switch is needed.
 		if x.local {
 			c.planIn(db)
 		}

@@ -42,10 +42,10 @@ type Config struct {
 	// KeyspaceEvents is the value of notify-keyspace-events for namespaces without a value of their own. By default
 	// no events are sent.
 	KeyspaceEvents string
-	// Recorder samples scripts and published messages for the load statistics. If it is nil, they are not reported.
-	//
-	// ShardOf returns the shard of a key. When a shard refuses a commit that several scripts share, ShardOf lets the
-	// router fail only the scripts that use that shard. If ShardOf is nil, all scripts of the commit fail.
+	// Recorder and ShardOf are optional:
+	//   - Recorder samples scripts and published messages for the load statistics.
+	//   - ShardOf returns the shard of a key. It matters when a shard refuses a commit that several scripts share.
+	//     With ShardOf, only the scripts that use this shard fail. Without it, all the scripts fail.
 	Recorder *load.Recorder
 	ShardOf  func(key []byte) ident.ShardID
 	// Size estimates the number of keys in a namespace, for INFO. If ctx ends before a new count is ready, Size
@@ -66,15 +66,15 @@ type Config struct {
 	// Combined is set if a store runs in the same process. It turns on limits that keep Redis clients from
 	// overloading that store.
 	Combined *Combined
-	// Memory holds the accounts through which the server reports its memory use. The router uses them to enforce its
-	// overall limit. With the zero value, nothing is reported.
+	// Memory lets the server report its memory use to the router, which enforces one overall limit. With the zero
+	// value, nothing is reported.
 	Memory memory.Accounts
 	// WriteTimeout is how long the server may take to send 64 KiB of replies. A client that reads more slowly is
 	// disconnected. Default 30 s.
 	WriteTimeout time.Duration
 	// CommandTimeout is how long the server waits for the next 64 KiB of an incomplete command. While memory is
-	// scarce, it is also how long a large MULTI may be idle before it is aborted. It never closes a connection that
-	// is idle between commands. Default 30 s.
+	// scarce, the server also aborts a large MULTI that has been idle for this long. A connection that is idle
+	// between commands stays open. Default 30 s.
 	CommandTimeout time.Duration
 	// MaxCursors bounds the SCAN cursors that are remembered. Beyond it, cursors of the user who holds the most are
 	// evicted. Default 65,536.
@@ -95,8 +95,8 @@ type Config struct {
 	// Namespace is the default namespace of connections. It applies unless the client's user or access token has its
 	// own namespace. The empty string means the root namespace.
 	Namespace string
-	// Claims records the keys that scripts on any router have claimed after repeated conflicts. Config.Store uses it
-	// to hold back other writes to those keys. It may be nil.
+	// Claims, if set, records the keys that scripts on any router have claimed after repeated conflicts. Config.Store
+	// holds back other writes to those keys.
 	Claims *optimistic.Claims
 	// RunTime is the time limit for one execution of a job, such as a script. Default 5 s.
 	RunTime time.Duration

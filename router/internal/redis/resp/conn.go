@@ -33,8 +33,8 @@ import (
 //     and quotas. It then adds the command's store requests and reply function to the batch, the set of commands that
 //     will run together.
 //  2. executeBatch starts the requests, and calls the reply functions in the order of the commands. It also runs
-//     during step 1, when a command may not join the batch. A pipeline that alternates between jobs and other
-//     commands runs entirely as jobs instead (see the type chain).
+//     during step 1, whenever a command cannot join the batch. A pipeline that alternates between jobs and other
+//     commands runs entirely as jobs instead (conn_batch_chain.go).
 //  3. flush sends the replies that are still buffered.
 //  4. read waits for more input.
 //
@@ -42,15 +42,15 @@ import (
 //
 // Invariants:
 //
-//   - A reply is written either by the batch or while the batch is empty. That includes errors, and so replies keep
-//     their order.
+//   - Replies keep their order. While the batch holds commands, only the batch may write a reply, even an error
+//     reply.
 //   - Commands on one key take effect in the order of the pipeline; see batch. Commands on different keys may take
 //     effect in any order, unless the pipelines are ordered; see totalOrder.
 //   - The keys and rights of all requests of a command are checked before the first one starts, so a command that
 //     fails these checks has no effect.
-//   - The reader reserves a command's bytes in the server's memory budget, and they are released exactly once. The
-//     batch releases them after the reply, and enqueue when MULTI queues the command. The other branches of dispatch
-//     release them directly.
+//   - The reader reserves memory for each command, and this memory is released exactly once. Normally the batch
+//     releases it after the reply. For a command inside MULTI, conn.enqueue releases it. In all other cases,
+//     conn.dispatch does.
 //
 // Other goroutines use a part of the connection while its own goroutine waits:
 //
@@ -70,9 +70,9 @@ type conn struct {
 	// The session "jobs" creates this connection's jobs, such as script calls. It is replaced when the connection
 	// changes its database.
 	jobs *eval.Session
-	// quotaWait tells the storage quota checks when the current batch arrived. Before a check refuses a write, it
-	// waits for a new measurement of the stored data. Any measurement that began after the arrival is new enough, so
-	// one serves the whole batch.
+	// Before the storage quota refuses a write, the router waits for a fresh measurement of the stored data.
+	// quotaWait holds the arrival time of the current batch. Any measurement begun after this time counts as fresh,
+	// so the whole batch can share one measurement.
 	quotaWait guard.Wait
 	role      connRole
 
@@ -83,8 +83,8 @@ type conn struct {
 	readAhead readAhead
 	writer    wire.Writer
 	socket    *wire.SocketWriter // socket sends output without blocking. Only the goroutine that owns c.writer may use it.
-	// yielder makes the connection yield the CPU regularly if a store runs in the same process. Only the goroutine
-	// that owns c.writer may use it.
+	// yielder makes a busy connection yield the CPU regularly, so that it cannot starve a store in the same process.
+	// Only the goroutine that owns c.writer may use this field.
 	yielder   yielder
 	batch     *batch
 	chain     chain
@@ -122,10 +122,8 @@ type conn struct {
 	mu         sync.Mutex
 	clientInfo clientInfo
 
-	// Other connections use the following fields to send invalidations to this one, for the REDIRECT option of CLIENT
-	// TRACKING.
-	// inbox queues the CLIENT TRACKING invalidations that other connections redirect to this one. It is nil until the
-	// first arrives.
+	// inbox queues the invalidations that other connections send here with the REDIRECT option of CLIENT TRACKING. It
+	// is nil until the first invalidation arrives.
 	inbox       atomic.Pointer[inbox]
 	interrupted bool // interruptRead has cut the current read short; guarded by c.mu
 }
@@ -220,9 +218,9 @@ func (c *conn) awaitRoom() {
 // middle of a command would hold that command's memory forever.
 type readDeadline struct {
 	set bool // there is a deadline
-	// milestone is the value that reader.Milestones had when the deadline was set. That counter grows as a command's
-	// bytes arrive. Once it has changed, the deadline is renewed. milestone is -1 if the deadline was set between
-	// commands.
+	// The deadline is renewed whenever the client makes progress in sending a command. The counter reader.Milestones
+	// measures this progress. milestone is the counter's value when the deadline was set, or -1 if no command had
+	// begun.
 	milestone int
 }
 

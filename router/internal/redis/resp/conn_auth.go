@@ -33,8 +33,8 @@ type needs struct {
 	onlyReads bool
 }
 
-// classify works out which permission and quota checks a command and its subcommands must pass, and stores that in
-// c.needs. It goes by their flags and options in the command table.
+// classify fills in c.needs, which says what permissions and quotas apply to the command. It derives them from the
+// command's flags and options. It also classifies each subcommand.
 func (c *command) classify() {
 	usesData := c.HasFlag("write") || c.HasFlag("readonly") || c.Group == "scripting"
 	c.needs = needs{
@@ -122,11 +122,11 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 	return c.charge(cmd, args)
 }
 
-// mustReconnect reports whether the connection must close after a command has failed authentication. There are two
-// cases:
+// mustReconnect reports whether the connection must close after a command has failed authentication. It must close in
+// two cases:
 //   - The credentials were revoked. Connection pools log in only when they connect, so they need a new connection.
-//   - The router cannot check credentials for the moment. If it refused a MULTI and then accepted the next commands,
-//     they would run outside any transaction.
+//   - The router is temporarily unable to check credentials. The failed command may be a MULTI. If the connection
+//     stayed open, the next commands could succeed and run outside any transaction.
 func (c *conn) mustReconnect() bool {
 	err := c.caller.Err()
 	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Outdated()
@@ -145,9 +145,8 @@ func (c *conn) charge(cmd *command, args [][]byte) string {
 	return commands.RefusalText(c.caller.Charge(func() (string, int, int) { return cmd.Name, keys, bytes }))
 }
 
-// admitted reports whether a queued command of this transaction has already passed the rate quotas. It is called for
-// each new command that counts towards the quotas. It searches backwards and stops at the previous such command, so
-// the queue is not scanned again and again.
+// admitted reports whether any queued command of this transaction has already passed the rate quotas. It searches
+// from the end of the queue, so that repeated calls do not scan the same commands again.
 func (t *transaction) admitted() bool {
 	for _, in := range slices.Backward(t.queue) {
 		if in.cmd.needs.metered {
@@ -198,9 +197,9 @@ func (c *conn) permitRequests(name string, requests []commands.KeyRequest) strin
 	return commands.Authorize(c.caller, name, requests, false, c.batchWait())
 }
 
-// batchWait returns a guard.Wait, which tells the storage quota checks when the current batch arrived. The first call
-// for a batch sets this time. The checks accept any later measurement of the stored data, so one measurement serves
-// the whole batch. Only the connection's goroutine may call batchWait.
+// batchWait returns the guard.Wait to use in the storage quota checks of the current batch. A check may have to wait
+// until the stored data has been measured. Checks that share a guard.Wait can share one measurement. Only the
+// connection's goroutine may call batchWait.
 func (c *conn) batchWait() *guard.Wait {
 	if c.quotaWait.Arrived.IsZero() {
 		c.quotaWait.Arrived = time.Now()
@@ -233,7 +232,7 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 	p := c.server.config.Guard.Policy()
 	if p == nil && (credentials.User == "" || credentials.User == access.DefaultUser) {
 		// The router has not received the access policy yet. Accept the credentials now, and check them when the
-		// policy arrives. Clients give up after a failed login, and some log in even if the cluster needs no
+		// policy arrives. A refusal would make the client give up, although the cluster might not even need
 		// authentication.
 		c.caller.LoginLater(credentials)
 		return ""

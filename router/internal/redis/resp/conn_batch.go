@@ -23,7 +23,8 @@ import (
 // shard applies in order. Any other command on that key must wait for the next batch. Transactions and scripts may
 // use any key of a hash tag, so tagOrder keeps their order per hash tag.
 //
-// The batch holds three lists, shown here for a pipeline of four commands:
+// The batch holds three lists. A call is a command, a slot is a store request, and a ref links a call to a slot. In
+// this example, the ref 0/1 means write 1 of slot 0:
 //
 //	calls   SET a 1   GET b   SET a 2   MGET b c      one per command, in order
 //	refs    0/0       1       0/1       1  2          one per request of a call: slot/nth write
@@ -31,11 +32,11 @@ import (
 //
 // A batch goes through three phases and is then reused:
 //
-//  1. add collects calls. Nothing starts yet. That makes a shared read linearizable: it starts after all of its
-//     commands have arrived.
-//  2. execute sends the slots' requests in order. The constant window bounds how many are in flight. The method
-//     writes each reply as soon as that call and all earlier ones have their responses.
-//  3. clear releases the memory of the responses. Every slot belongs to a call, so by then no callback is
+//  1. batch.add collects calls, and sends nothing yet. So a shared read starts after all its commands have arrived,
+//     which makes it linearizable.
+//  2. batch.execute sends the slots' requests in order, with a limited number in flight. The method writes each reply
+//     as soon as that call and all earlier ones have their responses.
+//  3. batch.clear releases the memory of the responses. Every slot belongs to a call, so by then no callback is
 //     outstanding.
 //
 // The connection's goroutine owns the batch. A response callback, on any goroutine, writes only its own slot and the
@@ -58,8 +59,8 @@ type batch struct {
 	// slots[:used] holds the batch's store requests and their responses. The remaining slots are kept for reuse.
 	slots []*slot
 	used  int
-	// A batch may hold a few requests without reserving memory (the constant ownRequests). "reserved" is the number
-	// of additional requests for which it has reserved memory in b.buffers.
+	// The field "reserved" is the number of requests for which the batch has reserved memory in b.buffers. It
+	// excludes the first few requests (ownRequests), which need no reservation.
 	reserved int
 	begun    int // how many of the requests in b.slots have been started
 	// byKey maps the hash of a key to the element of b.slots that holds the key's request. It covers only
@@ -72,16 +73,16 @@ type batch struct {
 	returning returningWrites
 	growth    batchGrowth
 	dropsJobs bool // dropsJobs is set once the client has disconnected. The batch's jobs then fail without running.
-	// The flag "waited" saves reading the clock for every reply. It is true if the batch has waited for a response
-	// since it last read the clock. If it is false, little time has passed, so a command is recorded with the
-	// previous command's duration.
+	// The flag "waited" is true if the batch has waited for a response since it last read the clock. The batch times
+	// each command for the statistics. While the flag is false, it reuses the previous command's duration, which
+	// saves reading the clock.
 	waited bool
-	// lastWanted is set whenever a command fails because its responses do not fit into memory. It is the total size
-	// of the command and all its responses.
+	// lastWanted is how many bytes a command and its responses would have needed. It refers to the last command whose
+	// responses did not fit into memory. The size shows whether a retry could ever succeed.
 	lastWanted int
 
-	// The counter "small" sums the sizes of the batch's small responses, which have at most budget.FreeBytes each.
-	// batch.hold uses the sum to decide when they start to count against the memory limits.
+	// The counter "small" is the total size of the batch's small responses, which have at most budget.FreeBytes each.
+	// While this total is low, batch.hold reserves no memory for a small response.
 	small   atomic.Int64
 	missing atomic.Int64
 	// wakeOnEach makes every response wake the connection, instead of only the batch's last one. It is set while the
@@ -102,9 +103,9 @@ type call struct {
 	publishes bool
 }
 
-// ref tells a command where to find the response to one of its requests. The slot holds a store request and its
-// response. Several requests for one key may be merged into one slot. "nth" is then the index of this command's
-// request among them.
+// ref tells a command where to find the response to one of its reads or writes. It points to a slot, which holds one
+// store request and its response. The request may combine several reads or writes of one key. "nth" then says which
+// of them belongs to this command.
 type ref struct {
 	slot *slot
 	nth  int
@@ -146,8 +147,8 @@ func (b *batch) add(p commandPlan, c call) bool {
 	return true
 }
 
-// admits reports whether a command may join the batch. It may not if the batch is full, or if the command could take
-// effect before an earlier command on the same key.
+// admits reports whether a command may join the batch. It returns false if the batch is full, or if the command could
+// overtake an earlier command on the same key.
 func (b *batch) admits(p *commandPlan) bool {
 	if !b.hasRoom(p) {
 		return false
@@ -181,8 +182,8 @@ func (b *batch) canShare(s *slot, req *batchRequest) bool {
 	case s.Known != nil, s.WholeTag:
 		return false
 	case s.group != req.group:
-		// Do not merge a request of an atomic command, such as MSET, with another command's request. Otherwise the
-		// other command would fail whenever the atomic one fails. Its response could also lack the key's version.
+		// Do not merge a request of an atomic command, such as MSET, with another command's request. The other
+		// command would then fail whenever the atomic one fails, and might not learn the key's version.
 		return false
 	case s.Level != req.Level && !b.executor.HasCollections():
 		// Do not merge writes that need different feature levels. A shard that supports only one of the writes would
@@ -233,8 +234,8 @@ func (b *batch) place(req batchRequest) ref {
 	return ref{s, len(s.merged.Writes) - 1}
 }
 
-// find returns the slot that holds the batch's request for a key, or nil. The lookup is by hash, so the caller must
-// check that the slot has the right key.
+// find returns the element of b.slots that holds the request for a key, or nil. It compares only hashes of keys,
+// which can collide. So the caller must check that the result has the right key.
 func (b *batch) find(key []byte) *slot {
 	if b.used == 0 {
 		return nil

@@ -16,11 +16,10 @@ import (
 // therefore need a new batch, and another commit. A chain runs all its commands as jobs instead. The jobs pass
 // through one queue, so they stay in order and can share a commit. There are three steps:
 //
-//  1. The method begin starts to collect commands when such a switch has ended a short batch.
-//  2. The method execute passes the commands to execute.Executor.RunChain, if they switch often enough to make that
-//     worthwhile.
-//  3. The same method writes the replies of the commands that have run. The other commands go to the batch, as if
-//     there had been no chain. So a client never sees a refusal that its command got only because it ran as a job.
+//  1. chain.begin starts to collect commands when such a switch has ended a short batch.
+//  2. chain.execute runs the commands as jobs if there are enough switches, and writes their replies.
+//  3. Commands that have not run go to the ordinary batch. This includes commands that were refused as jobs, so a
+//     chain causes no extra errors for the client.
 //
 // The batch is empty while the chain has commands. The connection's goroutine owns the chain.
 type chain struct {
@@ -44,9 +43,9 @@ type link struct {
 	call call
 }
 
-// follows is called when the command p cannot join the current batch. It reports whether to start a chain with p. A
-// chain runs a series of commands as jobs, so that they can share a commit. It is worth trying if the batch is short,
-// and either the batch or p has a job.
+// follows reports whether to start a chain with the command p, which could not join the current batch. A chain runs a
+// series of commands as jobs, so that they can share a commit. The result is true if the batch is short, and either
+// the batch or p has a job.
 func (ch *chain) follows(p *commandPlan) bool {
 	b := ch.conn.batch
 	hasJob := p.job != nil || b.tags.hasJobs
@@ -113,9 +112,9 @@ func (ch *chain) admits(p *commandPlan, cmd *command) bool {
 		(!slices.ContainsFunc(ops, execute.EditsString) || !c.server.eventClassesOf(c.namespace.Name).enabled())
 }
 
-// execute ends the chain, which is a series of collected commands. If running them all as jobs saves enough commits,
-// execute does so. Commands that have not run move to the connection's ordinary batch. The result is true if no
-// remaining command needs a store.
+// execute runs the collected commands as jobs, if that saves enough commits, and empties the chain. Any command that
+// has not run moves to the connection's ordinary batch. The result is true if the chain has run and all its commands
+// have been answered.
 func (ch *chain) execute() (ranAll bool) {
 	c, links, requests := ch.conn, ch.links, ch.requests
 	*ch = chain{conn: c}
@@ -152,8 +151,8 @@ func (ch *chain) moveToBatch(l link) {
 }
 
 // answer writes the reply to one command of a chain (pipelined commands that have run together as jobs). It passes
-// the reply through the connection's batch, which updates the statistics and SLOWLOG. Only the chain's first command
-// can appear in SLOWLOG.
+// the reply through the connection's batch, which updates the statistics and SLOWLOG. The chain is timed as a whole,
+// so SLOWLOG records only its first command.
 func (ch *chain) answer(l link, began time.Time, first bool) {
 	c, b := ch.conn, ch.conn.batch
 	c.executeBatch()
@@ -196,8 +195,8 @@ func sameKind(a, b *commandPlan) bool {
 	return a.job.Exclusive() == b.job.Exclusive() && a.job.DeclaresKeys() == b.job.DeclaresKeys()
 }
 
-// run executes the given pipelined commands as jobs, in order. The result says for each command whether it has run.
-// run writes no replies for them. It saves each response in KeyRequest.Known, where chain.answer finds it.
+// run executes the given pipelined commands as jobs, in order. The result says which commands were executed. Each
+// response is saved in KeyRequest.Known, so that chain.answer can write the reply later.
 func (ch *chain) run(links []link) []execute.Link {
 	c, all := ch.conn, make([]execute.Link, len(links))
 	for i, l := range links {

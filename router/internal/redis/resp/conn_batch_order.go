@@ -13,10 +13,12 @@ import (
 // tagOrder keeps a pipeline's transactions and scripts in order with its other commands (X19). It does so by deciding
 // which of them may share a batch, and so run at the same time.
 //
-// A transaction shares a batch only with commands whose keys have other partition hashes. The same holds for a job
-// that is expected to stay within one hash, which is called a concurrent job. Concurrent jobs of the same hash and
-// user may share a batch, because optimistic.Runner keeps their order. If such a job needs another hash after all,
-// hashOwners decides whether it may use that hash.
+// A transaction shares a batch only with commands whose keys have other partition hashes.
+//
+// A job is called concurrent if it is expected to stay within one hash. Like a transaction, it may share a batch with
+// commands on other hashes. Concurrent jobs of the same hash and user may also share a batch, because
+// optimistic.Runner keeps their order. If such a job needs another hash after all, hashOwners decides whether it may
+// use that hash.
 //
 // Any other job is exclusive, and may use every key. It shares a batch only with the exclusive jobs next to it in the
 // pipeline, and they all go in order through one job queue. A job that declares no key has no queue until it has run,
@@ -126,12 +128,11 @@ func (o *tagOrder) add(req *batchRequest) {
 	}
 }
 
-// hashOwners keeps a job from overtaking other commands of its pipeline when it uses undeclared keys. It is safe for
-// concurrent use.
+// hashOwners keeps a pipeline in order when its jobs use undeclared keys. It is safe for concurrent use.
 //
-// A command's home hash is the partition hash of its declared keys. Commands of a batch with different home hashes
-// run in no defined order, so they must not share keys. Each partition hash therefore belongs to the commands of one
-// home hash. A job may take over another hash only if that hash has no owner yet.
+// Within a batch, commands on different partition hashes run in no defined order. Suppose that a script declares keys
+// of hash A, but then needs a key of hash B. If another command of the batch uses B, the script could overtake it, so
+// the access is refused. Otherwise A becomes the owner of B: only jobs that declare keys of A may use B.
 type hashOwners struct {
 	mu sync.Mutex
 	// A command's home hash is the partition hash of its declared keys. If owners[x] is y, only commands with the
@@ -142,9 +143,9 @@ type hashOwners struct {
 var errOutOfOrder = kvpb.Errorf(kvpb.Reason_REASON_BUSY,
 	"the script used a key that it had not declared, with the tag of another command of its pipeline; nothing was written: send it again")
 
-// enter is called when a running job needs a key outside "home", the partition hash of its declared keys. It reserves
-// the new key's partition hash for the batch's commands with this home. It fails if a command with a different home
-// already uses the new hash.
+// enter lets a running job use a further partition hash, "hash". The argument "home" is the partition hash of the
+// job's declared keys. Commands with different homes run in no defined order, so they must not share keys. enter
+// therefore fails if a command with another home already uses "hash".
 func (h *hashOwners) enter(slots []*slot, home, hash partition.Hash) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

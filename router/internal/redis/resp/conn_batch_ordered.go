@@ -26,17 +26,17 @@ const (
 // Requests that are in flight together may take effect in any order, because some may be retried. So a batch starts
 // only when the previous batch has been answered, and holds only one of the following:
 //
-//   - Consecutive commands for one shard (the type run). They are sent as one Txn, in which an operation can fail
+//   - Consecutive commands for one shard, called a run. They are sent as one Txn, in which an operation can fail
 //     without affecting the others. The shard applies the Txn at one log index, and at most once however often it is
 //     sent.
 //   - Jobs that pass through the same job queue, which keeps their order; see tagOrder.
 //   - Any other command, alone.
 //
-// Commands that need no store may join any batch. PUBLISH sends its message when its reply is written, and so after
-// the earlier writes have committed. Writes that follow the PUBLISH may have committed together with them.
+// Commands that need no store may join any batch. PUBLISH sends its message after all earlier writes have committed.
+// By then, later writes of the same batch may have committed too.
 //
-// A write with an unknown outcome may still take effect, after any later command. After such a write the connection
-// therefore runs no further command, and closes.
+// A write with an unknown outcome may still take effect at any time, so a later command could overtake it. After such
+// a write the connection therefore runs no further command, and closes.
 type totalOrder struct {
 	on       bool
 	shardOf  func(key []byte) ident.ShardID
@@ -47,8 +47,8 @@ type totalOrder struct {
 	closed bool // the batch takes no further requests
 }
 
-// run is a series of consecutive commands in an ordered pipeline that will be sent as one Txn request. The struct
-// tracks only their total size and their partition hashes.
+// run describes consecutive commands that will be sent together as one Txn request, which keeps them in order. The
+// struct tracks only their total size and their partition hashes.
 type run struct {
 	commands, operations, bytes int
 	first                       []byte // the first key that the commands use
@@ -83,8 +83,8 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	if shares {
 		o.run = longer
 	}
-	// If a PUBLISH comes before the batch's first store request, make later store requests go to the next batch.
-	// Otherwise the message would have to wait until they commit.
+	// If a PUBLISH comes before the batch's first store request, close the batch to store requests. Otherwise the
+	// message would have to wait until those later requests commit.
 	leads := c.publishes && b.used+len(p.requests) == 0
 	o.closed = o.closed || leads || len(p.requests) > 0 && !shares
 	// Reserve memory for the requests, and ignore a failure. The first command of a batch must run even if memory is
@@ -121,8 +121,8 @@ func (b *batch) repeatsLastRead(req *batchRequest) bool {
 // withoutRunning changes a command so that it fails without running. Its error reply, notRun, says that an earlier
 // write has an unknown outcome.
 func withoutRunning(p commandPlan, c call) (commandPlan, call) {
-	// If the command is a job, complete it with an error, so that it frees its memory. It may hold memory from an
-	// earlier attempt to run it (chain.run).
+	// If the command is a job, complete the job with an error. This frees any memory that the job still holds from an
+	// earlier attempt in chain.run.
 	if p.job != nil {
 		p.job.Prepare(func(*kvpb.Response) {}).Done(kvpb.Error(notRun.GetError()))
 		c.refs = 0
@@ -141,11 +141,11 @@ func (b *batch) followsJobs(p *commandPlan) bool {
 	return first.job != nil && b.tags.admits(b.slots[:b.used], &req) && (req.exclusive() || partition.Of(req.Key) == partition.Of(first.Key))
 }
 
-// extend checks whether one more command fits into the Txn request that will carry all the batch's commands. It
-// returns how large the Txn would be with that command, and does not change o.
+// An ordered pipeline sends consecutive commands as one Txn. extend reports whether the command p fits into this Txn
+// too, and returns the resulting size. It does not change o.
 //
-// If needsVersions is true, the Txn must stay within one partition hash, because a transaction over several hashes
-// returns no key versions.
+// If needsVersions is true, the Txn must stay within one partition hash. A transaction over several hashes returns no
+// key versions.
 func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool) {
 	if p.job != nil || len(p.requests) == 0 {
 		return r, false
@@ -198,9 +198,9 @@ func (o *totalOrder) addOperation(r *run, key []byte, bytes int) bool {
 	return r.operations <= shardcmd.MaxBatch && r.bytes <= maxMergedBytes
 }
 
-// sendRun sends the batch's run of consecutive commands as one Txn, and stores the response to each request. It
-// returns false if the Txn was refused but the commands might succeed separately. The caller should then execute them
-// one by one.
+// sendRun sends all commands of the batch as one Txn, and gives each command its part of the response. It returns
+// false if the Txn was refused but the commands might succeed separately. The caller should then execute them one by
+// one.
 func (b *batch) sendRun() bool {
 	slots := b.slots[:b.used]
 	txn, writes, ops := joinSlots(slots, b.order.run.operations)
@@ -302,9 +302,9 @@ func (b *batch) executeOneByOne(w *wire.Writer) {
 	}
 }
 
-// beginReply is called before each reply. If the command has a write with an unknown outcome, it sets o.inDoubt. From
-// then on, beginReply makes every PUBLISH fail. The write may still take effect later, and a message must not
-// overtake it.
+// beginReply keeps a published message from overtaking a write with an unknown outcome, which may still take effect.
+// It is called before each reply. When it sees such a write, it sets o.inDoubt, and from then on makes every PUBLISH
+// fail.
 func (o *totalOrder) beginReply(c *call, refs []ref) {
 	if !o.on {
 		return

@@ -19,12 +19,12 @@ const errTooManyBlocked = "TRYAGAIN this router's memory limit for blocked clien
 //
 // Stores do not pop for a blocked client. They only report that a key has changed. waitQueues then wakes the
 // connection's goroutine, which attempts the command again without blocking. That goroutine does nothing else until
-// the command ends, which gives these guarantees:
+// the command ends. These rules hold:
 //
 //   - Only one attempt is in flight, however many keys change, so the command takes at most one result.
-//   - A timeout, CLIENT UNBLOCK or a shutdown is noticed only between attempts, so it cannot lose a popped element.
-//   - Every reply except null ends the command, even an error. After an unknown outcome, another attempt would hide
-//     from the client that an element may be lost.
+//   - A timeout, CLIENT UNBLOCK or a shutdown is noticed only between attempts, so no popped element is lost.
+//   - An attempt with an unknown outcome is not repeated. It may have popped an element, so the client must get the
+//     error.
 //   - Later commands of the connection wait.
 //
 // The reply is buffered, and is sent only after the command has left the wait queues. So a client that does not read
@@ -46,8 +46,9 @@ type blockedCall struct {
 	// checked again.
 	policy <-chan struct{}
 
-	// unblock receives another connection's CLIENT UNBLOCK request: the error to reply with, or "" for a null reply.
-	// Its capacity is 1. That connection then learns the result from the next two fields.
+	// The channel "unblock" receives a CLIENT UNBLOCK from another connection, and has capacity 1. The string is the
+	// error reply for the blocked client, or "" for a null reply. The sender learns the outcome from b.ended and
+	// b.unblocked.
 	unblock   chan string
 	ended     chan struct{} // closed when the blocking command has ended
 	unblocked bool          // CLIENT UNBLOCK has ended the command; valid once b.ended is closed
@@ -120,8 +121,8 @@ func (b *blockedCall) run(commandBytes int) {
 		b.expired = timer.C
 	}
 	b.policy = c.server.config.Guard.Changed()
-	// Check the rights to all keys now. The command is first tried with its first key alone, and if that succeeds,
-	// nothing else would check the other keys.
+	// If b.FirstAlone is set, the command may succeed on its first key without touching the others. The rights to the
+	// other keys would then go unchecked, so check all keys now.
 	if b.FirstAlone != nil && b.refuse(c.permit(c.database, b.cmd, b.args, c.batchWait())) {
 		return
 	}

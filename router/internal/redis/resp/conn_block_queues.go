@@ -24,17 +24,17 @@ import (
 //   - If that waiter finds nothing, the others would not either, so the queue waits for the next change.
 //   - If that waiter leaves, with or without an element, the queue wakes the next waiter.
 //
-// A command such as "BLPOP k1 k2" pops from k1 if it can, even if it was woken for k2. To be fair, it first lets the
-// earlier waiters for k1 retry, until one of them finds nothing. A waiter only ever waits for earlier ones, so there
-// is no deadlock.
+// A command such as "BLPOP k1 k2" pops from k1 if it can, even if it was woken for k2. For fairness, it first lets
+// the earlier waiters for k1 retry, until one of them finds nothing. A waiter only ever waits for earlier ones, so
+// there is no deadlock.
 //
 // Two rules ensure that no write is missed:
 //
 //   - A waiter joins its queues before its first attempt, so a change during that attempt wakes it.
-//   - A Wait request carries a version of the key, and the leader answers at once if the key has changed since. That
-//     version is no newer than the last attempt of any queue, except queues that are due anyway.
+//   - A Wait request carries a version of the key, and the leader answers at once if the key has changed since. Every
+//     queue has either tried this version or a newer one, or is already due for a retry.
 //
-// The mutex guards all keys, queues and queue entries. No request is started while it is held.
+// The mutex guards all keys, queues and queue entries. No request is started while the mutex is held.
 type waitQueues struct {
 	store Store
 	bytes budget.Shared // the memory of blocked commands and their queue entries
@@ -77,8 +77,8 @@ type waitQueue struct {
 	yielding map[*place]bool
 }
 
-// waiter represents a blocked command in the queues of its keys. It runs one retry at a time. If several keys wake it
-// before a retry begins, that one retry serves for all of them.
+// waiter represents a blocked command in the queues of its keys. The command runs one retry at a time. If several of
+// its keys change before the next retry begins, the command is still retried only once.
 type waiter struct {
 	// caller identifies the blocked command's user. The router acts as this user when it waits for the command's keys
 	// to change.
@@ -197,9 +197,9 @@ func (t *waitQueues) foundNothing(w *waiter, versions []uint64) {
 		if q.wakeup != nil || k.cancel != nil {
 			continue
 		}
-		// Ask the store to answer once the key's version differs from k.version. First update k.version to what the
-		// command has just seen, or the store might answer at once. Skip the update if the key has other queues.
-		// Their clients may not have seen the new version, and must still be woken for it.
+		// The request below waits until the key's version differs from k.version. Set k.version to the version that
+		// the command has just seen, so that the request does not return at once. But keep the old version if other
+		// queues wait on the same key. Their clients must still be woken for the new version.
 		if versions != nil && len(k.queues) == 1 {
 			k.version = versions[p.nth]
 		}

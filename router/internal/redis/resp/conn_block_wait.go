@@ -107,8 +107,8 @@ func (b *blockedCall) mayTry() bool {
 // pushWhileBlocked starts a goroutine that sends pushes while the connection waits in a blocking command. The
 // goroutine owns c.writer meanwhile.
 //
-// The returned function stops the goroutine and waits for it. This can take long if the client does not read. After
-// stallTime, the function calls onStall and goes on waiting. It returns true if it has called onStall.
+// The returned function "stop" ends the goroutine and waits for it. If the client does not read, this wait can exceed
+// stallTime. In that case "stop" calls onStall, goes on waiting, and finally returns true.
 func (c *conn) pushWhileBlocked() (stop func(onStall func()) (stalled bool)) {
 	if c.subscriber == nil && c.tracker == nil && c.inbox.Load() == nil {
 		return func(func()) bool { return false }

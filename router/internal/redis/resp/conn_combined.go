@@ -16,8 +16,8 @@ import (
 //
 // Second, the server limits its overdraft, which is the memory that it holds beyond Config.MaxHeldBytes. An overdraft
 // comes from writes that return a value, such as GETDEL. The value cannot be dropped, because the write has already
-// taken effect. At half of MaxOverdraftBytes, such writes are refused before they run. Above MaxOverdraftBytes, a
-// client whose socket is full is disconnected, as with Redis's maxmemory-clients.
+// taken effect. Once the overdraft reaches half of MaxOverdraftBytes, the server refuses such writes. Once it exceeds
+// MaxOverdraftBytes, the server disconnects clients that read too slowly, like Redis with maxmemory-clients.
 type Combined struct {
 	MaxOverdraftBytes int64
 }

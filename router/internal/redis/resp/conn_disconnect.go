@@ -16,19 +16,18 @@ var errHalfClosed = fmt.Errorf("the client ended its side of the connection, and
 
 var errClientGone = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the client disconnected while the command waited; nothing was written")
 
-// jobWait stops a long pipeline of jobs once its client has left. It records when the pipeline's first job began.
-// After a grace period, the connection checks before each batch that the client is still there. Within one batch,
-// optimistic.Runner drops the abandoned jobs instead.
+// jobWait stops a long pipeline of jobs once its client has left. It records when the first job began. After a grace
+// period, the connection checks before each batch of jobs that the client is still there.
 type jobWait struct{ began time.Time }
 
-// clientIsGone reports whether the client has left. It is called before each batch with jobs, and returns false until
-// the pipeline has run for the duration halfCloseGrace. After that it sends the buffered replies, and sees whether
-// the write fails. Looking for EOF would not work: unread input can hide it, and a client that has closed only its
-// sending side still wants its replies.
+// clientIsGone reports whether the client has left during a long pipeline of jobs. At first it always returns false.
+// Once halfCloseGrace has passed, it sends the buffered replies, and returns true if the write fails.
 //
-// After CLIENT REPLY OFF nothing is sent, so the client never counts as gone. That is intended: such a client may
-// leave right after its last command, and Redis would still run all its commands. The size of the connection's
-// buffers limits that remaining work.
+// Looking for EOF would not work. Unread input can hide the EOF, and a client that has closed only its sending side
+// still wants its replies.
+//
+// After CLIENT REPLY OFF nothing is sent, so the client never counts as gone. As in Redis, all its commands then run
+// even if it leaves. The size of the connection's buffers limits how many commands it can leave behind.
 func (w *jobWait) clientIsGone(c *conn) bool {
 	if w.began.IsZero() {
 		w.began = time.Now()

@@ -115,8 +115,8 @@ func (jc jobConn) List(j *eval.Job, db *commands.Database, w *wire.Writer, in ev
 
 func (jc jobConn) EnterHash(home, hash partition.Hash) error {
 	b := jc.conn.batch
-	// If the batch is empty, this job is part of a chain, a series of commands that run strictly in order. It cannot
-	// overtake another command, so it may use any partition hash.
+	// A job runs either in the batch or in a chain, which executes its commands strictly in order. If the batch is
+	// empty, this job is in a chain. There it cannot overtake another command, so it may use any partition hash.
 	if b.empty() {
 		return nil
 	}

@@ -63,9 +63,9 @@ func (c *conn) chargeKeys(held *int, keys int) string {
 	return ""
 }
 
-// takesWhole reports whether the batch has room for a command with this many keys, and reserves memory for their
-// requests if necessary. If it returns true, the caller must add the command to the batch. The memory is released
-// only when the batch has run.
+// takesWhole reports whether a command with this many keys fits into the batch without being split. If so, it
+// reserves any memory that the command's requests need. The caller must then add the command, because only running
+// the batch releases this memory.
 func (b *batch) takesWhole(keys int) bool {
 	return keys <= ownRequests || keys <= maxBatchRequests && b.reserve(keys)
 }
@@ -111,9 +111,9 @@ func (b *batch) hold(s *slot, n int) bool {
 	return true
 }
 
-// returningWrites limits how many value-returning writes, such as GETDEL, one batch may hold. The response to such a
-// write has the only copy of the value, so it must be kept even if memory is short. Its size is not known in advance
-// either. So a connection starts with a low limit, and adapts it to the response sizes that it sees.
+// returningWrites limits how many value-returning writes, such as GETDEL, one batch may hold. The router must keep
+// such a value even if memory is short, because no other copy is left. The sizes of the values are not known in
+// advance. So the limit starts low, and adapts to the sizes seen so far.
 type returningWrites struct {
 	count int
 	extra int // extra raises the batch's limit on writes such as GETDEL: the limit is minReturningWrites + extra.

@@ -40,8 +40,8 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 		c.batch.add(commandPlan{requests: requests}, chunk)
 		c.executeBatch()
 		if !c.server.budget.TryGrow(held, q.Bytes+s.ValueBytes) {
-			// It is safe to refuse the command halfway, because it has written nothing. Only a read such as MGET
-			// collects values, and so can run out of memory here.
+			// It is safe to refuse the command halfway. Only reads such as MGET collect values, so a command that
+			// gets here has written nothing.
 			c.addReply(commands.Fails(c.server.errNoRoom(cmd, q.Bytes+s.ValueBytes)), held)
 			return
 		}

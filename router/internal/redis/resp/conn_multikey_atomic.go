@@ -10,11 +10,11 @@ const (
 	MultiKeyPerKey = "per-key"
 )
 
-// keyGroup makes a command such as MSET or MGET atomic (X15).
+// keyGroup makes a command such as MSET or MGET atomic (X15). It groups the command's requests, so that they are
+// executed together as one execute.Command.
 //
-// The command still adds one request per key to the batch. So the code for ordering, permissions, memory, WATCH and
-// tracking needs no special case. The only difference is that the group's requests are executed together, as one
-// execute.Command.
+// The batch holds one request per key, just as for a command that is not atomic. So the code for ordering,
+// permissions, memory, WATCH and tracking needs no special case.
 type keyGroup struct {
 	slots []*slot // the consecutive elements of batch.slots that hold the command's requests
 }

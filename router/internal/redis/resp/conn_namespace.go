@@ -22,10 +22,10 @@ func (c *conn) followNamespace(cmd *command) string {
 	case !known && (cmd.needs.metered || cmd.Group == "pubsub"):
 		// Refuse the command until the user's namespace is known. Otherwise it could run in the root namespace.
 		return errLoading
-	// Run the command without switching namespaces in two cases:
+	// Run the command in the connection's current namespace in two cases:
 	//   - The user's namespace is not known yet.
-	//   - The user's namespace has changed, but the connection must not follow. Commands such as AUTH and RESET still
-	//     run, so that the client can recover.
+	//   - The user's namespace has changed, but the connection is tied to the old one, for example by a subscription.
+	//     Only commands such as AUTH and RESET then run, so that the client can recover.
 	case !known, mustNotMove && cmd.needs.public:
 		return ""
 	case mustNotMove:

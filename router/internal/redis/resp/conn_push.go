@@ -119,8 +119,8 @@ func (c *conn) checkSubscriptions() {
 	c.checkEventRights()
 }
 
-// requireSubscribe checks that the user may still subscribe to all the given channels or patterns. If not, it writes
-// an audit line and fails the connection. The names include the namespace's prefix.
+// requireSubscribe checks that the user may still subscribe to all the given channels or patterns. If not, it sets
+// c.err, which closes the connection. The names include the namespace's prefix.
 func (c *conn) requireSubscribe(f family, names [][]byte) {
 	c.awaitIdentity()
 	forbidden := func(full []byte) bool { return !c.namespace.owns(full) || f.permitSubscription(c, full) != "" }
@@ -129,9 +129,9 @@ func (c *conn) requireSubscribe(f family, names [][]byte) {
 	}
 }
 
-// awaitIdentity waits up to 5 s while the router is too busy hashing passwords to verify the user's credentials. Call
-// it before checking the rights of a connection that is already logged in. Otherwise the temporary error ErrBusy
-// could be mistaken for revoked credentials.
+// awaitIdentity waits up to 5 s until the router can verify the user's credentials. While the router has too many
+// passwords to hash, verification fails with ErrBusy. Call this method before checking the rights of a logged-in
+// connection, so that ErrBusy is not mistaken for revoked credentials.
 func (c *conn) awaitIdentity() {
 	for tries := 0; tries < 50 && c.err == nil && errors.Is(c.caller.Err(), access.ErrBusy); tries++ {
 		wait(c.ctx, 100*time.Millisecond)

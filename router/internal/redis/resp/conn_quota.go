@@ -8,8 +8,8 @@ import "github.com/miruvor/miruvor/router/internal/tenant/guard"
 type batchGrowth struct{ sum guard.PipelineGrowth }
 
 // admits adds the size of a command's writes to the batch's total, and reports whether the storage quota lets the
-// command join the batch. The first command of a batch always may. The writes of a job are not known yet, so they are
-// not counted.
+// command join the batch. The first command of a batch is always admitted. A job's writes are not counted, because
+// they are unknown until it runs.
 func (g *batchGrowth) admits(caller *guard.Caller, p *commandPlan, isFirst bool) bool {
 	if isFirst {
 		g.sum.Reset()

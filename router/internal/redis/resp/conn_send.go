@@ -33,9 +33,9 @@ func (c *conn) send(chunk []byte) (int, error) {
 	timeout := c.server.config.WriteTimeout
 	switch _, secure := c.net.(*tls.Conn); {
 	case c.pushing, !c.server.dropsSlowClients():
-	// The next two cases apply while memory is short, and disconnect the client if its socket is full. Without TLS,
-	// the incomplete TryWrite above has shown that the socket is full. With TLS, TryWrite always returns 0, so detect
-	// a full socket with a short write timeout.
+	// The next two cases apply while memory is short. They disconnect the client if the socket's send buffer is full:
+	//   - With TLS, TryWrite never writes anything. So try a normal write with a short timeout.
+	//   - Without TLS, TryWrite has already found the buffer full.
 	case secure:
 		timeout = fullSocketTime
 	default:

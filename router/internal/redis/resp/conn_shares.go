@@ -18,9 +18,9 @@ func (c *conn) claimSlot() string {
 	return ""
 }
 
-// claimSlotOrRestore is called after a login, and counts the connection against the connection limit of the new
-// user's namespace. If that namespace is full, it undoes the login and returns the error reply. The connection then
-// counts for its previous namespace again.
+// claimSlotOrRestore is called after a login, and takes a slot in the new user's namespace. A slot is one of the
+// limited number of connections that a namespace may have. If no slot is free, the method undoes the login and
+// returns the error reply.
 func (c *conn) claimSlotOrRestore(restoreLogin func()) string {
 	wasClaimed := c.slot.Claimed()
 	errText := c.claimSlot()
@@ -36,9 +36,9 @@ func (c *conn) claimSlotOrRestore(restoreLogin func()) string {
 	return errText
 }
 
-// acquireLasting reserves n bytes that a client may hold indefinitely, as a blocked command does, and reports whether
-// it could. Two limits apply: s.budget for all commands, and s.lasting for such long-held memory, of which each user
-// gets a share.
+// acquireLasting reserves n bytes that a client may hold indefinitely, for example in a blocked command. It returns
+// false if the bytes do not fit. They must fit into s.budget, the general memory limit. They must also fit into the
+// user's share of s.lasting, the limit for long-held memory.
 func (s *Server) acquireLasting(owner string, n int) bool {
 	if !s.lasting.TryAcquire(owner, n) {
 		return false

@@ -15,10 +15,10 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// tracker is the state of a connection with CLIENT TRACKING on. So that no stale value stays in the client's cache,
-// the connection must follow two rules, which tracking.Table explains:
-//   - It registers a command's keys before it sends any of the command's requests.
-//   - It writes invalidations only while its batch is empty, that is, while no command awaits a reply.
+// tracker is the state of a connection with CLIENT TRACKING on. The connection must follow two rules, or stale values
+// could stay in the client's cache (see tracking.Table):
+//   - It starts to track a command's keys before it sends any of the command's requests.
+//   - It writes invalidations only while no command awaits a reply.
 type tracker struct {
 	*tracking.Client
 	trackingMode
@@ -30,8 +30,8 @@ type tracker struct {
 	redirectBroken bool
 
 	readable guard.Spans // the keys that the user could read at the last check of permissions
-	// policy is closed when the access policy changes, and t.readable must then be computed again. It is nil if the
-	// user's rights could not be determined.
+	// The channel "policy" is closed when the access policy changes. t.readable must then be computed again. The
+	// channel is nil if the user's rights could not be determined.
 	policy <-chan struct{}
 }
 
@@ -125,15 +125,15 @@ func (t *tracker) recordWrite(req *commands.KeyRequest, response *kvpb.Response)
 				t.wrote(write.Of(w).Key, 0)
 			}
 		}
-	// Treat the key as written if the outcome is unknown. Do the same for a Txn whose comparison has failed, because
-	// a command with the option IFNE ("if not equal") writes in exactly that case.
+	// Treat the key as written if the outcome is unknown, or if a write with the option IFNE ("if not equal") has
+	// run. An IFNE write is sent as a Txn that tests for equality, so it runs when Succeeded is false.
 	case failure != nil, req.WholeTag && !response.GetTxn().GetSucceeded():
 		t.wrote(req.Key, 0)
 	case !result.Applied, result.Op == shardcmd.Delete && !result.Existed:
 	case t.noLoop && (result.Op == shardcmd.SetBit || result.Op == shardcmd.SetRange || result.Op == shardcmd.Collection):
-		// Record nothing, so that the client gets an invalidation despite NOLOOP. NOLOOP recognizes the client's own
-		// change by the key version in the response. But these writes may change nothing, and then return the version
-		// from another client's change. NOLOOP would wrongly suppress the invalidation for that change.
+		// Record nothing, so that the client gets an invalidation despite NOLOOP. NOLOOP suppresses the invalidation
+		// for the key version that a write returns. But a write such as SETBIT can leave the key unchanged. It then
+		// returns the existing version, which may stem from another client's write.
 	default:
 		t.wrote(req.Key, result.Version)
 	}
@@ -151,9 +151,9 @@ func (t *tracker) wrote(key []byte, version uint64) {
 	}
 }
 
-// scriptTracking collects the keys that one run of a script uses, for CLIENT TRACKING. The script may get a value
-// that was read earlier for another script, so the exact time of each read is unknown. To miss no change, all keys
-// are tracked as if they had been read just before the script was submitted.
+// scriptTracking collects the keys that one run of a script uses, for CLIENT TRACKING. The scripts of a round share
+// their reads, so the exact time of each read is unknown. To miss no change, tracking assumes the earliest possible
+// time, just before the script was submitted.
 type scriptTracking struct {
 	table       *table
 	tracker     *tracker
@@ -210,8 +210,8 @@ func (c *conn) readableKeys() (policy <-chan struct{}, readable guard.Spans) {
 	policy = c.server.config.Guard.Changed()
 	readable, err := c.caller.ReadableSpans()
 	if err != nil {
-		// Return a nil channel, which makes the caller check the rights again next time. It must not wait for the
-		// access policy to change, because the error may go away without such a change.
+		// Return a nil channel, so that the caller checks the rights again next time. With a real channel, the caller
+		// would wait for a new access policy, although the error may go away sooner.
 		return nil, nil
 	}
 	return policy, readable

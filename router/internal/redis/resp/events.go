@@ -17,9 +17,9 @@ const (
 	keyspacePrefix = "__keyspace@"
 	keyeventPrefix = "__keyevent@"
 	eventInfix     = "__:"
-	// eventPatternPrefix is the prefix that a PSUBSCRIBE pattern must have to receive keyspace events. This rule
-	// protects programs that subscribe to *, and want only what clients publish. Without it, they would get an event
-	// for every write in the cluster, and be disconnected whenever events are lost.
+	// eventPatternPrefix is the prefix that a PSUBSCRIBE pattern must have to receive keyspace events. So "PSUBSCRIBE
+	// *" receives only the messages that clients publish. Without this rule, such a subscriber would get an event for
+	// every write, and be disconnected whenever events are lost.
 	eventPatternPrefix = "__key"
 )
 

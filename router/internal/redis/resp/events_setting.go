@@ -108,9 +108,9 @@ func (s *eventSetting) encode() []byte {
 	return binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, s.stamp), uint16(s.value))
 }
 
-// adopt takes over another router's value of notify-keyspace-events if it is newer than the local value. It returns
-// true if the new value enables more kinds of events and has arrived more than maxSettingDelay late. This router did
-// not send those events in the meantime, so its subscribers may have missed some.
+// adopt compares another router's value of notify-keyspace-events with the local value, and keeps the newer one. It
+// returns true if local subscribers may have missed events. This is the case if the adopted value enables further
+// events, and was set more than maxSettingDelay ago.
 func (s *eventSetting) adopt(encoded []byte) (missed bool) {
 	if len(encoded) < encodedSettingBytes {
 		return false

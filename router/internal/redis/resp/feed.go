@@ -118,8 +118,8 @@ func (f *follower) follow(ctx context.Context, r *feedRun) {
 	s.tracking.SetCurrent(false)
 }
 
-// setState records that the stream of key changes has started, or that it has failed if err is not nil. It returns
-// true for the first of a series of failures, and false otherwise.
+// setState records the state of the stream of key changes. A nil err means that the stream has started, and any other
+// err means that it has failed. The result is true only for the first failure of a series.
 func (f *follower) setState(r *feedRun, err error) (first bool) {
 	following := err == nil
 	f.server.tracking.SetCurrent(following)

@@ -40,8 +40,9 @@ const (
 	halfCloseGrace = time.Second
 	// idleTime is how long a connection must be without input before it frees the buffers of its last pipeline.
 	idleTime = time.Second
-	// While memory is short, the server may disconnect a client whose socket is full. With TLS, a socket counts as
-	// full once a write has blocked for fullSocketTime.
+	// While memory is short, the server may disconnect a client that reads so slowly that the socket's send buffer
+	// fills up. With TLS, the server cannot test the buffer directly. It assumes a full buffer once a write has
+	// blocked for fullSocketTime.
 	fullSocketTime = 50 * time.Millisecond
 )
 
@@ -56,17 +57,17 @@ const (
 	// maxBatchRequests bounds the store requests of the pipelined commands that run together in one batch. A single
 	// command with more keys than this is split into parts, or runs alone.
 	maxBatchRequests = 1024
-	// maxBatchCalls is the most commands in one batch, including those that need no store. The limit also bounds
-	// memory. Each command may be a job, and each job may use 1 KiB outside the memory budgets.
+	// maxBatchCalls is the most commands in one batch, including those that need no store. It also bounds the memory
+	// of the batch's jobs, because each job may use 1 KiB that no memory limit counts.
 	maxBatchCalls = 1024
 	// maxMergedBytes limits the size of a store request that merges several pipelined writes or read ops on one key.
 	maxMergedBytes = 256 << 10
 	// coalesceDelay is how long finished replies wait for the rest of their batch, so that all can be sent together.
 	// After that time they are sent anyway, so a slow command does not hold up the replies before it.
 	coalesceDelay = 5 * time.Millisecond
-	// minSwitches is how many times a pipeline must alternate between jobs and other commands before it pays to run
-	// all of them as jobs (the type chain). Normally each such switch costs a commit. Running everything as jobs
-	// usually takes two commits in total.
+	// In a pipeline, each switch between a job and another command normally costs a commit. Running all the commands
+	// as jobs usually takes only two commits in total. minSwitches is the least number of switches for which the
+	// router does so.
 	minSwitches = 2
 	// A pipeline may switch often between jobs and other commands. Running all its commands as jobs saves one commit
 	// per switch, but costs CPU time for each request. So the router does this only if the average number of requests
@@ -80,16 +81,16 @@ const (
 	requestBytes = 768
 	// ownRequests is how many store requests each batch may hold without reserving memory for them.
 	ownRequests = 32
-	// Small responses, of at most budget.FreeBytes each, need not count against the memory limit Server.budget.
-	// maxFreeBytes limits the total size of these exempt responses in one batch.
+	// maxFreeBytes is how many bytes of small responses one batch may hold without counting them against the memory
+	// limit Server.budget. A response is small if it has at most budget.FreeBytes.
 	maxFreeBytes = 1 << 20
 	// entryOverhead is roughly the memory that a watched or tracked key takes in addition to its name.
 	entryOverhead = 256
 )
 
 // Before an EXEC with APPENDs runs, the router estimates how long each string will become. If an estimate exceeds
-// maxAppendedBytes, the EXEC runs as a job instead of as one Txn. The threshold is only half of the maximum value
-// size, because the estimate can be too low. For example, INCR can add more bytes than its arguments have.
+// maxAppendedBytes, the EXEC runs as a job instead of as one Txn. The threshold leaves a wide margin, because the
+// estimate can be too low. For example, it misses the digits that an INCR in the same EXEC adds.
 const maxAppendedBytes = commands.MaxValueBytes / 2
 
 // Limits for blocking commands.
@@ -110,8 +111,9 @@ const (
 	// maxPrefixes bounds the CLIENT TRACKING prefixes of one connection, because each prefix is compared with every
 	// other.
 	maxPrefixes = 1024
-	// maxInboxBytes bounds the invalidations that are queued for a connection which is the target of CLIENT TRACKING
-	// ... REDIRECT. Above this size they are replaced by one invalidation of all keys.
+	// With the REDIRECT option of CLIENT TRACKING, invalidations are queued in the target connection's inbox.
+	// maxInboxBytes limits the size of one inbox. If the inbox overflows, its contents are replaced by one
+	// invalidation of all keys.
 	maxInboxBytes = 1 << 20
 	// With the REDIRECT option of CLIENT TRACKING, invalidations are queued in another connection's inbox.
 	// inboxKeyBytes is the memory overhead of each queued key. It assumes the worst case of one key per invalidation.
@@ -130,13 +132,13 @@ const (
 	//   - If its stream of key changes is down, it tells clients with CLIENT TRACKING to flush their caches.
 	//   - It compares its value of notify-keyspace-events with those of the other routers.
 	feedTick = 5 * time.Second
-	// CONFIG SET sends a new value of notify-keyspace-events to the other routers, and by default waits this long for
-	// them. If the value takes longer than maxSettingDelay to reach a router, that router assumes that its
-	// subscribers have missed events.
+	// maxSettingDelay is how long a new value of notify-keyspace-events may take to reach another router. A router
+	// that gets the value later assumes that its subscribers have missed events. The limit equals the default time
+	// for which CONFIG SET waits for the other routers.
 	maxSettingDelay = time.Second
-	// A new access policy can enable keyspace events. If it reaches a router late, the router's subscribers miss
-	// events. A policy counts as late if it follows more than maxPolicySilence without contact to the placement
-	// driver. A router normally hears from the driver three times in that period.
+	// maxPolicySilence is the longest normal gap between two messages from the placement driver. It is three times
+	// the usual interval. After a longer gap, a new access policy may have arrived late. If this policy enables
+	// keyspace events, the router assumes that its subscribers have missed some.
 	maxPolicySilence = 3 * time.Second
 	// These constants limit how often a namespace may change notify-keyspace-events. It may make settingBurst changes
 	// at once, and then one per settingInterval. The limit exists because each change writes to etcd and sends a new
@@ -173,9 +175,11 @@ const (
 	// codes. Those beyond the limit count as ERR.
 	maxErrorCodes     = 128
 	maxErrorCodeBytes = 32
-	// These limit how long INFO waits for a new count of the keys, before it shows the previous count. plainCountWait
-	// applies to INFO without arguments, and is short because libraries send that whenever they connect.
-	// namedCountWait applies if INFO names its sections.
+	// These constants limit how long INFO waits for a new count of the keys. After that time, INFO shows the previous
+	// count.
+	//   - plainCountWait is for INFO without arguments. It is short, because libraries send INFO whenever they
+	//     connect.
+	//   - namedCountWait is for INFO with section names, as in "INFO keyspace".
 	plainCountWait = 20 * time.Millisecond
 	namedCountWait = time.Second
 	// maxMonitors bounds the MONITOR connections of one namespace, because each command is passed to all of them.

@@ -56,12 +56,12 @@ func (l *listing) scan(r keyRange, visit visitFunc) error {
 	})
 }
 
-// scanSpans visits the stored keys, with their database prefix, in the given sorted spans. It uses only the direction
-// and the limit of r.
+// scanSpans visits the stored keys in the given sorted spans. The keys include their database prefix. Of r, only the
+// direction and the limit are used.
 //
-// Database 0 of the root namespace has no prefix, so its spans can include the key ranges that are reserved for other
-// databases. The scan skips such a range when it meets a key in it. Splitting the spans in advance would make every
-// scan of that database ask all shards several times.
+// Database 0 of the root namespace has no prefix, so its spans can include ranges that are reserved for other
+// databases. The scan skips a reserved range when it meets a key there. Cutting these ranges out in advance would
+// give more spans, and each span costs a request to all shards.
 func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange, visit visitFunc) error {
 	for more := true; more && len(spans) > 0; {
 		at := 0
@@ -86,9 +86,9 @@ func (l *listing) scanSpans(ctx context.Context, spans []guard.Span, r keyRange,
 	return nil
 }
 
-// beyond returns the part of the span s that remains to be scanned. The scan has stopped at the key "hidden", which
-// lies in a range reserved for other databases. The result continues on the other side of this range. If "hidden" is
-// nil, the scan has reached the end of s, and the result is nil.
+// beyond returns the part of the span s that remains to be scanned. A scan stops early when it meets a key in a range
+// that is reserved for other databases. The argument "hidden" is this key, and the result is the part of s beyond the
+// reserved range. If "hidden" is nil, nothing remains.
 func beyond(s guard.Span, hidden []byte, reverse bool) []guard.Span {
 	if hidden == nil {
 		return nil
@@ -126,10 +126,11 @@ func (l *listing) count() (n int64, err error) {
 }
 
 // readCounter returns the number of keys in the database. It reads counters that the shards keep, which saves a scan.
-// It returns ErrNoCounters if a scan is necessary:
-//   - The database is in the root namespace.
-//   - The user may read only some of the keys.
+// It returns ErrNoCounters in any of these cases:
 //   - The command runs in a job, whose uncommitted writes must be counted too.
+//   - The database is in the root namespace.
+//   - Config.Counters is nil.
+//   - The user may read only some of the keys.
 func (l *listing) readCounter(readable guard.Spans) (int64, error) {
 	k, read := l.database.Keyspace, l.conn.server.config.Counters
 	if l.job != nil || k.Namespace.IsRoot() || read == nil || !readable.Covers(spansOf(k)) {

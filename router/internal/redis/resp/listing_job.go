@@ -48,11 +48,11 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 	}
 	slices.SortFunc(used, func(a, b optimistic.UsedKey) int { return compare(a.Key, b.Key) })
 	more := true
-	// Merge the keys from the stores with the sorted slice "used", which holds the keys that the transaction has read
-	// or written. If a key is in both, the transaction's state wins.
+	// Merge two sorted lists: the keys from the stores, and the keys that the transaction has used (read or written).
+	// For a key in both lists, the transaction's state wins.
 	//
-	// visitUsed is called with each key from the stores. It advances through the slice up to and including this key,
-	// and returns true if the slice has the key too. A final call with nil visits the rest of the slice.
+	// visitUsed(k) visits the remaining used keys up to and including k, and reports whether k was among them.
+	// visitUsed(nil) visits all that remain.
 	visitUsed := func(stored []byte) (found bool) {
 		for ; more && len(used) > 0 && (stored == nil || compare(used[0].Key, stored) <= 0); used = used[1:] {
 			found = bytes.Equal(used[0].Key, stored)
@@ -126,9 +126,9 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 	if err != nil {
 		return err
 	}
-	// Fail if the scan above has stopped early, at optimistic.MaxKeys. The transaction does not always fail by
-	// itself, because it may use more keys in a one-shard namespace. It would then delete only some of the keys and
-	// report success.
+	// Fail if the scan above has stopped early because there are too many keys. Without this check, the command could
+	// delete only some keys and report success. The transaction's own key limit does not prevent that, because it is
+	// higher in a one-shard namespace.
 	if len(keys) > optimistic.MaxKeys {
 		l.err = l.job.Tx().TooManyKeys(optimistic.MaxKeys)
 		return l.err

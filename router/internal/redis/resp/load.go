@@ -7,9 +7,9 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// This file samples jobs and published messages for the load statistics. Other requests are sampled when the router
-// sends them to a store. A job cannot be sampled there, because it shares its reads and its commit with other jobs. A
-// message never goes to a store.
+// This file samples jobs and published messages for the load statistics. The router's usual sampling looks at each
+// request to a store, which does not work for them. A job shares its requests with other jobs, and a message never
+// goes to a store.
 
 // sampleInJob samples a request of a script or another job for the load statistics. If the job runs again after a
 // conflict, its requests count again.

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// namespace converts between the channel and key names that a client sees, and full names, which start with the
-// namespace's prefix. Permission checks, Pub/Sub and CLIENT TRACKING all work with full names.
+// namespace adds and removes the namespace's prefix on the names of keys and channels. A client sees the names
+// without the prefix. Permission checks, Pub/Sub and CLIENT TRACKING use full names, which include the prefix.
 type namespace struct {
 	guard.Namespace
 	guard *guard.Guard

@@ -27,7 +27,7 @@ const errReplaced = "READONLY another router has become the master, and the comm
 // Masters knows which router is announced to Redis Sentinel clients as the master of each namespace.
 type Masters interface {
 	// Master returns the address of the router that Sentinel announces as a namespace's master, or "" if there is
-	// none. The second result is true if that is this router. The call may block.
+	// none. The result "own" is true if this router is the master. The call may block.
 	Master(namespace string) (addr string, own bool)
 	// MasterPorts returns one address for each router that serves clients: the address that Sentinel would announce
 	// if that router were the master.
@@ -135,8 +135,9 @@ func (c *conn) checkRole(in invocation) string {
 	return ""
 }
 
-// roleNamespace returns the connection's namespace, for looking up which router Sentinel announces as its master. It
-// does not use c.namespace, which is out of date between a login and the next command.
+// roleNamespace returns the name of the connection's namespace. Callers need it to look up the router's Redis role,
+// because each namespace has its own master. They cannot use c.namespace, which is out of date between a login and
+// the next command.
 func (c *conn) roleNamespace() string {
 	n, _ := c.caller.Namespace()
 	return cmp.Or(n.Name, c.server.config.Namespace)

@@ -17,17 +17,18 @@ type Store interface {
 	// DeleteRange deletes the keys in the request's range. It deletes a limited number at a time, so it is not
 	// atomic.
 	DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error
-	// StartInternal sends a request like Start, but leaves all permission checks to the caller. One such request may
-	// serve the scripts of several users. The request's keys must have one partition hash. Of the options, only
+	// StartInternal sends a request like Start, but leaves all permission checks to the caller. This lets the scripts
+	// of different users share a request. The request's keys must have one partition hash. Of the options, only
 	// o.Until and o.FailFast apply.
 	StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response))
 	// StartTxnInternal starts a transaction like StartTxn, but checks no permissions.
 	StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result))
-	// StartWait starts to wait until a key's version differs from the given one. Zero stands for an absent key.
+	// StartWait starts to wait until a key's version differs from "seen". Version zero stands for an absent key.
 	// StartWait checks no permissions and charges no quota.
 	//
 	// The callback is called once, and must not block. If the key may have changed, the callback gets true and a
-	// version that the key has had. Otherwise it gets false, after about 20 s, when ctx ends, or when the wait fails.
+	// version that the key has had. It gets false if about 20 s pass without a change, if ctx ends, or if the wait
+	// fails.
 	StartWait(ctx context.Context, key []byte, seen uint64, respond func(changed bool, version uint64, err *kvpb.ErrorDetail))
 	// Ready reports whether the router has routes. It is called for every command.
 	Ready() bool

@@ -9,12 +9,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-// command is one row of the command table. The reply of COMMAND is built from the same table, so it matches the
-// commands that the router serves.
+// command is one row of the command table. The router uses this table both to run commands and to answer COMMAND.
 //
-// If possible, implement a new command in package commands, as a Plan function that turns it into store requests. The
-// other fields of this struct are for commands that need the connection or the server. If other code must treat a
-// command specially, add a field here instead of comparing the command's name in that code.
+// If possible, implement a new command in the package "commands", with a Plan function that builds its store
+// requests. Use the function fields of this struct only if the command needs the connection or the server. If some
+// code must treat a command specially, add a field here instead of checking the command's name.
 type command struct {
 	commands.Row
 	subs  []command // the command's subcommands, if any
@@ -62,9 +61,9 @@ type command struct {
 	loadsScript bool
 	bySHA       bool // the command names its script by the SHA-1 instead of the source
 
-	// preview is set for a command whose effect cannot be undone, such as PUBLISH. If a script calls such a command,
-	// the command runs only after the script has committed. The script needs a reply at once, and preview writes this
-	// reply. It may run on any goroutine.
+	// preview writes the reply that a script gets for a command such as PUBLISH, without running the command. Such a
+	// command cannot be undone, so it really runs only after the script has committed. Any goroutine may call
+	// preview.
 	preview func(c *conn, w *wire.Writer, args [][]byte)
 	// permitChannels checks the user's rights to the command's channels, and returns the error reply or "". It gets
 	// the arguments after the command's name.

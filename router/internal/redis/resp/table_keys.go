@@ -71,8 +71,8 @@ func writeKeySpecs(w *wire.Writer, c *command) {
 		writeSpec(w, "unknown")
 	case k.AfterStreams:
 		beginKeySpec(w, c)
-		// "startfrom" tells clients where to start searching for the keyword STREAMS. The earliest position is third
-		// from the end of the shortest valid command, which ends with "STREAMS key id".
+		// "startfrom" tells clients the earliest possible position of the keyword STREAMS. The shortest valid command
+		// has -c.Arity words, and its last three words are "STREAMS key id".
 		writeSpec(w, "keyword", "keyword", "STREAMS", "startfrom", -c.Arity-3)
 		w.Text("find_keys")
 		writeSpec(w, "range", "lastkey", -1, "keystep", 1, "limit", 2)

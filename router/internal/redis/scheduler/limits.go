@@ -13,26 +13,27 @@ const (
 	// maxUserRunning bounds how many jobs of one user run at the same time, so that an eighth of maxRunning remains
 	// for other users.
 	maxUserRunning = maxRunning - maxRunning/8
-	// maxIdleUsers is how many users the Scheduler may know before it forgets those without jobs. Remembering
-	// an idle user saves the allocation of its state at its next job.
+	// The Scheduler keeps a user's state after the user's last job has ended, which saves allocating the state again.
+	// It keeps such an idle user only if it knows at most maxIdleUsers users in total.
 	maxIdleUsers = 256
 )
 
 // These limits decide when a job counts as long-running, and when its CPU time is charged to its user's quota
-// (pacer.go). "Work" is an estimate of CPU cost, in the unit that rule C11 defines.
+// (pacer.go). "Work" is an estimate of CPU cost, measured in bytes processed (C11).
 const (
-	// longAfter is how long one run of a job may compute before it counts as a long run, which must take turns on the
-	// CPU. Most scripts take a tenth of that.
+	// longAfter is how long one run of a job may compute before it counts as long-running. Long-running jobs must
+	// take turns on the CPU. Most scripts end within a tenth of longAfter.
 	longAfter = time.Millisecond
-	// A user may have only a few long-running jobs at once. A further one must wait until one of them ends. If no
-	// long-running job of the user succeeds within maxStall, the waiting job fails.
+	// maxStall keeps a job from waiting forever behind endless scripts. A user may have only a few long-running jobs
+	// at once, and further long-running jobs must wait. A waiting job fails if none of the running ones succeeds
+	// within maxStall.
 	maxStall = time.Second
-	// MinChargedWork is the least work (estimated CPU cost) for which a job's running time is charged to its user's
-	// quota. It corresponds to about a millisecond. A job that took long despite less work was only waiting for a
-	// core, and the user should not pay for that.
+	// MinChargedWork is how much work (estimated CPU cost) a job must do before its running time counts against its
+	// user's quota. It equals about a millisecond of computing. A smaller job can be slow only because it waits for a
+	// core, and the user should not pay for waiting.
 	MinChargedWork = 64 << 10
-	// paceWork is the estimated CPU cost of what a job computes between two calls of Pacer.Pace. It corresponds to
-	// about a tenth of a millisecond.
+	// paceWork is how much each call of Pacer.Pace adds to a job's work (estimated CPU cost). It stands for a tenth
+	// of a millisecond of computing, the usual time between two calls.
 	paceWork = MinChargedWork / 10
 )
 

@@ -32,8 +32,8 @@ type Pacer struct {
 	computed time.Duration
 	// charged is how much of the job's computing time has already been charged to p.payer.
 	charged time.Duration
-	// work estimates the job's CPU cost from what the job does, without a clock. AddWork and each call of Pace
-	// increase it. The user's quota is charged for the job's time only once this estimate reaches MinChargedWork.
+	// The field "work" estimates the job's CPU cost without using a clock. AddWork and Pace increase it. While the
+	// estimate is below MinChargedWork, the job's time is not charged to the user's quota.
 	work int
 	// hasPermit is true while the run holds a place in User.permits, the semaphore that limits a user's long-running
 	// jobs.
@@ -44,9 +44,9 @@ type Pacer struct {
 	granted chan struct{}
 }
 
-// Pace blocks a running job while it is another job's turn on the CPU. The job must call it about ten times per
-// millisecond of computing. Pace stops waiting and returns nil if the given channel is closed or the job is
-// cancelled. An error means that the user has too many long-running jobs, and this one must end.
+// Pace makes a running job wait for its turn on the CPU. The job must call Pace about ten times per millisecond of
+// computing. Pace stops waiting and returns nil if the given channel is closed or the job is cancelled. It returns an
+// error if the user has too many long-running jobs. The calling job must then end.
 func (p *Pacer) Pace(stop <-chan struct{}) error {
 	p.work += paceWork
 	if p.mayContinue() {
@@ -72,9 +72,9 @@ func (p *Pacer) mayContinue() bool {
 	return p.computed+elapsed < longAfter && len(p.user.permits) < cap(p.user.permits)
 }
 
-// acquirePermit waits for a permit, which a job needs in order to run for long. Each user has only a few permits. If
-// no job with a permit succeeds within maxStall, the user is marked as stalled and the call fails. While the user is
-// stalled, further calls fail instead of waiting.
+// acquirePermit waits for one of the user's few permits. Each long-running job needs a permit. If no permit holder
+// succeeds within maxStall, the method marks the user as stalled and returns an error. For a stalled user, it returns
+// the error instead of waiting.
 //
 // If the waiting job is cancelled, the method returns nil and leaves p.hasPermit false.
 func (p *Pacer) acquirePermit(stop <-chan struct{}) error {
@@ -141,9 +141,9 @@ func (p *Pacer) End(err error) {
 	p.scheduler.freeRunSlot(p.user)
 }
 
-// releasePermit gives back the permit that allowed the job to run for long. Other jobs of the user may be waiting for
-// a permit, and give up after maxStall without progress. The release counts as progress if this job has succeeded, or
-// if all permits are now free.
+// releasePermit gives back the permit that each long-running job holds. It also records progress if the job has
+// succeeded, or if all the user's permits are now free. Jobs that wait for a permit give up if they see no progress
+// within maxStall.
 func (p *Pacer) releasePermit(succeeded bool) {
 	u := p.user
 	<-u.permits

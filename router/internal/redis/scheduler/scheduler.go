@@ -69,13 +69,11 @@ type User struct {
 	// permits is a semaphore that limits how many long-running jobs the user has at once. A job is long-running once
 	// it has computed for the duration longAfter.
 	permits chan struct{}
-	// progress increases when a long-running job of the user succeeds, and when the last one ends for any reason.
-	// While a job waits for its turn to run for long, it watches this counter. If the counter stops, the running jobs
-	// count as stuck.
+	// progress shows waiting jobs that the user's long-running jobs are not stuck. The counter increases whenever a
+	// long-running job succeeds. It also increases when the number of long-running jobs falls to zero.
 	progress atomic.Int64
-	// stalled is true if the user's long-running jobs seem stuck. It is set when another job has waited for maxStall,
-	// and none of them has succeeded. Jobs beyond the user's limit on long-running jobs then fail at once instead of
-	// waiting.
+	// stalled is true if the user has the maximum number of long-running jobs, and none has succeeded within
+	// maxStall. Further long-running jobs of the user then fail at once instead of waiting.
 	stalled atomic.Bool
 	// waiting holds the user's jobs that wait for a slice of CPU time. cpu.mu guards it.
 	waiting []*Pacer
@@ -90,16 +88,17 @@ func New(cores int) *Scheduler {
 	}
 }
 
-// Join makes the Scheduler report its jobs to the given account, so that they count towards the router's overall
-// memory limit. Pass nil if there is no such limit. Call Join before the first job is admitted.
+// Join makes the Scheduler's jobs count towards the router's overall memory limit. The Scheduler reports their number
+// through the given budget.Account. Pass nil if there is no overall limit. Call Join before the first job is
+// admitted.
 func (s *Scheduler) Join(a *budget.Account) *Scheduler {
 	a.Track(&s.jobs, MaxJobs)
 	s.account = a
 	return s
 }
 
-// Admit counts a new job of the named user. It returns an error if the user or the router has too many jobs.
-// It returns the User in either case, and the caller must pass that to Dismiss.
+// Admit counts a new job of the named user. It returns an error if the user or the router has too many jobs. Even
+// after an error, the caller must pass the returned *User to Dismiss.
 func (s *Scheduler) Admit(name string) (*User, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,8 +8,9 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// call is one call from Lua into a Go function. Arguments are numbered from 1. The Go function pushes its results and
-// returns their number. If a method of this type fails, it raises a Lua error and does not return.
+// call is one call from Lua into a Go function. The first argument has the index 1. The Go function pushes its
+// results onto the Lua stack, and returns how many it has pushed. If a method of this type fails, it raises a Lua
+// error and does not return.
 type call struct {
 	*lua.LState
 	*state

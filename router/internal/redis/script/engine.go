@@ -17,8 +17,8 @@ import (
 )
 
 // MaxBytesWithin derives the memory limit of one script (Config.MaxBytes) from the memory for all scripts. Only
-// maxLargeRuns scripts may use much memory at once, and each gets an equal share. The lower bound leaves room for a
-// few copies of the largest value that a key can hold.
+// maxLargeRuns scripts may use much memory at once, and each gets an equal share. The result is at least 16 MiB, so
+// that a script can hold a few copies of the largest possible value.
 func MaxBytesWithin(budgetBytes int64) int64 {
 	return min(max(budgetBytes/maxLargeRuns, 16<<20), DefaultMaxBytes)
 }
@@ -45,8 +45,8 @@ type Request struct {
 	Keys, Args [][]byte
 	// Proto is the RESP version of the reply, 2 or 3.
 	Proto int
-	// Call runs a Redis command for the script, and returns the reply in the given RESP version. An error aborts the
-	// script. The function may keep args after it has returned. Its next call may overwrite the previous reply.
+	// Call runs a Redis command for the script, and returns the reply in the given RESP version. A non-nil err aborts
+	// the script. Call may retain args. The reply is valid only until the script's next command.
 	Call func(args [][]byte, proto int) (reply []byte, err error)
 	// Allowed reports whether the user may run a command, for the Lua function redis.acl_check_cmd. If it is nil,
 	// every command counts as allowed.
@@ -146,9 +146,10 @@ func (s *state) extendIfWide() {
 	s.timeLimit.Reset(wideTimeouts * s.engine.cfg.Timeout)
 }
 
-// startTimeLimit returns the timer with which one Lua interpreter stops a script at its time limit. The timer's
-// callback must not refer to the interpreter. Go's runtime can keep a stopped timer until it would have fired, and
-// that would keep a discarded interpreter and all its memory alive.
+// startTimeLimit starts a timer that stops a script at its time limit.
+//
+// The timer's callback must not refer to the Lua interpreter. Go's runtime can retain a stopped timer until its
+// deadline. A reference from the callback would keep the interpreter's memory from being freed until then.
 func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, wide *atomic.Bool) *time.Timer {
 	return time.AfterFunc(e.cfg.Timeout, func() {
 		if wide.Load() {

@@ -21,8 +21,8 @@ type largeRuns struct {
 	freed  chan struct{} // closed when a script that holds much memory ends; nil while no script waits for that
 }
 
-// take asks for permission for a running script to hold more than smallRunBytes of memory, and returns nil on
-// success. Otherwise it returns a channel, and the caller tries again when that channel is closed.
+// take asks whether a script may grow beyond smallRunBytes of memory. Only a few scripts may be that large at once. A
+// nil result means yes. Otherwise the caller should wait until the returned channel is closed, and ask again.
 func (l *largeRuns) take(owner string) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -20,15 +20,15 @@ const wideTimeouts = 6
 //     maxLargeRuns of those.
 const (
 	freeRunBytes = 64 << 10
-	// maxSmallRuns is how many scripts can each reserve smallRunBytes at the same time from the memory budget that
-	// all scripts share. It equals the number of jobs that package scheduler runs at once.
+	// maxSmallRuns sizes the scripts' shared memory budget, which allows for this many scripts of smallRunBytes each.
+	// Package scheduler runs the same number of jobs at once.
 	maxSmallRuns  = 256
 	smallRunBytes = 1 << 20
 	maxLargeRuns  = 4
 )
 
-// A running script regularly calls Pacer.Pace, which may pause it to let other scripts use the CPU. To time those
-// calls, the script's work is counted in steps. One step takes about as long as a Lua instruction.
+// A script's work is counted in steps. One step takes about as long as a Lua instruction. Whenever a script has done
+// stepsPerPace steps, it calls Pacer.Pace to let other scripts use the CPU.
 const (
 	stepsPerPace = 1024
 	pollSteps    = 8

@@ -29,8 +29,8 @@ const (
 // values that are still reachable.
 type memory struct {
 	used, measureAt int64
-	// scratch counts the bytes that running Go library functions have allocated for the script. They are counted
-	// separately, because no Lua value refers to them yet.
+	// scratch counts the temporary bytes of the Go library functions that the script is currently calling. No Lua
+	// value refers to these bytes yet, so they need their own counter.
 	scratch int64
 	small   bool // the script has reserved smallRunBytes from the memory budget that all scripts share
 	large   bool // Engine.largeRuns has allowed the script to hold more than smallRunBytes

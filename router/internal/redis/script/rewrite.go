@@ -9,9 +9,9 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// operatorPrefix starts the string constants that are placeholders for the Go functions in operators.go. After
-// compilation, the function "link" replaces each placeholder with its function. The prefix is random, so no script
-// can forge a placeholder.
+// operatorPrefix marks a Lua string constant as a placeholder for a Go function in operators.go. After a script is
+// compiled, each placeholder is replaced with its function. The prefix is random, so no script can forge a
+// placeholder.
 var operatorPrefix = rand.Text()
 
 // rewriter changes a script's syntax tree, so that operations such as concatenation call the Go functions in
@@ -275,8 +275,9 @@ func (r *rewriter) concat(e ast.Expr) ast.Expr {
 
 // table rewrites a table constructor into a call of the Go function "construct".
 func (r *rewriter) table(e *ast.TableExpr) ast.Expr {
-	// maxArguments is the most keys and values that are passed as separate arguments. If there are more, all but the
-	// last go into a list, because each argument takes one of a Lua function's 200 registers.
+	// maxArguments limits how many of the table's keys and values become separate arguments of the generated call. If
+	// there are more, all but the last are packed into one list. Each argument takes a register, and a Lua function
+	// has only 200.
 	const maxArguments = 16
 	var layout strings.Builder
 	var values []ast.Expr

@@ -12,23 +12,22 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// state is an interpreter. Creating one allocates its call frames and copies the globals, so the Engine keeps states
-// in a pool, and runs of different users follow each other in one state.
+// state is a Lua interpreter. Creating one allocates call frames and copies the globals, so the Engine reuses states
+// from a pool. Over time, one state serves different users.
 //
 // Engine.Run takes a state from the pool, runs the script inside s.protect, and then calls s.release. A script can
-// fail in two ways, and both unwind the Go stack by a panic up to the nearest s.protect:
+// fail in two ways. Each causes a Go panic, which s.protect catches:
 //
-//   - s.throw raises a Lua error. pcall catches it; otherwise it becomes an error reply.
-//   - s.abort ends the run for a limit, SCRIPT KILL or a failed Request.Call. It sets s.aborted, which every pcall
-//     passes on, so a script cannot catch it.
+//   - s.throw raises a Lua error. Unless the script catches the error with pcall, the client gets an error reply.
+//   - s.abort ends the script, and pcall cannot catch it. The cause is an exceeded limit, SCRIPT KILL or a failed
+//     Request.Call.
 //
 // Invariants:
 //
-//   - Nothing passes from one run to the next. Scripts cannot write to the globals or the libraries, and whatever
-//     else a run changes is in s.run, which s.release clears. A state that was aborted or has grown is dropped
-//     instead.
-//   - Go code calls s.charge before it allocates for a script, and s.poll in every loop whose length the script
-//     chooses. Otherwise the limits would not hold inside library functions.
+//   - No data passes from one script to the next. The globals and libraries are read-only. Everything that a script
+//     changes is in s.run, which s.release clears. A state is not reused after an abort, or if it has become large.
+//   - The limits on memory and time also hold inside library functions. For that, Go code must call s.charge before
+//     it allocates for a script. It must call s.poll in every loop whose length the script controls.
 type state struct {
 	engine      *Engine
 	globals     *lua.LTable
@@ -37,9 +36,9 @@ type state struct {
 	// gopher-lua handles an error: it detaches all closures of the thread from their captured variables (upvalues).
 	// On a shared thread, that would also break the closures outside the pcall.
 	threads []*lua.LState
-	// The context "stopped" ends when a script reaches its time limit, is killed, or gets an error from Pacer.Pace.
-	// The interpreter is then discarded. Otherwise its next script reuses the same context and the same timer,
-	// timeLimit.
+	// The context "stopped" is cancelled to abort a script: at its time limit, when it is killed, or when Pacer.Pace
+	// fails. The interpreter is then discarded. Until that happens, all its scripts reuse this context and the timer
+	// below.
 	stopped   context.Context
 	stop      context.CancelCauseFunc
 	timeLimit *time.Timer
@@ -61,8 +60,8 @@ type run struct {
 	seed   uint64 // the state of math.random
 	seeded bool
 
-	// steps counts the script's work, in Lua instructions or their equivalent. At stepsPerPace, the script calls
-	// Pacer.Pace to let other scripts run, and the count starts over.
+	// steps counts the script's work since it last called Pacer.Pace to let other scripts run. One step takes about
+	// as long as a Lua instruction. The next call is due when the count reaches stepsPerPace.
 	steps    int
 	pcalls   int
 	throwing bool   // the current error comes from state.throw, not from the virtual machine
@@ -165,9 +164,10 @@ func (s *state) release(reusable bool) {
 	s.engine.states.Put(s)
 }
 
-// protect calls a Lua function and catches its errors. The thread's stack must hold the wrapper s.enter, then the
-// function, then the arguments. On failure protect returns the thrown value. On success it returns nil, and leaves
-// the results on the stack.
+// protect calls a Lua function and catches its errors. On failure it returns the thrown value. On success it returns
+// nil, and leaves the results on the thread's stack.
+//
+// The caller must first push s.enter, which installs the error handler, then the function, and then the arguments.
 func (s *state) protect(thread *lua.LState) lua.LValue {
 	failure, failed := errors.AsType[*lua.ApiError](thread.PCall(thread.GetTop()-1, lua.MultRet, nil))
 	switch {
@@ -223,8 +223,8 @@ func (s *state) reportLimit(message string) {
 	}
 }
 
-// unwind panics up to the nearest call of protect. It sets a placeholder StackTrace, because gopher-lua would
-// otherwise build a trace with a line for every tail call ever made.
+// unwind raises a Lua error as a Go panic, which state.protect catches. StackTrace is set to a placeholder. If it
+// were empty, gopher-lua would build a trace with a line for every tail call that the script has made.
 func unwind(thrown lua.LValue) {
 	panic(&lua.ApiError{Type: lua.ApiErrorRun, Object: thrown, StackTrace: "omitted"})
 }

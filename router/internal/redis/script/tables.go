@@ -104,8 +104,9 @@ func (c call) setInArray(t *lua.LTable, i int, v lua.LValue) {
 
 // lengthOf returns the length of a table, as Lua's "#" does.
 //
-// A table's array part can end in nils. They are never removed, so that a script can clear elements during a
-// traversal. For such an array, lengthOf uses a binary search as Lua does. LTable.Len could give a different result.
+// A table's array part may end in nils. It is never shortened, because a script may clear elements while it iterates
+// over them. If the last element is nil, lengthOf uses Lua's binary search. It avoids gopher-lua's LTable.Len, whose
+// result could differ from Lua's.
 func lengthOf(t *lua.LTable) int {
 	array := arrayOf(t)
 	if len(array) == 0 || array[len(array)-1] != lua.LNil {

@@ -145,9 +145,10 @@ func runAuth(c *conn, args [][]byte) {
 	}
 }
 
-// login reports whether the credentials are accepted, and otherwise writes an error reply. If authentication is off,
-// it accepts any credentials. Refusing them would break the many client libraries that also send Sentinel the
-// password that is configured for the master.
+// login reports whether the credentials are accepted. If not, it writes an error reply.
+//
+// While authentication is off, any credentials are accepted. Many client libraries send the master's password to
+// Sentinel too, and would fail if it were refused.
 func (c *conn) login(action string, credentials access.Credentials) bool {
 	if c.usersUnknown() || !c.server.config.Guard.Enabled() {
 		c.caller.LoginLater(credentials)

@@ -19,17 +19,16 @@ const (
 	// maxViewAge is how long this router trusts its view (its list of Sentinel masters) without a refresh. It must be
 	// well below 3 s, because the other routers replace a master that has been silent for that long.
 	maxViewAge = time.Second
-	// maxHandover bounds the wait for a router to learn that Sentinel has made it the master. Routers exchange their
-	// choices of masters every 500 ms, and a handover takes two exchanges.
+	// maxHandover is how long Server.Master waits at most for a newly chosen master to learn of its role. Routers
+	// exchange their votes for masters every 500 ms, and a handover takes two exchanges.
 	maxHandover = 1500 * time.Millisecond
 	// ioTimeout bounds a handshake, the wait for the rest of a command, and each write. Idle
 	// connections stay open.
 	ioTimeout = 30 * time.Second
 	// acceptPause is the pause after a failure to accept a connection, such as when all file descriptors are in use.
 	acceptPause = 50 * time.Millisecond
-	// maxCommandBytes bounds the size of a Sentinel command. It is large enough for a login with the longest
-	// password. Commands this small need no memory budget (see budget.FreeBytes), because MaxClients already bounds
-	// their total memory.
+	// maxCommandBytes bounds the size of one Sentinel command. A login with the longest password fits. No memory is
+	// reserved for such small commands, because the limit on connections already bounds their total size.
 	maxCommandBytes = 8 << 10
 	// maxSubscriptions bounds the subscriptions of one connection. It is enough to subscribe to every kind of event
 	// that Redis Sentinel has.

@@ -120,8 +120,8 @@ func (c *conn) await() bool {
 	if c.reader.Begun() {
 		deadline = time.Now().Add(ioTimeout)
 	}
-	// Set the read deadline before checking c.woken, or a wake-up could be lost. c.wake interrupts the read by
-	// setting a deadline in the past, which this call may overwrite.
+	// c.wake interrupts a read by setting a deadline in the past. The next line may overwrite that deadline. So check
+	// c.woken afterwards, or the wake-up could be lost.
 	_ = c.net.SetReadDeadline(deadline)
 	if c.woken.Swap(false) {
 		return true

@@ -46,13 +46,12 @@ func (g group) masterPort(redisAddr string) string {
 	return redisAddr
 }
 
-// replicas returns the addresses that Sentinel lists as replicas. They belong to two optional Redis ports of the
-// routers:
-//   - ReplicaAddr always poses as a replica. It is listed even for the router that is the master, so that a lone
-//     router still offers a replica.
-//   - MasterAddr poses as a replica until its router becomes the master. It is listed only if the client is sent to
-//     such ports (n.usesMasterPort). StackExchange.Redis must know the next master's address in advance. Otherwise it
-//     opens a second connection to each server, and later alternates between the two.
+// replicas returns the addresses that Sentinel lists as replicas. Each router can have two extra Redis ports that
+// pose as replicas:
+//   - ReplicaAddr is listed even for the master, so that a lone router still offers a replica.
+//   - MasterAddr is listed for every router but the master, if n.usesMasterPort is set. Clients thus know the next
+//     master's address before a failover. The library StackExchange.Redis needs that, or it opens a second connection
+//     to each server and alternates between the two.
 func (g group) replicas(n name, masterRedisAddr string) (addrs []string) {
 	for _, r := range g {
 		if n.usesMasterPort && r.MasterAddr != "" && r.RedisAddr != masterRedisAddr {

@@ -11,12 +11,11 @@ import (
 // name pairs a Sentinel master name, such as "mymaster", with the namespace that it refers to.
 type name struct {
 	name, namespace string
-	// usesMasterPort is true if Sentinel sends the client to the master's extra Redis port, Router.MasterAddr,
-	// instead of its normal Redis port.
+	// usesMasterPort is true if Sentinel gives the client Router.MasterAddr instead of the normal Redis port.
+	// MasterAddr is an extra port, on which a router acts as a master only while Sentinel has chosen it.
 	//
-	// The extra port reports its role, master or replica, for the namespace of the logged-in client. For any other
-	// namespace, that role could be wrong. So the field is true only if an authenticated client asks for the master
-	// of its own namespace.
+	// Each namespace has its own master, and the port takes the namespace from the client's login. So the field is
+	// true only if an authenticated client asks about its own namespace.
 	usesMasterPort bool
 }
 

@@ -12,24 +12,25 @@ import (
 // Report holds the addresses of a serving router, and the masters that the router has chosen.
 type Report struct {
 	Router
-	// Choices holds the masters that the router has chosen. It is nil in the local router's report, and for a router
-	// that does not send its choices. The value is never modified, so comparing pointers detects a change.
+	// Choices holds the master that the router has chosen for each namespace. It is nil for the local router, and for
+	// a router that does not send its choices. New choices always come in a new object, so comparing pointers detects
+	// a change.
 	Choices *relaypb.Choices
 }
 
-// view is a snapshot of what this Sentinel tells clients: the serving routers, and which of them is each namespace's
-// master.
+// view is a snapshot of what this Sentinel tells clients: the serving routers, and the master of each namespace.
 //
-// A namespace gets a master only when a client first asks. Otherwise the first router of a cluster would become the
-// master of all namespaces. From then on, each serving router votes for a master. Votes for a router that is not
-// serving are ignored.
+// A namespace gets a master only when a client first asks for one. Otherwise a cluster's first router would become
+// the master of all namespaces.
 //
-//  1. The most votes win. A starting router thus adopts the current master. A single router that loses contact with
-//     the master does not move the other routers' clients.
-//  2. In a tie, the newer choice wins. It has the higher counter Choice.Epoch. If a paused master was replaced, it
-//     therefore accepts its successor when it wakes up.
-//  3. If there is no vote, rendezvous hashing chooses the master, and Choice.Epoch increases. Several routers may
-//     notice the loss of a master at once, and the hashing gives them all the same successor.
+// The serving routers vote on each master. Votes for a router that is not serving are ignored.
+//
+//  1. The most votes win. A starting router thus accepts the current master. One router that loses contact with the
+//     master cannot cause a failover for the others.
+//  2. In a tie, the newer vote wins, as told by the counter Choice.Epoch. So if a master was replaced during a
+//     pause, its old vote loses when it wakes up.
+//  3. If there is no vote, rendezvous hashing chooses the master, and Choice.Epoch increases. Routers that lose
+//     their master at the same time thus choose the same successor.
 type view struct {
 	reports []Report
 	policy  *access.Policy
@@ -119,9 +120,9 @@ func (v *view) choose(self Router, namespace string, own *relaypb.Choice, wanted
 	}
 	if own != nil {
 		if !slices.Contains(v.routers, self) {
-			// This router is not serving clients, so its own vote for a master is unreliable. It may have voted while
-			// losing contact with the other routers. Ties go to the vote with the higher counter Epoch, so reset that
-			// counter to zero.
+			// If this router is not serving clients, make its vote lose ties, by resetting the tie-breaker Epoch to
+			// zero. The vote is unreliable, because the router may have cast it while losing contact with the other
+			// routers.
 			own = &relaypb.Choice{RedisAddr: own.RedisAddr}
 		}
 		votes = append(votes, own)

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxTakenBytes bounds one batch of invalidated keys, as returned by Client.Take. The bound is needed because
-	// those keys no longer count against the table's memory limit, and may wait long for a slow connection.
+	// maxTakenBytes bounds the size of the invalidated keys that one call of Client.Take returns. The returned keys
+	// may wait long for a slow connection, and the table's memory limit does not cover them.
 	maxTakenBytes = 32 << 10
 	// unknownVersion stands in for the version of a change if the real version is not known. It is higher than any
 	// real version, so such a change always invalidates the client's cached value.
@@ -34,8 +34,8 @@ type Client struct {
 	mostKeys int
 	marked   []*Entry // the entries of changed keys, in the order of their first changes
 	bytes    int      // the memory that the client's tracked keys take
-	// flushDue is set if the client must drop its whole cache. Client.Take reports that and clears the flag. No keys
-	// are tracked while the flag is set, so Client.Close also sets it to stop all tracking.
+	// flushDue is true if the client must drop its whole cache. Client.Take reports that and clears the flag. While
+	// the flag is set, no keys are tracked. Client.Close uses this effect to end all tracking.
 	flushDue bool
 }
 
@@ -45,19 +45,21 @@ type Entry struct {
 	client         *Client
 	next, previous *Entry // link the entries that different clients have for the same key
 
-	// shown is the version of the key that the client's first read returned. It is zero if the key was absent or the
-	// version is unknown. Only the client's goroutine uses this field and the next two.
+	// shown is the key's version at the client's first read. Only newer changes invalidate the key. It is zero if the
+	// key was absent or the version is unknown.
+	//
+	// Only the client's goroutine uses the fields "shown", "forced" and "own".
 	shown uint64
-	// Sometimes the router knows of a change before a store reports it, for example after the client's own write.
-	// "forced" holds the version of such a change. If the client has read an older version, the key is invalidated
-	// without waiting for the store.
+	// forced is the version of a change that the router knows of before any store reports it. An example is the
+	// client's own write. If the client has read an older version, the key is invalidated without waiting for the
+	// report.
 	forced uint64
-	// own is the version of the client's last write to the key. When a store reports the change with this version,
-	// the client gets no invalidation for it.
+	// own is the version of the client's last write to the key. The client already knows of that write, so the
+	// store's report of it causes no further invalidation.
 	own uint64
-	// scripted is true if one of the client's scripts has read the key. The script may have seen an older version
-	// than the client's other reads did. So no version is recorded as already seen (the field "shown" stays zero),
-	// and no change is skipped as old.
+	// scripted is true if one of the client's scripts has read the key. Normally, a change is ignored if the client
+	// has already read that version. But the script may have read an older version, so this flag turns that shortcut
+	// off.
 	scripted bool
 
 	// changes counts the key's changes since Client.Take last collected the client's invalidations.
@@ -113,8 +115,8 @@ func (c *Client) AddPrefixes(prefixes []string) bool {
 // slice.
 func (c *Client) Prefixes() []string { return c.prefixes }
 
-// WillRead starts to track a key, and must be called before the read is sent. If WillRead returns an entry, the
-// caller may pass the version that it reads to Entry.Show, which avoids needless invalidations.
+// WillRead starts to track a key. Call it before sending the read. If the result is not nil, the caller may
+// afterwards call its Show method with the version that was read. That avoids needless invalidations.
 func (c *Client) WillRead(key []byte) *Entry {
 	t := c.table
 	t.mu.Lock()
@@ -129,9 +131,9 @@ func (c *Client) WillRead(key []byte) *Entry {
 	if e, added := t.add(c, key); added {
 		return e
 	}
-	// The key was already tracked, so the client may still cache an older version of it. Return nil, so that the
-	// caller cannot record the version of this new read with Entry.Show. Changes up to a recorded version are
-	// ignored, so the older cached value would never be invalidated.
+	// If the key was already tracked, the client may have an older version in its cache. Return nil, so that the
+	// caller cannot call Entry.Show. That call would suppress invalidations up to the newly read version, and the old
+	// value would stay cached.
 	return nil
 }
 
@@ -243,8 +245,8 @@ func (c *Client) Take() (stale []string, all bool, looked int) {
 		e.changes, e.forced, e.marked = 0, 0, false
 		// Remove the key's entry if it is no longer needed:
 		//   - An ordinary client needs the entry until the key is invalidated.
-		//   - A broadcast client tracks prefixes, and needs the entry only to recognize its own write. That need ends
-		//     when the store has reported the write (version e.own).
+		//   - In broadcast mode, the entry is kept only to suppress an invalidation for the client's own write. It
+		//     can go once the store has reported that write, whose version is e.own.
 		if c.broadcast && e.own <= e.newest || !c.broadcast && isStale {
 			t.remove(e)
 		}

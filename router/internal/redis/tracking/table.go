@@ -10,14 +10,16 @@ import (
 )
 
 const (
-	// entryBytes is the approximate memory overhead of one key that one client tracks. It includes the slots in two
-	// maps, but not the key's name.
+	// entryBytes is the approximate memory needed to track one key for one client. It includes the space in the maps
+	// Table.keys and Client.keys, but not the key's name.
 	entryBytes = 240
 	// prefixBytes is the approximate memory overhead of one tracked prefix.
 	prefixBytes = 320
-	// stripes is the number of hash buckets in which Table.recent records when keys last changed. If any key in a
-	// bucket changes while a script runs, the keys that the script has read from that bucket are invalidated too. For
-	// a script of 2 ms at 100,000 writes per second, the chance of such a needless invalidation is 1 in 80.
+	// stripes is the number of hash buckets in Table.recent. Each bucket records when any of its keys last changed.
+	//
+	// If a script reads a key, and the key's bucket changes while the script runs, the key is invalidated. The change
+	// may have been to another key. For a script of 2 ms at 100,000 writes per second, such a false alarm has a
+	// chance of 1 in 80.
 	stripes = 1 << 14
 )
 
@@ -44,8 +46,8 @@ type Table struct {
 	current  bool              // current is true while the stream of key changes from the stores is working and up to date.
 	keys     map[string]*Entry // for each key, a linked list with one Entry per client that tracks it
 	prefixes map[string]map[*Client]struct{}
-	// lengths counts the tracked key prefixes by length. To match a changed key, only its prefixes of these lengths
-	// need to be looked up.
+	// lengths counts the tracked prefixes of each length, to speed up matching. For example, if all prefixes have 3
+	// or 5 bytes, a changed key needs only two lookups.
 	lengths map[int]int
 	clients map[*Client]struct{}
 	// These fields tell Client.HasRead whether a key may have changed since a given moment. Changes are numbered as
@@ -77,8 +79,8 @@ const (
 	numCauses
 )
 
-// NewTable returns an empty table of tracked keys. Call SetCurrent once changes are being passed to it. The table
-// uses at most maxBytes of memory, of which tracked prefixes may take half.
+// NewTable returns an empty table of tracked keys. The table uses at most maxBytes of memory, and at most half of
+// that for tracked prefixes. Call SetCurrent(true) once the table is receiving the stores' key changes.
 func NewTable(maxBytes int) *Table {
 	return &Table{
 		maxBytes: maxBytes, seed: maphash.MakeSeed(), keys: map[string]*Entry{}, prefixes: map[string]map[*Client]struct{}{},
@@ -91,8 +93,9 @@ func NewTable(maxBytes int) *Table {
 // Client.AddPrefixes fails, the caller uses this budget to word the error message.
 func (t *Table) PrefixRoom() *budget.Shared { return &t.prefixRoom }
 
-// SetCurrent tells the table whether the stream of key changes from the stores is working and up to date. When the
-// stream stops or resumes, all clients are told to drop their caches, because they may miss invalidations in between.
+// SetCurrent tells the table whether the stream of key changes from the stores is working and up to date. Clients
+// miss invalidations while the stream is down. So all clients must drop their caches when it stops, and again when it
+// resumes.
 func (t *Table) SetCurrent(current bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -105,12 +108,10 @@ func (t *Table) SetCurrent(current bool) {
 	}
 }
 
-// RepeatFlush tells clients in broadcast mode once more to drop their caches, if the stream of key changes is still
-// interrupted.
+// RepeatFlush tells the clients in broadcast mode to drop their caches, if the stream of key changes is down.
 //
-// During an interruption, the router invalidates each tracked read at once. But a broadcast client may refill its
-// cache through other connections, whose reads are not tracked. Without repeated flushes, those values could stay
-// stale.
+// All clients dropped their caches when the stream stopped. But a broadcast client may since have refilled its cache
+// through other connections, whose reads are not tracked. Only another flush invalidates those values.
 func (t *Table) RepeatFlush() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

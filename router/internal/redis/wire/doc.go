@@ -1,6 +1,6 @@
-// Package wire reads the commands and writes the replies of the Redis protocol, RESP2 and RESP3. It
-// knows no command. A Reader or Writer belongs to one goroutine at a time.
+// Package wire parses commands and encodes replies in the Redis protocols RESP2 and RESP3. Only one goroutine at a
+// time may use a Reader or Writer.
 //
-// What a command means belongs in package commands, and the state of a connection in package resp. This package
-// must import neither.
+// The package does not interpret commands; package commands does that. Package resp holds the state of each
+// connection. This package must import neither.
 package wire

@@ -9,12 +9,11 @@ import (
 	"syscall"
 )
 
-// input is a socket that can be read without waiting, even through a TLS layer. The router uses it to read all input
-// that has arrived before it executes any command.
+// input is a socket that can be read without waiting, even through TLS. It lets the router collect all commands that
+// have arrived, and then run them concurrently.
 //
-// This matters because only commands that are read together run concurrently. A read from a TLS connection returns
-// one TLS record, and many clients send a record for each command. Their commands would otherwise run one after the
-// other, each with a round trip to the stores.
+// An ordinary TLS read returns only one TLS record, and many clients send one record per command. With ordinary
+// reads, their commands would run one at a time, each with a round trip to the stores.
 type input struct {
 	net.Conn
 	raw      syscall.RawConn       // nil if the connection is not a socket

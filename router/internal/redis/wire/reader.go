@@ -44,16 +44,16 @@ type Reader struct {
 
 	// The following fields describe the command that is currently being parsed.
 	left int // arguments that are missing; zero between commands
-	// bulk is how many bytes of the current argument and its CRLF are missing. It is -1 until the argument's header
-	// has been read.
+	// bulk counts the bytes of the current argument that are still to be read, including the final CRLF. It is -1
+	// until the argument's header has been read.
 	bulk    int
 	args    [][]byte // complete arguments
 	arg     []byte   // the bytes of the current argument that have arrived so far
 	size    int      // bytes held for the command
 	refusal string   // why the command is being skipped
-	// Announced is the length of a large argument whose header has been read, but whose bytes are still to come. The
-	// caller can use it to wait for free memory first. Only a command's first large argument sets this field. It is
-	// reset to zero when the reader starts to charge the bytes to its memory budget.
+	// Announced lets the caller wait for free memory before a large argument is read. The reader stops after the
+	// argument's header, and stores the expected length here. It resets the field to zero when it continues. This
+	// happens only for a command's first large argument.
 	Announced int
 
 	// arena holds small arguments. It is never reused, because an outgoing message may still refer
@@ -352,8 +352,8 @@ func (r *Reader) line(tooLong protocolError) ([]byte, bool, error) {
 	return rest[:i], true, nil
 }
 
-// lineEnd returns the offset of the byte that ends the next line, or -1. It looks no further than maxLineBytes, so a
-// longer line is refused whether it arrives at once or in pieces.
+// lineEnd returns the offset of the byte that ends the next line. It returns -1 if the line is incomplete or longer
+// than maxLineBytes. An overlong line is thus refused even if it has arrived in full.
 func (r *Reader) lineEnd(end byte) int {
 	return bytes.IndexByte(r.buf[r.start:min(r.end, r.start+maxLineBytes+1)], end)
 }

@@ -7,8 +7,8 @@ import (
 
 // SocketWriter writes to a socket without blocking. The socket nearly always accepts the whole reply this way.
 //
-// This saves the cost of preparing for a blocked write. Before a blocking write, the router must set a deadline. It
-// must also start a timer, to go on reading the client's input if the write stalls.
+// A blocking write costs more, because it needs a deadline and a timer. The timer lets the router keep reading from
+// the client while the write is stuck.
 type SocketWriter struct {
 	raw       syscall.RawConn       // the socket; nil with TLS, which does not support partial, non-blocking writes
 	writeOnce func(fd uintptr) bool // created once, which saves each write an allocation

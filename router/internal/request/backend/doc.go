@@ -1,11 +1,12 @@
-// Package backend is a router's connections to stores: one callstream (or a few) per store,
-// opened when the store is known, closed when it leaves or moves. While a store cannot be reached
-// directly, another store relays the connection (links.go). The stream to a store in the same process
-// needs no socket (local.go).
+// Package backend manages a router's connections to the stores. It keeps one stream per store, or a few. A stream is
+// opened when the router learns of the store, and closed when the store leaves or changes its address.
 //
-// Pool owns the streams. A lookup costs an atomic load and a map access; only adding or
-// removing a store takes the lock. The package does no routing and no retries.
+// While a store cannot be reached directly, another store relays the connection (links.go). A store in the same
+// process is reached without a socket (local.go).
 //
-// Batching and reconnects are in internal/net/callstream, keepalive and dialing in internal/net/hop, and
-// the defaults of the limits in router/config.go.
+// Pool owns the streams. Looking up a stream needs no lock, whereas adding or removing a store does. The package does
+// no routing and no retries.
+//
+// Batching and reconnecting are in internal/net/callstream. Keepalive and dialing are in internal/net/hop. The
+// default limits are in router/config.go.
 package backend

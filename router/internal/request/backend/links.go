@@ -48,18 +48,19 @@ func (p *Pool) BrokenLinks() []BrokenLink {
 	return links
 }
 
-// relay is a stream to a store through any other store. It exists while the direct link is broken.
+// relay is a detour to a store that the router cannot reach directly. Another store forwards the stream.
 //
-// Such a path usually exists. A majority of a shard's stores can reach its leader. If the router can reach a majority
-// too, some store is in both majorities and can relay. The alternative, moving the leadership to a reachable store,
-// could help one router and cut off another.
+// Such a detour usually exists. A majority of a shard's stores can reach its leader. If the router can reach a
+// majority too, some store is in both majorities.
+//
+// Moving the leadership to a reachable store would be worse: it could help one router and cut off another.
 type relay struct {
 	stream *callstream.Stream
 	since  time.Time
 	// via is the ID of the store that forwards this stream. It is updated after each successful connection.
 	via atomic.Uint64
-	// tried is the store that was last asked to forward this stream, so that the next attempt can pick another one.
-	// Only the stream's goroutine uses it.
+	// tried is the store through which the relay last tried to reach its target. The next attempt picks another
+	// store. Only the stream's goroutine uses the field.
 	tried ident.StoreID
 }
 
@@ -116,8 +117,8 @@ func (p *Pool) openRelay(ctx context.Context, s *store, r *relay) (callstream.Wi
 		return nil, err
 	}
 	r.via.Store(uint64(via.id))
-	// Log the use of a relay only if the direct connection is still down. Otherwise a store's restart would cause a
-	// misleading message, because both connections then succeed at about the same time.
+	// Log the detour through another store only if the direct connection is still down. When a store restarts, the
+	// detour and the direct connection come up together. The message would then be misleading.
 	if s.directErr() != nil {
 		p.config.Log.Info("reaching the store through another one", "store", s.id, "addr", s.addr, "via", via.id)
 	}

@@ -24,8 +24,8 @@ type Config struct {
 	Streams int
 	// MaxInflight bounds the unanswered calls per stream. Default 8,192.
 	MaxInflight int
-	// MaxQueueDelay makes a stream refuse new calls while its queued calls have waited longer than this to be sent.
-	// The default, 0, sets no limit.
+	// MaxQueueDelay limits how long calls wait in a stream's send queue. While the wait exceeds this limit, the
+	// stream refuses new calls. The default, 0, sets no limit.
 	MaxQueueDelay time.Duration
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials

@@ -9,11 +9,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// admission limits the requests in flight and rejects the excess at once. An overloaded router would otherwise miss
-// the deadlines of all requests.
+// admission limits the router's requests in flight. Further requests get BUSY at once, and the router does not retry
+// them. Without the limit, an overloaded router would miss the deadlines of all requests.
 //
-// Queueing delay is limited per store (backend's MaxQueueDelay), so a slow store causes only its own requests to be
-// rejected. The router does not retry a request that it has rejected, but returns BUSY to the client.
+// Slow stores are handled separately: backend.Config.MaxQueueDelay rejects only the requests for the slow store.
 type admission struct {
 	requests, bytes budget.Budget
 	waiting         budget.Budget // counts the requests that wait, as in a backoff or for a quota
@@ -83,10 +82,11 @@ func (a *admission) release(bytes int) {
 	a.bytes.Release(bytes)
 }
 
-// beginWait counts a request towards the limit on waiting requests, before its first backoff or a wait for its quota.
-// It returns BUSY if too many requests wait already. Without this limit, requests for an unavailable shard could
-// crowd out all others. Waiting requests may fill at most 7/8 of the router's limit on requests, and 7/8 of the queue
-// of the listener that received them.
+// beginWait counts a request as waiting, for example before a backoff. It returns BUSY if too many requests are
+// waiting already. This keeps the requests for an unavailable shard from crowding out all others.
+//
+// Waiting requests may take 7/8 of the router's limit on requests in flight. They may also take only 7/8 of their
+// listener's queue.
 //
 // If "must" is true, the request is never refused. Callers set it for a write with an unknown outcome, and for a
 // request that releases locks or evicts keys.

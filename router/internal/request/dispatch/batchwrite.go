@@ -70,14 +70,14 @@ func (w *batchWrite) advance(record func()) []*parts.BatchPart {
 	return nil
 }
 
-// endPart handles the end of one shard's part of a batch. It calls "record" to store the outcome, and then starts any
-// parts that have become ready.
+// endPart is called when one shard's part of a batch has ended. It runs the callback, which stores the outcome. It
+// then starts any parts that can now be sent.
 //
-// Even a successful part can make others ready. For example, after a split is undone, writes for the parent shard
-// wait until the requests to its former children have ended.
+// A part may have been waiting for this one. For example, if a split is rolled back, writes to the parent shard wait
+// for the requests that went to its children.
 //
-// endPart must not block, because it may run on the goroutine that reads a store's responses. Authorizing a new part
-// may block, so new parts start on another goroutine.
+// endPart may run on the goroutine that reads a store's responses, so it must not block. Starting a part may block,
+// and therefore happens on a new goroutine.
 func (w *batchWrite) endPart(record func()) {
 	if due := w.advance(record); len(due) > 0 {
 		go w.start(due)

@@ -9,17 +9,15 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A write may spend nine tenths of its remaining time waiting for claims on its keys, and is then refused. The last
-// tenth (1/claimMarginShare) is a margin. A write that was sent even later would often time out with an unknown
-// outcome.
+// A write waits while its keys are claimed. It is refused when only a tenth (1/claimMarginShare) of its time is left.
+// A write that is sent so close to its deadline would often time out with an unknown outcome.
 const claimMarginShare = 10
 
-// Claims tells which keys the Redis scripts of all routers have claimed (X18).
+// Claims reports the keys that are claimed by Redis scripts on any router (X18).
 //
-// A script commits only if no key that it has read has changed, so continuous writes could keep it from ever
-// committing. After conflicts, the script therefore claims its keys. The dispatcher then holds back clients' writes
-// to those keys, whatever their protocol. A write waits only for the claims that exist when it arrives, so later
-// scripts cannot starve it.
+// A script commits only if the keys that it has read are unchanged. Continuous writes could keep it from ever
+// committing. So after conflicts the script claims its keys, and the dispatcher holds back all clients' writes to
+// them. A write waits only for the claims that exist when it arrives, so later scripts cannot starve it.
 type Claims interface {
 	// HasKeys reports whether any key is claimed. It is called for every write, and must be cheap.
 	HasKeys() bool

@@ -11,13 +11,15 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// StartWait sends a Wait request, which the key's leader answers once the key's version differs from the given
-// version (C19). An absent key has version zero. The callback is called exactly once and must not block. The response
-// says "not changed" after waitTime, or as soon as ctx ends.
+// StartWait asks a key's leader to respond as soon as the key's version differs from "seen" (C19). An absent key has
+// version zero. After waitTime, or when ctx ends, the response says "not changed". The callback is called exactly
+// once and must not block.
 //
-// A Wait does not count towards the limit on requests in flight, and is neither timed nor logged as slow. Its memory
-// is charged to the user in ctx, in the budget admission.keyWaits. StartWait checks no permissions, because one Wait
-// serves all users that wait for the key. Their blocking commands are checked each time they are retried.
+// The request does not count towards the limit on requests in flight, and is neither timed nor logged as slow. Its
+// memory is charged to the user in ctx.
+//
+// StartWait checks no permissions, because one request serves all users that wait for the key. Permissions are
+// checked when a blocking command, such as BLPOP, wakes up and runs again.
 func (d *Dispatcher) StartWait(ctx context.Context, key []byte, seen uint64, respond func(*kvpb.Response)) {
 	owner, bytes := guard.From(ctx).Owner(), waitBytes+len(key)
 	if !d.admission.keyWaits.TryAcquire(owner, bytes) {

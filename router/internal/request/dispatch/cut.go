@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
 
-// StartAtStore is like Start, but sends a read to the given store, even if another store leads the shard or the shard
-// has split. It is used for cuts (consistent snapshots of all shards). A shard's part of a cut exists only on the
-// store that took it, so the request must not be rerouted.
+// StartAtStore is like Start, but always sends the read to the given store, even after a leader change or a split. It
+// is used to read a cut, which is a consistent snapshot of all shards. Each shard's snapshot exists on only one
+// store.
 func (d *Dispatcher) StartAtStore(
 	ctx context.Context, store ident.StoreID, shard ident.ShardID, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response),
 ) {

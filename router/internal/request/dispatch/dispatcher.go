@@ -31,8 +31,8 @@ type Config struct {
 	Stores Stores
 	// Local is set if the router runs inside a store's process. It lets the dispatcher read from that store directly.
 	Local LocalStore
-	// Claims, if not nil, tells which keys Redis scripts have claimed. The dispatcher delays writes to those keys, so
-	// that the scripts can commit without a conflict.
+	// Claims reports the keys that are claimed by Redis scripts. The dispatcher delays writes to those keys, so that
+	// the scripts can commit without a conflict. It may be nil.
 	Claims Claims
 	// MaxInflight and MaxInflightBytes bound the admitted requests.
 	MaxInflight      int
@@ -43,9 +43,9 @@ type Config struct {
 	// UnreadResponses is the memory budget for responses that clients have not read. Gets of large values wait while
 	// little of that budget is free.
 	UnreadResponses *budget.Budget
-	// QueueOf keeps stuck requests, such as those in a backoff, from filling the queue of the listener that received
-	// them. It takes a request's context, and returns the budget that limits stuck requests in that queue. It returns
-	// nil if no such limit applies.
+	// QueueOf returns a limit for the listener that received a request, given the request's context. The limit
+	// applies to waiting requests, such as those in a backoff, so that they cannot fill the listener's queue. A nil
+	// result means no limit.
 	QueueOf func(context.Context) *budget.Budget
 	// SlowRequest is the threshold of the slow log. Zero or less disables it.
 	SlowRequest time.Duration

@@ -42,8 +42,8 @@ func routeOfFeed(page *kvpb.FeedPageRequest, table *routes.Table) *routes.Route 
 	return route
 }
 
-// recordHeld counts a request that a store holds until a key changes, as for a watch or a blocking command. It does
-// not record the latency, which would mostly be waiting time.
+// recordHeld updates the request counters for a long poll, in which the store waits until a key changes. Watches and
+// blocking commands send such requests. The latency is not recorded, because it is mostly waiting time.
 func (m *metrics) recordHeld(f *flight, r *kvpb.Response) {
 	if d := r.GetError(); d != nil {
 		m.requests.WithLabelValues(f.name, reasonName(d.Reason)).Inc()

@@ -19,33 +19,32 @@ import (
 
 // flight is one request with all its attempts, from admission to the response.
 //
-// The router's routes may be out of date, a store may die with the request, and a response may be lost after the
-// write was applied. The client must still get one response in time, and a write must take effect at most once. So a
-// flight repeats these steps:
+// Routes may be outdated, a store may crash, and a response may be lost after the write was applied. The client must
+// still get one response in time, and a write must take effect at most once. So a flight repeats these steps:
 //
 //  1. f.attempt looks up the shard, chooses a replica and queues the request on that store's stream. A store in this
 //     process may answer a read at once instead.
-//  2. The stream calls Settled: the attempt was answered, was never sent, or was lost.
-//  3. The flight finishes, or returns to step 1, at once or after a backoff. Package retry decides that, and which
-//     replica is tried.
+//  2. The stream calls f.Settled with the outcome: answered, never sent, or lost.
+//  3. Package retry decides whether to finish or to try again. It also chooses the backoff and the next replica.
 //
 // Invariants:
 //
-//   - A flight needs no lock, because it has one owner at a time: the goroutine that starts it, the store's stream,
-//     the backoff timer, or a goroutine that waits for memory or a quota. Queueing an attempt or starting a timer
-//     transfers the flight, and the former owner must not touch it afterwards.
-//   - Every path ends with exactly one call of f.finish, or of f.move if the flight is tied to a shard that has been
-//     replaced.
-//   - All attempts of a write carry the same session and sequence, so the write takes effect at most once. Every
-//     error for the client passes through f.fail, so no refusal hides that the write may have taken effect (R36).
+//   - A flight needs no lock, because it has one owner at a time. The owner is the starting goroutine, the store's
+//     stream, the backoff timer, or a goroutine that waits for memory or a quota. Queueing an attempt or starting a
+//     timer hands the flight over. The former owner must not touch it afterwards.
+//   - A flight ends with exactly one call of f.finish. If it is tied to a shard that has been replaced, it ends with
+//     f.move instead.
+//   - All attempts of a write carry the same session and sequence number, so shards can recognize duplicates.
+//   - If a write may have taken effect, its error must say so (R36). To ensure that, every error passes through
+//     f.fail.
 type flight struct {
 	dispatcher *Dispatcher
 	ctx        context.Context // ends when the client stops waiting
 	req        *kvpb.Request
 	pin        *parts.Pin // ties the request to one shard; nil if the request is routed by its key
 	deadline   time.Time
-	// respond is called exactly once and must not block. It gets nil if the request is tied to a shard that has been
-	// replaced, as by a split.
+	// respond delivers the response. It is called exactly once and must not block. Its argument is nil if the request
+	// is pinned to a shard that no longer exists, for example after a split.
 	respond func(*kvpb.Response)
 
 	// txn is set if the request is a whole transaction. "step" is set instead if the request is one step of a
@@ -65,8 +64,8 @@ type flight struct {
 	keys        int32 // the number of keys in the request, at least 1; equal to load.CountKeys
 
 	attempts retry.Attempts
-	// waiting is set once the request counts towards the limit on waiting requests, as in a backoff or in a wait for
-	// a quota.
+	// waiting is true once this request counts towards the router's limit on waiting requests. That happens when it
+	// must wait for a retry or a quota, for example.
 	waiting bool
 	// urgent is set if the request releases locks. Such a request bypasses the limits on requests in flight, because
 	// the requests that wait for those locks may have used up the limits (X8).
@@ -166,9 +165,8 @@ func (f *flight) find(table *routes.Table) *routes.Route {
 
 func (f *flight) send(table *routes.Table) {
 	c, a := &f.call, &f.attempts
-	// Use a new Call for a retry, because a stream may still be using the previous Call. This also clears Call.Delay,
-	// the time that a call may wait to be batched. A transaction's request therefore waits for batching only on its
-	// first attempt.
+	// Use a new Call for a retry, because a stream may still be using the previous Call. The new Call has no Delay.
+	// So if the first attempt waited to be batched with other transactions, the retry does not.
 	if a.Count > 1 || f.waiting {
 		c = &callstream.Call{}
 	}
@@ -213,9 +211,10 @@ func (f *flight) session() *kvpb.Session {
 	return f.req.Session
 }
 
-// followsWriteInterval reports whether --write-interval delays the request, to batch it with others. That applies to
-// writes. It also applies to the requests that fetch changes for watches, because each write triggers such a request.
-// It does not apply to the steps of transactions, which txnGroups batches instead.
+// followsWriteInterval reports whether --write-interval delays the request, to batch it with others.
+//   - Writes are delayed, unless they belong to a transaction. txnGroups batches those.
+//   - Requests that fetch changes for watches are delayed too. Each write completes such a request, and so causes the
+//     next one.
 func (f *flight) followsWriteInterval() bool {
 	return f.step == nil && (f.attempts.Writes() || f.attempts.Kind == retry.FeedPage)
 }

@@ -19,8 +19,8 @@ type largeValueLimiter struct {
 	unread *budget.Budget // the memory budget for responses that clients have not read
 }
 
-// valueLimit returns the size above which the store should omit the value from a get's response, or 0 for no limit.
-// The router must reserve memory before it fetches a larger value.
+// valueLimit returns the size of the largest value that the store may return for this get, or 0 for no limit. If the
+// value exceeds the limit, the store omits it. The router then reserves memory and asks again.
 func (f *flight) valueLimit() uint32 {
 	if f.releaseMemory != nil || !f.getsString() || f.dispatcher.Inflight() <= fewRequests {
 		return 0

@@ -41,11 +41,11 @@ func (f *flight) attemptInWindow(bytes int64) {
 	}()
 }
 
-// holdRoom arranges for "leave" to be called, which frees a write's room in the limit on large writes in flight. The
-// room is freed when the write ends, or when it backs off because its shard is unavailable.
+// holdRoom keeps a write counted towards the router's limit on the bytes of large writes in flight. When the write
+// ends, the given function is called to release its bytes.
 //
-// If the write backs off because its store is busy, it keeps its room. Otherwise the busy store would get even more
-// large writes.
+// The bytes are released early if the write backs off because its shard is unavailable. They stay counted if the
+// store is merely busy, so that the store does not get even more large writes.
 func (f *flight) holdRoom(leave func()) {
 	if f.txn != nil {
 		f.txn.leaveWindow = leave

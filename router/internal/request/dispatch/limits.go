@@ -52,8 +52,8 @@ const (
 // add no throughput: they would overflow the stores' queues and logs, and delay small requests.
 const writeWindowBytes = 3 << 20
 
-// MaxResponseBytes bounds the total size of the values in the response to a batch. It is low enough that a response
-// may exceed it by one record and still fit in a message of 16 MiB.
+// MaxResponseBytes is a soft limit on the total size of the values in the response to a batch. One record may go over
+// the limit. Even then, the response fits in a message of 16 MiB.
 const MaxResponseBytes = 11 << 20
 
 // These constants tune the throttle, which spaces out expensive writes: those that keep a store busy for a long time
@@ -84,8 +84,9 @@ const (
 	// already waiting. A write that would wait longer is refused.
 	maxFurtherWait = time.Second
 
-	// maxRemembered bounds two maps of the throttle, which spaces out expensive writes. Above this many entries,
-	// throttle.costs loses arbitrary entries, and throttle.freeAt loses its expired entries.
+	// maxRemembered is the size above which two maps for throttling expensive writes are pruned:
+	//   - throttle.costs holds the durations of past writes, and loses arbitrary entries.
+	//   - throttle.freeAt holds the times at which further writes may start, and loses the times that have passed.
 	maxRemembered = 4096
 )
 
@@ -101,25 +102,25 @@ const (
 	// maxGroup bounds how many transactions send their steps together as one group. High load thus yields several
 	// groups, so that the router can prepare one while the stores process another.
 	maxGroup = 64
-	// Transactions send their requests to stores in groups. A group waits for most responses to earlier groups. It
-	// does not wait for all, or the slowest request would set the pace.
+	// Transactions send their requests to stores in groups. The next group waits until most earlier transactions have
+	// been answered. Waiting for all would let the slowest one set the pace.
 	//
-	// A group is sent when it has groupRatio times as many transactions as are still unanswered. For example, a group
-	// of 30 is sent when only 3 are unanswered. A group of maxGroup transactions is always sent.
+	// groupRatio defines "most". For example, a group of 30 is sent once at most 30/groupRatio earlier transactions
+	// are unanswered. A group that reaches the size maxGroup is sent at once.
 	groupRatio = 10
-	// maxGroupDelay bounds how long a transaction's step waits to be sent together with the steps of other
-	// transactions. It is about the time that a busy machine needs for the steps of maxGroup transactions.
+	// maxGroupDelay bounds how long a transaction's request to a store waits to be batched with those of other
+	// transactions. A busy machine needs about this long to process a full batch (maxGroup transactions).
 	maxGroupDelay = 5 * time.Millisecond
 )
 
 // These constants apply to the background cleanup of finished and abandoned transactions (txn_background.go).
 const (
-	// maxResolvers bounds how many resolvers run at once. A resolver finishes an abandoned transaction, and takes
-	// about 2 KiB.
+	// maxResolvers bounds the running resolvers. A resolver finishes an abandoned transaction, and takes about 2 KiB.
+	// The bound applies separately to two kinds:
+	//   - Resolvers that start because a request is blocked by the transaction's lock.
+	//   - Resolvers that start because a store has reported the transaction as abandoned.
 	//
-	// A resolver starts when a request runs into the transaction's lock, or when a store reports the transaction as
-	// abandoned. Each of these two causes has its own bound. With a shared bound, reports could use it up while a
-	// shard is unavailable. The locks that block requests would then not be released.
+	// With one common bound, the second kind could crowd out the first while a shard is unavailable.
 	maxResolvers = 512
 	// These constants apply to TxnForget requests, which let a shard drop its record of a finished commit. The router
 	// collects these requests, and sends them after forgetAfter or once maxUnforgotten are waiting. forgetAfter must
@@ -140,9 +141,9 @@ const (
 	// short, because the store stops after waitTime anyway.
 	cancelTimeout = time.Second
 
-	// waitBytes is the estimated memory of a request that waits for a key to change, not counting its key.
-	// maxWaitBytes bounds all such requests of a router together. The bound keeps them from using up a store's limits
-	// on the calls and bytes in flight on one stream.
+	// waitBytes is the estimated memory of one request that waits for a key to change, excluding the key.
+	// maxWaitBytes bounds the total for a router. A store limits the calls and bytes on each stream, and these
+	// long-lived requests must leave room for others.
 	waitBytes    = 1 << 10
 	maxWaitBytes = 16 << 20
 )

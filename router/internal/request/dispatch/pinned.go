@@ -24,9 +24,10 @@ type Pinned struct {
 	// the value that was passed to the earlier request's Moved callback.
 	Doubt *parts.Doubt
 
-	// Exactly one of the callbacks Respond and Moved is called, once, and must not block. Moved means that the shard
-	// has been replaced, as by a split, so the caller must divide its request again. The argument of Moved is nil
-	// unless an attempt may have taken effect.
+	// The request ends with exactly one call, of either Respond or Moved. Neither may block.
+	//
+	// Moved is called if the shard no longer exists, for example after a split. The caller must then build requests
+	// for the new shards. The argument of Moved is nil unless the request may already have taken effect.
 	Respond func(*kvpb.Response)
 	Moved   func(*parts.Doubt)
 }
@@ -59,8 +60,8 @@ func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
 	d.launch(f)
 }
 
-// move ends a request that is tied to one shard, after that shard has been replaced, as by a split. The metrics count
-// no failure, because the caller sends new requests to the new shards.
+// move finishes a request that is pinned to a shard that no longer exists, for example after a split. No failure is
+// recorded in the metrics, because the sender will make new requests to the new shards.
 func (f *flight) move() {
 	if f.routerWrite != nil {
 		f.routerWrite.End()

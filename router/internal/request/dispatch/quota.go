@@ -17,8 +17,8 @@ import (
 
 // authorize checks the request's permissions and quotas, and reserves quota for the data that it may add.
 //
-// It skips the reservation for a resent write that may already have taken effect. A failed reservation would keep
-// that write from reaching the store, and its outcome would stay unknown.
+// Nothing is reserved for a resent write that may already have taken effect. Only the store can tell that write's
+// outcome, so a failed reservation must not stop it.
 func (f *flight) authorize(wait *guard.Wait) *kvpb.ErrorDetail {
 	denied := f.caller.AuthorizePart(f.name, f.req, guard.Part{Wait: wait})
 	if denied == nil && f.attempts.Writes() && f.attempts.Doubt == nil {

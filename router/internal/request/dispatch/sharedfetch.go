@@ -12,19 +12,19 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// getQueue combines Get requests that start together, as in a pipeline, into one Fetch request for each shard.
+// getQueue combines simultaneous Get requests, such as those of a pipeline, into one Fetch request for each shard.
 //
 // Each Get keeps its own permissions, quotas, metrics and deadline. Only its first attempt is shared. The Fetch is
 // sent after all its Gets have arrived, so each Get is linearizable.
 //
-// A Get uses the Fetch's result only if it is a whole string, or if the key is absent. In any other case the Get is
-// sent again by itself, so that it never fails with another key's error.
+// A Get is done if the Fetch returns its complete string value, or shows that its key is absent. Otherwise the Get is
+// resent alone, so that it never fails with another key's error.
 //
-// A Fetch is as slow as its slowest key, which may be locked or on disk. It therefore has a short timeout. If a Fetch
-// fails, combining stops for a while.
+// A Fetch has a short timeout, because one key that is locked or on disk delays all the others. If a Fetch fails,
+// combining stops for a while.
 //
-// With 64 connections and pipelines of 16 over 16 shards, combining cuts the CPU time of a GET by 15% (median of nine
-// paired runs).
+// Combining cuts the CPU time of a GET by 15%. That is the median of nine paired runs with 64 connections, 16
+// commands per pipeline and 16 shards.
 type getQueue struct {
 	always      bool // combine gets even under low load or after a failure (Config.AlwaysShareGets)
 	pausedUntil atomic.Pointer[time.Time]

@@ -44,9 +44,9 @@ type lane struct {
 	group uint64
 }
 
-// takenBy returns the gap between the start of an expensive write and the start of the next one. The lane says
-// whether the gap applies to a shard or to a user. The gap is a multiple of the write's duration, up to maxTaken,
-// which leaves time for other requests.
+// takenBy returns how long a write of the given duration occupies the lane. A lane is the schedule of one shard's or
+// one user's expensive writes. The result is a multiple of the duration, to leave time for other requests. It is
+// capped at maxTaken.
 func (l lane) takenBy(write time.Duration) time.Duration {
 	factor := minFactor
 	if l.user == "" {
@@ -64,17 +64,17 @@ type window struct {
 // permit holds the throttle's state for one write.
 type permit struct {
 	user string
-	// targets lists the operations in this write request that may be expensive, such as a SETRANGE at a high offset.
-	// It is never empty. Concurrent writes to one key are limited, but a request counts only towards the limit of its
-	// first target's key.
+	// targets lists the request's operations that may be expensive, such as a SETRANGE at a high offset. It is never
+	// empty. The limit on concurrent writes per key is applied only to targets[0].
 	targets []target
-	// groups is how many separate groups of three stores (replicasPerShard) the cluster has, but at least 1. Each
-	// group could apply one expensive write, so a user may run this many in parallel.
+	// groups is how many expensive writes one user may run in parallel. A write usually keeps three stores busy, so
+	// this is a third of the cluster's stores, but at least 1.
 	groups uint64
 
-	// Guarded by throttle.mu.
-	// window limits the concurrent writes with the same user, op and key. It is nil unless this write has been given
-	// a place among them.
+	// throttle.mu guards the fields from here on.
+	//
+	// window limits how many writes with the same user, op and key run at once. The field is nil until the window
+	// admits this write.
 	window   *window
 	wake     chan struct{} // closed when the write need no longer wait for earlier writes to its key
 	shard    ident.ShardID // the shard of the write's most expensive operation
@@ -83,11 +83,11 @@ type permit struct {
 	joined   bool // writes with the same user, op and key were in flight when this write arrived
 }
 
-// createdBytes estimates how many bytes of padding the write adds to strings, as SETRANGE does at a high offset. x
-// may be nil.
+// createdBytes estimates how many bytes of strings the store must rewrite for this write, for example for a SETRANGE
+// at a high offset. x may be nil.
 //
-// The store rewrites a value only once for concurrent writes with the same user, op and key. So a write counts as
-// zero if such writes were already in flight (x.joined), unless it has several operations.
+// Concurrent writes with the same user, op and key share one rewrite. So the result is zero if the write has only one
+// target operation, and has joined such writes in flight (x.joined).
 func (x *permit) createdBytes() (bytes int64) {
 	if x == nil || x.joined && len(x.targets) == 1 {
 		return 0
@@ -238,8 +238,8 @@ func (t *throttle) remember(x *permit, took time.Duration) {
 	for _, target := range x.targets {
 		t.costs[target.subject] = took
 	}
-	// If the map of write costs is too large, delete arbitrary entries. That does little harm. While a key's cost is
-	// unknown, only a few writes to it may run at once. The first of them reveals the cost again.
+	// If t.costs is too large, forget arbitrary entries. That does little harm, because only a few writes to a key
+	// may run at once while their cost is unknown. The cost is recorded again as soon as one of them ends.
 	for s := range t.costs {
 		if len(t.costs) <= maxRemembered {
 			break
@@ -256,9 +256,8 @@ func (t *throttle) remember(x *permit, took time.Duration) {
 	}
 }
 
-// An expensive write books time in the schedules (lanes) of its shard and its user, based on the estimate x.reserved.
-// correctLanes adjusts those bookings to the actual duration, "took". The next expensive write may then start earlier
-// or later.
+// Each shard and each user has a lane, which is a schedule for expensive writes. The write x was scheduled with an
+// estimated duration, x.reserved. correctLanes replaces that estimate with the actual duration, "took".
 func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
 	for _, l := range x.lanes() {
 		before := later(t.freeAt[l], x.startAt)
@@ -270,11 +269,10 @@ func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
 	}
 }
 
-// wakeQueue wakes the writes that are queued for one user, op and key, oldest first. Normally it lets them start
-// until w.size writes are running.
-//
-// If such writes have turned out to be expensive, they must be spaced out in time instead. wakeQueue then empties the
-// whole queue. Each write calls t.enter again, which schedules its start.
+// wakeQueue wakes the writes that are queued for one user, op and key, oldest first.
+//   - Normally it starts them until w.size writes are running.
+//   - If they are known to be expensive, it wakes them all but starts none. Each then calls t.enter again to get a
+//     start time.
 func (t *throttle) wakeQueue(s subject, w *window) {
 	costly := t.costs[s] > 0
 	for len(w.queue) > 0 && (costly || w.running < w.size) {

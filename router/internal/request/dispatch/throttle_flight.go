@@ -9,8 +9,8 @@ import (
 
 const causeCostlyWrites Cause = "costly_writes"
 
-// attemptWithPermit sends a request for the first time. If the request is a write that may keep a store busy for
-// long, it needs a permit first. It waits for that permit from the throttle, which spaces out such writes.
+// attemptWithPermit sends a request for the first time. A write that may be expensive for a store must first wait for
+// a permit. The throttle issues these permits, and thereby spaces out such writes.
 func (f *flight) attemptWithPermit() {
 	f.permit = f.newPermit()
 	if f.permit == nil {
@@ -32,10 +32,11 @@ func (f *flight) attemptWithPermit() {
 }
 
 // newPermit returns the request's state for the throttle, which spaces out expensive writes. It returns nil if the
-// request is not throttled.
+// request is exempt.
 //
-// A write is not throttled if an earlier attempt has an unknown outcome. The commit of a job is throttled only if
-// f.costlyFor names a user. Otherwise one commit for hundreds of cheap jobs would be mistaken for an expensive write.
+// A write is exempt if an earlier attempt has an unknown outcome. Commits of jobs are normally exempt too, because
+// one commit for hundreds of cheap jobs would look expensive. Such a commit is throttled only if f.costlyFor names
+// the user to charge.
 func (f *flight) newPermit() *permit {
 	if !f.attempts.Writes() || f.attempts.Doubt != nil {
 		return nil

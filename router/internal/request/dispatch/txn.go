@@ -9,11 +9,13 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// transaction connects a client's request to the state machine (transact.Txn) that executes the request.
+// transaction connects a client's request to the state machine (transact.Txn) that executes it.
 //
-// The field "flight" stands for the client's request as a whole, and is never sent to a store. Permissions (X21), the
-// router's limits, the sequence number, the metrics and the slow log all apply to that flight, and so apply once per
-// transaction. They do not apply to the steps, which are the requests that the state machine sends to stores.
+// The field "flight" represents the client's request, and is never sent to a store. The state machine sends its own
+// requests, called steps. The following happen once for the client's request, and not for each step:
+//   - checking permissions (X21) and the router's limits
+//   - assigning the sequence number that identifies retries
+//   - updating the metrics and the slow log
 type transaction struct {
 	options transact.Options
 	flight  *flight
@@ -114,9 +116,8 @@ func (x *transaction) beginPause() bool {
 	return true
 }
 
-// A large transaction occupies room in the window, which limits the bytes of large writes in flight. shareWindow lets
-// one of its requests (a step) free that room if the step's shard is unavailable. Otherwise the stuck transaction
-// would block other large writes. flight.holdRoom does the same for ordinary writes.
+// A window limits the bytes of large writes in flight. shareWindow makes the transaction leave that window if the
+// given request ("step") finds its shard unavailable. Otherwise the stuck transaction would block other large writes.
 func (x *transaction) shareWindow(step *flight) {
 	if x.leaveWindow == nil {
 		return

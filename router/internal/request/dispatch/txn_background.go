@@ -12,11 +12,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// background is the work on transactions that no client waits for. It is safe to drop any of it: stores report
-// unfinished transactions as abandoned, and a router then completes them (X9).
+// background tracks the cleanup after transactions. No client waits for this work, and it is safe to skip. Stores
+// report any unfinished transaction as abandoned, and a router then completes it (X9).
 type background struct {
-	// active counts the running state machines of transactions, plus the requests in flight that tell shards to
-	// forget finished commits. Drain waits until it is zero.
+	// active counts the running transaction state machines, plus the TxnForget requests in flight. Those requests let
+	// shards delete their records of finished commits. Dispatcher.Drain waits until the count is zero.
 	active atomic.Int64
 
 	mu        sync.Mutex
@@ -35,9 +35,9 @@ const (
 	numResolveCauses
 )
 
-// resolution identifies a cleanup task for an abandoned transaction, so that the router does not run the task twice
-// at once. "id" identifies the transaction's attempt. A task normally cleans up one shard. If "shard" is zero, the
-// transaction is known to have committed, and the task is to finish that commit.
+// resolution identifies a task that cleans up an abandoned transaction. The router uses it to avoid starting a
+// duplicate task. "id" names one attempt to commit the transaction, and "shard" is the shard to clean up. If "shard"
+// is zero, the transaction is known to have committed, and the task finishes that commit.
 type resolution struct {
 	id    string
 	shard ident.ShardID

@@ -5,17 +5,16 @@ import (
 	"time"
 )
 
-// txnGroups lets concurrent transactions send their steps (their requests to stores) together (X24).
+// txnGroups batches the steps of concurrent transactions (X24). A step is a request to a store.
 //
-// Even a small message costs a store a Raft round, a disk sync, and a log entry for each shard involved. Sending each
-// step at once would make many small messages. So while many transactions are under way, new steps stay in the queues
-// of their streams until most of the earlier steps are answered. The new steps are then sent as one group, and their
-// responses arrive together again.
+// Even a small message costs a store a Raft round, a disk sync, and a log entry for each shard involved. So while
+// many transactions are running, new steps wait in their send queues until most earlier steps are answered. They are
+// then sent as one group.
 //
-// Only the moment of sending changes. A step keeps its place in the queue, and is sent earlier if any other request
-// goes to its store.
+// Grouping never reorders a queue. If any other request goes to a store, the waiting steps go with it.
 //
-// Groups count transactions, not steps, so one transaction over many shards never waits for itself.
+// The thresholds count transactions, not steps. A lone transaction is thus never delayed, however many shards it
+// spans.
 //
 // Grouping saves about a quarter of the CPU time of a two-shard transfer in the benchmark "miruload transactions".
 type txnGroups struct {
@@ -30,13 +29,11 @@ type txnGroups struct {
 	// that group.
 	open    groupID
 	waiting int
-	// Transactions send their requests to stores in groups, and a group normally waits for the responses to earlier
-	// groups. It need not wait for a transaction's final requests. "ending" is how many transactions in the next
-	// group are sending their final requests.
+	// Transactions send their requests to stores in groups. "ending" counts the transactions in the next group that
+	// only release locks in the background. Later groups do not wait for the responses to those requests.
 	ending int
-	// sent is how many transactions are waiting for responses from stores. New requests are held back until most of
-	// those responses have arrived, and then leave as one group. A transaction is no longer counted after it has held
-	// up a group for maxDelay.
+	// sent counts the transactions that have sent requests to stores and await the responses. The next group of
+	// requests is held back until this count is low. If that takes longer than maxDelay, the count is reset to zero.
 	sent int
 	// Transactions send their requests to stores in groups. Each group waits for the responses to earlier groups, but
 	// for at most maxDelay. "overdue" is the latest group that was not answered in that time. New groups wait neither
@@ -55,18 +52,19 @@ func newTxnGroups(maxDelay time.Duration, flush func()) *txnGroups {
 	return g
 }
 
-// join adds a transaction to the group whose steps will be sent together next, and returns that group's ID. The
-// transaction must have queued its steps already. The argument is its previous group, or zero.
+// join adds a transaction to the next group, and returns that group's ID. A group's transactions send their requests
+// to the stores together. This transaction must have queued its requests already. "former" is the group that it last
+// joined, or zero.
 func (g *txnGroups) join(former groupID) groupID {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.add(former)
 }
 
-// joinAndLeave adds a transaction's final requests to the next group of requests that are sent together.
+// joinAndLeave adds a transaction to the next group of transactions that send their requests together. Unlike with
+// join, later groups do not wait for this transaction's responses.
 //
-// A group normally waits for the responses to earlier groups. But stores may answer final requests late. So the
-// transaction leaves its group as soon as the group is sent, and holds up no later group.
+// Use it if the transaction only releases locks in the background, because stores may answer such requests late.
 func (g *txnGroups) joinAndLeave(former groupID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -86,9 +84,9 @@ func (g *txnGroups) add(former groupID) groupID {
 	return joined
 }
 
-// leave records that a transaction's requests to stores have all ended. The argument is the group in which they were
-// sent. The next group of requests may have been waiting for these responses. If it need not wait any longer, leave
-// sends it.
+// leave records that one transaction of the given group has no requests in flight any more. Transactions send their
+// requests in groups, and the next group waits until most earlier transactions are answered. If enough are now
+// answered, leave sends the next group.
 func (g *txnGroups) leave(id groupID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

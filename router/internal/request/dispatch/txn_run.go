@@ -34,8 +34,8 @@ type run struct {
 	// These fields need no lock. Only the goroutine that has set r.driving uses them.
 	group  groupID // the group of transactions with which this one sends its steps, or zero
 	wakeAt time.Time
-	// cleaningUp is set while the transaction still has work to do, such as releasing locks, after the client has its
-	// result. That work counts as one request towards the router's limit on requests in flight.
+	// cleaningUp is true if the client has its result, but the transaction still has work, such as releasing locks.
+	// That work counts as one request towards the router's limit on requests in flight.
 	cleaningUp bool
 }
 
@@ -188,11 +188,9 @@ func (r *run) endStep(f *flight, response *kvpb.Response) {
 	r.drive()
 }
 
-// syncClock handles a store's complaint about the timestamp of a transaction's request. It makes the router's later
-// timestamps follow that store's clock.
-//
-// For ordinary writes, the retry code does this through the write's entry in the router's session. A transaction's
-// single requests have no such entry.
+// syncClock checks whether a store has rejected the timestamp of a transaction's request. If so, the router bases its
+// future timestamps on that store's clock. Ordinary writes do not need syncClock, because their retry code makes the
+// same adjustment.
 func (d *Dispatcher) syncClock(r *kvpb.Response) {
 	if failure := r.GetError(); failure != nil && retry.Mistimed(failure) && failure.NowMs > 0 {
 		d.session.SyncClock(failure.NowMs)

@@ -25,8 +25,8 @@ const (
 	messageRecords = 512
 )
 
-// firstPageBytes is the size limit of the first page that a scan reads from a shard. The limit doubles with each
-// page. It is never below minPageBytes, however small Config.WindowBytes is.
+// firstPageBytes limits the first page that a scan reads from a shard. The limit doubles with each further page. A
+// scan with little buffer memory uses lower limits, but never less than minPageBytes.
 const (
 	firstPageBytes = 16 << 10
 	minPageBytes   = 4 << 10
@@ -38,9 +38,9 @@ const maxCounterReads = 64
 // maxDoublings bounds how often a scan doubles the number of records that it requests per page from a shard.
 const maxDoublings = 16
 
-// maxMergedPages is how many pages a scan lets a store merge from several shards. After that the scan reads each
-// shard separately, which is faster for a long scan. A store builds a merged page on one goroutine, whereas the pages
-// of separate shards are prefetched in parallel.
+// maxMergedPages is how many combined pages a scan requests from a store. A combined page holds the sorted records of
+// several shards. Afterwards the scan reads each shard separately. That is faster for a long scan, because the shards
+// are then read in parallel.
 const maxMergedPages = 3
 
 // deleteStep is how many keys one command of a range deletion removes.

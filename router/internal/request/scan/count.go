@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Count calls the callback for each key in a range, until the callback returns false. It passes each key's size if
-// asked to. It implements guard.Scan, which measures the usage of storage quotas.
+// Count passes each key in a range to the callback, until the callback returns false. If "sized" is true, it also
+// passes the key's size. Count implements guard.Scan, and serves to measure the usage of storage quotas.
 func (s *Scanner) Count(ctx context.Context, of guard.Span, sized bool, visit func(key []byte, bytes uint64) bool) error {
 	return s.Measure(ctx, of, partition.Whole, sized, func(record *kvpb.Record) bool { return visit(record.Key, record.Size) })
 }
@@ -53,8 +53,8 @@ func (s *Scanner) Measure(ctx context.Context, of guard.Span, hashes partition.R
 	})
 }
 
-// popUpToUnsized returns the next batch of a scan's records. "sized" is true if the caller needs the size of each
-// record. A record that came without its size then costs an extra request, so a batch ends after maxMeasured such
+// popUpToUnsized returns the next batch of a scan's records. If "sized" is true, the caller will send an extra
+// request for each record whose size is missing. To bound those requests, the batch holds at most maxMeasured such
 // records.
 func popUpToUnsized(m *merge, sized bool) (records []*kvpb.Record, err error) {
 	for unsized := 0; unsized < maxMeasured && len(records) < messageRecords; {
@@ -104,9 +104,9 @@ func (s *Scanner) measure(ctx context.Context, of *kvpb.Record) (bytes uint64, e
 		if d != nil {
 			return 0, kvpb.Error(d)
 		}
-		// The store measures a collection piece by piece. A normal reply has two items: the size of one piece, and
-		// the position of the next. Any other reply means that there are no more pieces: either the store has
-		// estimated the whole size above, or the key has become a string.
+		// collection.Size replies with two items: the size of one piece of the collection, and the position of the
+		// next piece. Stop at any other reply. Either the fallback collection.Usage has estimated the whole size, or
+		// the key has become a string.
 		if len(v.Items) != 2 {
 			return bytes, nil
 		}

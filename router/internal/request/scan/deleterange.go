@@ -94,9 +94,8 @@ func (x *deletion) session() *kvpb.Session {
 
 // step deletes one page of keys, and returns the route of the shard that responded.
 //
-// A late duplicate of the request could delete keys that were written afterwards. So the request carries a session's
-// sequence number, by which the shard recognizes duplicates. If the shard splits, the request goes to a child shard
-// with the same number (S20).
+// A late duplicate of the request could delete newly written keys. So the request carries a sequence number, by which
+// the shard recognizes duplicates. The request keeps that number if it is resent after a split (S20).
 func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
 	ctx, s := x.ctx, x.scanner
 	responses, moves := make(chan *kvpb.Response, 1), make(chan *parts.Doubt, 1)

@@ -23,18 +23,17 @@ import (
 
 // merge yields the records of all shards in key order.
 //
-// Keys are hashed, so each shard holds a sorted sample of any range. Every shard has a cursor that holds one page and
-// prefetches the next, and a heap orders the cursors by their first key.
+// Keys are hashed, so any key range is spread over the shards. Each shard has a cursor, which holds one page of
+// records and prefetches the next. A heap orders the cursors by their first key.
 //
-//   - A record is yielded only when every shard's next key is known. One slow shard therefore stalls the scan, and
-//     the last key returned is all that a page token needs.
-//   - Pages start small and double, so a scan with a low limit reads little more than it returns.
+//   - A record is yielded only when every shard's next key is known. One slow shard therefore stalls the scan.
+//   - Because records come in order, a page token needs to hold only the last key returned.
+//   - Pages start small and double in size, so a scan with a low limit reads little more than it returns.
 //   - All pages together fit in Config.WindowBytes. A record that is larger than a page counts against a separate
 //     memory limit.
-//   - When a shard splits, each child gets a cursor that continues after the parent's last key (S20).
-//   - At first, the shards that one store leads share a cursor, and that store merges their records. A short scan
-//     needs no more than that. A shard gets its own cursor if the store's response omits the shard, or if the scan
-//     turns out to be long.
+//   - When a shard splits, each child gets a cursor that continues after the last key read from the parent (S20).
+//   - At first, the shards that one store leads share a cursor, and that store merges their records. A shard gets its
+//     own cursor if the store's response omits it, or if the scan turns out to be long.
 //
 // The goroutine of the Scan call owns the merge.
 type merge struct {
@@ -43,9 +42,9 @@ type merge struct {
 	limit  uint64 // records still to return
 	shards int    // how many shards, or parts of shards, the scan reads, including finished ones
 	hashes uint64 // the total width of the hash ranges that the scan reads
-	// Stores count the scans that cover all shards. Each new shard makes those scans more expensive, so the placement
-	// driver holds back splits if they are frequent (S25). ofAll is true while such a scan requests its first pages.
-	// Those requests are marked FirstOfAll, which tells the stores to count the scan.
+	// ofAll is true while a scan of all shards requests its first pages. It tells the stores to count the scan in
+	// their load statistics. If such scans are frequent, the placement driver avoids splits, because every new shard
+	// makes them more expensive (S25).
 	ofAll   bool
 	from    source
 	held    *calls.Gathering // accounts for the memory of records that are larger than a page
@@ -121,8 +120,8 @@ func (m *merge) begin(hashes partition.Range, window int) error {
 	m.ofAll = hashes == partition.Whole
 	m.open(hashes, m.span, window)
 	err := m.fill()
-	// m.ofAll has told the stores to count this scan in their load statistics. Clear it, so that later requests, as
-	// after a split, do not count the scan again.
+	// m.ofAll makes a cursor's first request tell the store to count this scan in its load statistics. Clear the
+	// flag, or the cursors that are opened after a split would count the scan again.
 	m.ofAll = false
 	return err
 }
@@ -155,8 +154,8 @@ func (m *merge) open(hashes partition.Range, s span, window int) {
 	}
 }
 
-// reopen moves some hash ranges from the shard reader c to new readers (cursors), for example after a split. The new
-// cursors continue at the key that c has reached. Each hash range keeps the buffer size that it had in c.
+// reopen hands the given hash ranges over from the cursor c to new cursors, for example after a split. The new
+// cursors continue the scan at the key that c has reached, with the same buffer size per range.
 func (m *merge) reopen(c *cursor, pieces []parts.Piece) {
 	for i, p := range pieces {
 		m.shards--
@@ -230,8 +229,8 @@ func (m *merge) fixHeap(c *cursor) error {
 		heap.Fix(m, 0)
 		return nil
 	}
-	// The first cursor has run out of records. Remove it from the heap by moving the last cursor into its place. It
-	// must not stay there, because the heap compares cursors by their first record.
+	// The top cursor, c, has run out of records. The heap compares cursors by their first record, so c must leave it.
+	// Move the last cursor into its place.
 	last := len(m.cursors) - 1
 	m.cursors[0] = m.cursors[last]
 	m.cursors = m.cursors[:last]
@@ -274,8 +273,8 @@ type cursor struct {
 	// merged is true if this cursor was opened to read several shards that one store leads. The store then merges
 	// their records into one sorted page.
 	merged bool
-	// reduced is true if the store was asked for several shards, but answered for only some. The cursor is then
-	// reopened before it requests another page.
+	// reduced is true if the cursor asked a store for several shards, but the response covered only some. Before the
+	// next page, the scan replaces this cursor with a separate cursor for each shard.
 	reduced bool
 	// perShard is the page size limit for one shard, in bytes. A page that covers three shards may be three times as
 	// large.
@@ -345,8 +344,9 @@ func (c *cursor) excess(records []*kvpb.Record) int {
 	return len(records[len(records)-1].Value)
 }
 
-// errReopen tells a scan to replace one of its shard readers (cursors). Either the shard has been replaced, as by a
-// split, or the shards that were read together must now be read separately.
+// errReopen tells a scan to replace one of its cursors with new ones. There are two causes:
+//   - The cursor's shard no longer exists, for example after a split.
+//   - The cursor reads several shards, and each of them now needs its own cursor.
 var errReopen = errors.New("the pieces need new cursors")
 
 // nextPage loads the next page and prefetches another if it is likely to be needed. It returns
@@ -403,9 +403,11 @@ func (c *cursor) releaseLeftOut(page *kvpb.ScanPageResponse) {
 	c.merge.reopen(c, leftOut)
 }
 
-// keepOwnRecords drops the records of a new page that lie outside the cursor's hash range. Such records occur after a
-// split is undone, because two cursors then read the same shard. If extra memory was reserved for a dropped record,
-// it is released.
+// keepOwnRecords drops the buffered records that lie outside the cursor's hash range, and releases their reserved
+// memory.
+//
+// Such records appear if a split is rolled back during the scan. The cursors of both child shards then read the whole
+// parent shard.
 func (c *cursor) keepOwnRecords() {
 	admitted := c.excess(c.records)
 	c.records = c.target.Own(c.records)

@@ -11,15 +11,16 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A page token holds a position but no leader or generation, so it survives changes of both:
+// A page token has this format:
 //
 //	format u8, checksum u32 of the requested range, position
 //
 // For a scan, the position is the last key returned, and is valid in any cluster. For a range deletion, it is a hash
-// that identifies the current shard (resumeHash), followed by the key to resume at. If that shard was created by a
-// split, the format in token_split.go is used instead.
+// that identifies the current shard, followed by the key to resume at. If that shard was created by a split, the
+// format in token_split.go is used instead.
 //
-// Tokens are opaque to clients. The checksum detects a token that was issued for a different request.
+// Tokens are opaque to clients, and stay valid when a shard's leader or generation changes. The checksum detects a
+// token that was issued for a different request.
 const (
 	tokenFormat = 1
 	tokenHead   = 5
@@ -83,14 +84,14 @@ func damagedToken() *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the page token is damaged: restart without a token")
 }
 
-// resumeHash returns the hash that stands for a shard in the page token of a range deletion.
+// resumeHash returns the hash that identifies both a shard and its cluster in the page token of a range deletion.
 //
-// Any hash in the shard's range would identify the shard. resumeHash picks one based on the cluster ID, so that the
-// token identifies the cluster too. A range has at least 2^20 hashes, so two clusters almost never pick the same one.
-// This matters because a token implies that all earlier shards are done. In another cluster, it would make the
-// deletion skip keys.
+// A token says that all shards with lower hashes are done. If another cluster accepted the token, the deletion would
+// skip keys there. So the cluster ID determines which hash of the shard's range is used. A range has at least 2^20
+// hashes, so two clusters almost never use the same one.
 //
-// Routers of older releases accept any hash in the range, and put the range's first hash in their own tokens.
+// Routers of older releases do not check the cluster. They accept any hash in the range, and write the range's first
+// hash.
 func resumeHash(cluster ident.ClusterID, shard partition.Range) partition.Hash {
 	return shard.Last - partition.Hash(uint64(cluster)%max(1, uint64(shard.Last-shard.First)))
 }

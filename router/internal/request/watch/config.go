@@ -21,8 +21,8 @@ type Config struct {
 	MaxWatches int
 	// Account makes the watches count against the router's overall memory limit. It may be nil.
 	Account *budget.Account
-	// RingBytes bounds the router's cache of recent changes, for all shards together. Large values are read and
-	// cached separately from their changes, but count towards this limit too.
+	// RingBytes bounds the memory that the router uses to cache recent changes for watches. The limit is for all
+	// shards together, and includes the separate cache of large values.
 	RingBytes int
 	// Timeout is how long a shard may be unavailable before its watches end with an error.
 	Timeout time.Duration
@@ -55,23 +55,22 @@ const (
 const (
 	// Idle watches get a new resume token whenever a shard has produced idleTokenBytes of changes.
 	//
-	// They need new tokens because a shard keeps only a short history of changes, less than a minute's worth if it is
-	// busy. A token from before that history is refused, even if the watch has missed nothing. So this value is far
-	// below the size of any shard's history. A much lower value would be wasteful, because a token costs about as
-	// much to send as a change.
+	// Tokens expire, even if the watch has missed nothing. A shard accepts a token only while it still has all later
+	// changes. On a busy shard, that is less than a minute. So this value is far below the amount of changes that any
+	// shard keeps. It should not be much lower, because sending a token costs about as much as sending a change.
 	idleTokenBytes = 1 << 20
 	// An idle watch gets a new resume token at least once per idleTokenEvery. Besides keeping the token fresh, this
 	// keeps proxies from closing the connection.
 	idleTokenEvery = 20 * time.Second
-	// When the router sends resume tokens to all idle watches, it pauses for tokenGroupPause after every tokenGroup
-	// watches, so that the delivery of changes is not delayed.
+	// The router sends resume tokens to idle watches in groups, so as not to hold up the delivery of changes.
+	// tokenGroup is the number of watches in a group, and tokenGroupPause is the pause between groups.
 	tokenGroup      = 100
 	tokenGroupPause = 5 * time.Millisecond
 	// valuesShare sets the size of the cache of large values for watches: Config.RingBytes/valuesShare. The rest of
 	// RingBytes holds the shards' recent changes.
 	valuesShare = 4
-	// These bound how many bytes of a shard's changes one request fetches. Within the bounds, the amount is a quarter
-	// of the router's buffer for that shard (see Hub.ringShare).
+	// A request for a shard's changes asks for up to a quarter of the router's buffer for that shard (Hub.ringShare).
+	// That size is clamped between minPageBytes and maxPageBytes.
 	minPageBytes = 4 << 10
 	maxPageBytes = 256 << 10
 	// busyPause is the wait before the hub retries a request that this router has refused as BUSY.
@@ -80,8 +79,8 @@ const (
 
 // These constants control how often the router asks for a shard's changes (pace.go).
 const (
-	// The router pauses between its requests for a shard's changes, as long as no watch wants those changes. When a
-	// change matches a watch, the pauses stop for the duration promptTime.
+	// promptTime is how long the router polls a shard at full speed after one of its changes has matched a watch.
+	// Without a further match, the router then starts to pause between requests.
 	promptTime = 100 * time.Millisecond
 	// unwantedEvery is how often the router asks for a shard's changes while no watch is interested in them. It
 	// applies once no change has matched a watch for promptTime.
@@ -106,8 +105,8 @@ const (
 
 // These limits apply to the router's cache of a shard's recent changes (ring.go).
 const (
-	// maxOlderPages bounds how many batches (pages) of a shard's older changes are cached for lagging watches, and
-	// thus the time to search them. maxPagesAtOnce bounds how many cached pages a lagging watch takes at a time.
+	// maxOlderPages bounds the pages (batches) of old changes that are cached per shard for lagging watches. The
+	// bound keeps searches in the cache short. maxPagesAtOnce bounds how many cached pages a watch takes at a time.
 	maxOlderPages  = 256
 	maxPagesAtOnce = 64
 )
@@ -130,9 +129,9 @@ const (
 
 // This constant applies to the timers that make watches send resume tokens (token_timers.go).
 const (
-	// Watches use timers to send their resume tokens. Timers that are due within timerSpread of each other are merged
-	// into one Go timer. A token may therefore be sent early by this much. The value is small enough to preserve the
-	// minimum gap between tokens, tokenEvery.
+	// Watches use timers to send their resume tokens. Timers that are due within timerSpread of each other share one
+	// Go timer, so a token may be sent this much early. Even an early token must respect the minimum gap between
+	// tokens (tokenEvery), so keep this value small.
 	timerSpread = 100 * time.Millisecond
 )
 
@@ -148,10 +147,10 @@ const (
 const (
 	// If a watch sends a change without a resume token, a token follows within this time.
 	tokenWithin = time.Second
-	// A resume token takes 16 bytes for each shard, which is too much for every message. So a watch of several shards
-	// attaches a token to its changes at most once per tokenEvery.
+	// tokenEvery is the minimum time between the resume tokens that a watch of several shards attaches to its
+	// changes. A token takes 16 bytes per shard, which is too much for every message.
 	//
-	// A separate message with just a token is sent only after the longer time tokenWithin. A steady flow of changes
-	// therefore needs no such messages.
+	// tokenEvery is shorter than tokenWithin, the deadline for sending a token in a message of its own. While changes
+	// flow steadily, one of them thus carries the token before that deadline.
 	tokenEvery = 750 * time.Millisecond
 )

@@ -30,15 +30,14 @@ type cursor struct {
 	mu          sync.Mutex
 	ring        ring
 	backfilling bool
-	// waiters holds the lagging watches that need data from the store to catch up. They are woken when the store
-	// first answers this cursor, and after each request for older changes.
+	// waiters holds the lagging watches that are waiting for a response from the store. They are woken by the
+	// cursor's first response, and whenever cursor.backfill has fetched missed changes.
 	waiters map[*watch]struct{}
 
 	// Only the goroutine of cursor.run uses the following fields.
 	matches []*watch
-	// round is the last value of Hub.round that this cursor has seen. A different value means that all watches have
-	// since been sent a new resume token. The cursor then restarts its count of bytes read since the last token
-	// (passedBytes).
+	// round is the cursor's copy of the counter Hub.round, which increases whenever all watches are sent a resume
+	// token. When the cursor sees an increase, it resets passedBytes.
 	round       uint64
 	passedBytes int64 // bytes of changes read since all watches were last sent a resume token
 	pace        pace
@@ -136,9 +135,9 @@ func malformedPage(hashes partition.Range, err error) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_FAULT, "the shard of the hashes %v sent a malformed page of changes: %v", hashes, err)
 }
 
-// countPassed keeps the resume tokens of idle watches usable. A shard keeps only its recent changes, and refuses a
-// token from before them. So countPassed adds up the bytes of the shard's changes since the last tokens were sent. At
-// idleTokenBytes, it asks the Hub to send new tokens.
+// countPassed adds up the bytes of changes that the shard has produced since all watches last got a resume token.
+// When the sum reaches idleTokenBytes, it asks the Hub to send new tokens. Otherwise the tokens of idle watches would
+// expire, because a shard keeps only its recent changes.
 func (c *cursor) countPassed(bytes int) {
 	if round := c.hub.round.Load(); round != c.round {
 		c.round, c.passedBytes = round, 0
@@ -153,9 +152,9 @@ func (c *cursor) handleFailure(d *kvpb.ErrorDetail) {
 	switch {
 	case c.retired():
 	case d.Reason == kvpb.Reason_REASON_EPOCH_STALE, d.Reason == kvpb.Reason_REASON_HISTORY_GONE:
-		// Stop reading if the shard's epoch has changed, as by a split, or if the shard no longer has the requested
-		// changes. Each watch then tries to continue from its own position, and fails only if a store refuses that
-		// position.
+		// Stop this cursor if the shard's epoch has changed, or if the shard no longer has the requested changes.
+		// Each watch then moves to a new cursor, and continues from its own position. It fails only if a store
+		// refuses that position.
 		c.retire()
 	default:
 		for _, w := range c.hub.index.all() {
@@ -176,10 +175,10 @@ func (c *cursor) retire() {
 	}
 }
 
-// join advances a watch that lags behind this shard's changes in the hash range p. There are three outcomes:
+// join helps a lagging watch to catch up with this cursor. p is the watch's progress in the cursor's shard.
 //   - If the watch has caught up, join subscribes it to new changes, and returns nil.
-//   - If the missed changes are in memory, join returns the next batches of them.
-//   - Otherwise join returns nil. The watch is woken when more changes have arrived from the store.
+//   - If the missed changes are in memory, join returns the next pages of them.
+//   - Otherwise join returns nil, and the watch is woken when the store has sent more changes.
 func (c *cursor) join(w *watch, p *part) []page {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -208,8 +207,9 @@ func (c *cursor) join(w *watch, p *part) []page {
 func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
 	r := &kvpb.FeedPageRequest{After: from.message()}
 	if verified {
-		// The requested changes exist, so the current leader answers at once. But a former leader may not have them
-		// yet. Let it wait briefly for them, or its empty answer would trigger the next request immediately.
+		// If the position is known to be valid, let the store wait briefly for the changes after it. The current
+		// leader has them, and answers at once. But the request may reach a former leader that lacks them. Without
+		// the wait, its empty answers would cause a busy loop.
 		r.WaitMs = uint32(busyPause.Milliseconds())
 	}
 	got, d := c.hub.fetch(c.ctx, c.hashes, r)

@@ -70,8 +70,8 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	if err := w.send(m, charged); err != nil {
 		return err
 	}
-	// The cache of large values holds only weak pointers. Keep these values alive until the message is sent, so that
-	// other watches find them in the cache meanwhile.
+	// The cache refers to the largest values only through weak pointers. Keep the values alive until the message is
+	// sent, so that other watches find them in the cache meanwhile.
 	runtime.KeepAlive(reads)
 	w.hub.metrics.changes.Add(float64(len(events)))
 	// Count the sent changes against the client's rate quota. Events with the cause STATE are not changes, but

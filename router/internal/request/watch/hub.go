@@ -31,13 +31,14 @@ type Hub struct {
 	// permission checks. "running" is derived from it, and is cancelled when the router stops serving watches.
 	trusted, running context.Context
 	stop             context.CancelFunc
-	// passedBytes tells Hub.Run that idle watches need new resume tokens. A shard's reader sets it after reading
-	// idleTokenBytes of changes since the previous tokens. The value is the number of bytes read.
+	// passedBytes tells Hub.Run to renew the resume tokens of idle watches before they expire. It is how many bytes
+	// of changes one shard has produced since the last renewal. It is set only when that amount reaches
+	// idleTokenBytes.
 	passedBytes atomic.Int64
 	round       atomic.Uint64 // incremented each time that all watches are sent a resume token
 	tokenTimers tokenTimers
-	// allCursors holds the reader of changes (cursor) for every shard. Watches that span all shards share this slice
-	// instead of each having a copy.
+	// allCursors holds one cursor per shard. A cursor reads the shard's changes. Watches that span all shards share
+	// this slice, and so need no copy of their own.
 	allCursors atomic.Pointer[[]*cursor]
 
 	mu      sync.Mutex
@@ -165,8 +166,8 @@ func intersection(a, b partition.Range) partition.Range {
 	return partition.Range{First: max(a.First, b.First), Last: min(a.Last, b.Last)}
 }
 
-// ringShare returns the size in bytes of one buffer in a shard's cache of changes (its ring). Each shard has two such
-// buffers. One holds the newest changes, and the other holds older changes for lagging watches.
+// ringShare returns the size in bytes of one buffer of changes. The router keeps two such buffers per shard, together
+// called a ring. One holds the newest changes, and the other holds older changes for lagging watches.
 func (h *Hub) ringShare() int {
 	table, d := h.config.Dispatcher.Routes()
 	if d != nil {

@@ -10,8 +10,8 @@ import (
 type index struct {
 	mu             sync.RWMutex
 	keys, prefixes map[string][]*watch
-	// lengths holds the length of each watched prefix, in ascending order. To match a changed key, only its prefixes
-	// of these lengths need to be looked up.
+	// lengths holds the length of each watched prefix, in ascending order. It speeds up matching: if all prefixes
+	// have 3 or 5 bytes, only a changed key's first 3 and first 5 bytes are looked up.
 	lengths []int
 	count   int
 	closed  bool

@@ -9,11 +9,13 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// part is a watch's progress in one hash range, which lies within one shard. The lock watch.mu guards the part.
+// part is a watch's progress in one hash range, which lies within one shard. It is guarded by watch.mu.
 //
-// One cursor reads the shard's changes for all watches. If the part has caught up, it is live, and the cursor adds
-// each new change to the watch's queue. Otherwise the part is behind, and the watch itself takes the changes from the
-// cursor's buffer. A live part falls behind when the watch's queue is full, so a cursor never waits for a watch.
+// One cursor reads the shard's changes for all watches. A part is in one of two states:
+//   - Live: it has caught up, and the cursor adds each new change to the watch's queue.
+//   - Behind: the watch takes the changes from the cursor's buffer at its own pace.
+//
+// A cursor never waits for a watch. If the watch's queue is full, the cursor marks the part as behind.
 type part struct {
 	// mark holds the hash range, and the watch's position in that range's changes. Every matching change up to that
 	// position is queued or sent.
@@ -23,20 +25,21 @@ type part struct {
 	// verified is set once a store has confirmed that the watch can continue from this position. A position from a
 	// resume token may be too old, or refer to changes that the shard has lost in a recovery.
 	verified bool
-	// listed keeps this hash range from being added to watch.ahead twice. That list holds the ranges in which the
-	// watch may be ahead of the shard's shared reader.
+	// listed is true if this part is in the list watch.ahead, and prevents duplicates there. The list holds the parts
+	// that may have advanced further than their cursor.
 	listed bool
-	// A starting watch tells its client when it has caught up. "until" is the shard version that it must first reach
-	// in this hash range.
+	// The field "until" is the shard version that a starting watch must reach before it tells its client that it is
+	// up to date.
 	//
-	// Up to that version, the watch examines all of the shard's changes itself. It cannot rely on being notified,
-	// because the change with that version may be to a key that it does not watch.
+	// Up to that version, the watch looks through all of the shard's changes. If it received only the changes of its
+	// own keys, it might never see that version.
 	until uint64
 }
 
-// reached returns how far the watch has come in this hash range's history of changes. A watch that has caught up
-// (p.live) is told only of changes to its own keys. But it has implicitly passed all other changes too, up to the
-// position of the shard's reader, p.cursor.
+// reached returns the watch's position in this hash range's history of changes.
+//
+// Once the watch has caught up (p.live), p.position advances only when a watched key changes. p.cursor reads all of
+// the shard's changes, and may be further on. The later of the two positions then counts.
 func (p *part) reached() position {
 	if p.live {
 		return later(p.position, *p.cursor.position.Load())
@@ -44,9 +47,9 @@ func (p *part) reached() position {
 	return p.position
 }
 
-// A watch can be briefly ahead of a shard's cursor, which reads the shard's changes for all watches. w.ahead lists
-// the hash ranges where that may be so. reviewAhead drops the ranges where it is no longer so. While the list is
-// empty, resume tokens are cheaper to build. The caller must hold mu.
+// reviewAhead prunes the list w.ahead, because resume tokens are cheaper to build while that list is empty. It keeps
+// only the hash ranges in which the watch is still ahead of the cursor that reads the shard's changes. The caller
+// must hold mu.
 func (w *watch) reviewAhead() {
 	w.ahead = slices.DeleteFunc(w.ahead, func(p *part) bool {
 		p.listed = p.live && p.reached() != *p.cursor.position.Load()
@@ -54,11 +57,11 @@ func (w *watch) reviewAhead() {
 	})
 }
 
-// Resume tokens normally use the position of each shard's cursor, which reads the shard's changes for all watches.
-// But a watch can be ahead of a cursor, for example while the cursor is handing out a batch. noteAhead records this
-// for the hash range p, so that tokens use the watch's own position.
+// noteAhead records that the watch may be ahead of p.cursor, which reads the shard's changes for all watches. This
+// can happen because a cursor queues changes for the watches before it updates its position. Resume tokens must then
+// use the watch's position instead of the cursor's.
 //
-// A range that is still catching up needs no such record. The caller must hold mu.
+// The call is needed only if p has caught up (p.live). The caller must hold mu.
 func (w *watch) noteAhead(p *part) {
 	if !p.listed {
 		p.listed = true
@@ -165,10 +168,10 @@ func (w *watch) partAt(hash partition.Hash) []part {
 	return w.partsIn(partition.Range{First: hash, Last: hash})
 }
 
-// offer adds a new change to the watch's queue. It is called by c, the shared reader of the shard's changes. It
-// ignores the change in three cases:
-//   - The watch does not read this hash through c.
-//   - The watch is still catching up, and will find the change by itself.
+// offer adds a change to the watch's queue. The cursor c has just read that change from its shard. The change is
+// ignored in three cases:
+//   - The watch is not attached to c for the changed key's hash.
+//   - The watch is still catching up, and will reach the change later.
 //   - The watch has already passed the change.
 func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 	w.mu.Lock()
@@ -198,11 +201,11 @@ func (w *watch) enqueue(e *event) {
 	w.queuedBytes += e.queuedBytes()
 }
 
-// goLive checks whether the watch has caught up in the hash range p. If so, the range becomes live: the shard's
-// reader (cursor) adds new changes directly to the watch's queue.
+// goLive marks the hash range p as live if the watch has caught up with p.cursor, which reads the shard's changes.
+// From then on, the cursor adds new changes directly to the watch's queue.
 //
-// "at" is how far the cursor has read, or nil if the store has not answered it yet. The caller holds the cursor's
-// lock.
+// "at" is the cursor's position, or nil before the cursor's first response from a store. The caller must hold the
+// cursor's lock.
 func (w *watch) goLive(p *part, at *position) (from position, verified, live bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -252,9 +255,9 @@ func (w *watch) failIfBound(c *cursor, d *kvpb.ErrorDetail) {
 	}
 }
 
-// catchUp adds missed changes to the watch's queue, up to about "room" bytes. If a hash range has no missed changes
-// left, the watch starts to receive its new changes directly. If the result "more" is true, the caller should call
-// again without waiting.
+// catchUp adds missed changes to the watch's queue, up to about "room" bytes. Wherever the watch has caught up with a
+// shard, catchUp subscribes it to that shard's new changes. If the result "more" is true, call catchUp again without
+// waiting.
 func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	w.mu.Lock()
 	behind, unbound := w.behind, w.unbound

@@ -28,10 +28,11 @@ func (w *watch) resume(token []byte) error {
 	return w.findPresent()
 }
 
-// verify waits until the stores confirm that the watch's resume token is still usable, but for at most maxVerifyTime.
+// verify waits until the stores confirm that the watch's resume token is still valid. It stops waiting after
+// maxVerifyTime.
 //
-// This must happen before the watch sends anything. Over HTTP, the first message fixes the status code, which could
-// then no longer report an outdated token.
+// Call it before the watch sends anything. Over HTTP, an expired token is reported in the status code, which cannot
+// change after the first message.
 func (w *watch) verify() error {
 	late := time.After(maxVerifyTime)
 	for {

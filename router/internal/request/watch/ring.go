@@ -14,11 +14,11 @@ type page struct {
 // pageOverhead is the memory that a buffered batch of changes takes in addition to the encoded changes.
 const pageOverhead = 96
 
-// continues reports whether a watch at the given position can go on with this batch of changes, without a gap. The
-// position's version and generation must both lie between the batch's start (p.after) and its end (p.reached).
+// continues reports whether this page holds the next changes for a watch at the given position. The position's
+// version and generation must both lie between the page's start (p.after) and its end (p.reached).
 //
-// Such a position needs no validation by a store. A store has already accepted the batch's starting generation, and
-// so would accept any later generation within the batch.
+// Normally a store must confirm that a position has survived any recovery of the shard. That is unnecessary here. A
+// store has accepted the page's first generation, and so would accept the page's later generations too.
 func (p *page) continues(at position) bool {
 	return p.after.version <= at.version && at.version < p.reached.version &&
 		p.after.generation <= at.generation && at.generation <= p.reached.generation
@@ -28,9 +28,9 @@ func (p *page) continues(at position) bool {
 type ring struct {
 	// live holds the newest batches of changes that were read from the shard, without a gap.
 	live pages
-	// older caches earlier batches of changes, which were fetched for watches that lag far behind. This helps when
-	// another router fails. Its watches then reconnect to this router at similar positions, and one read from the
-	// store serves them all.
+	// older caches changes that were fetched for watches that lag too far behind to use the buffer "live". When a
+	// router fails, many watches move to this router and resume at similar positions. With this cache, one read from
+	// the store serves them all.
 	older pages
 }
 

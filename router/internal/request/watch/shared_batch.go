@@ -19,11 +19,11 @@ const (
 	messagesField = 1
 )
 
-// batch is the send buffer that all watches of a stream share. It encodes each message at once, because the watch
-// reuses the message's struct.
+// batch is the send buffer that all watches of a stream share. A message is encoded as soon as it is added, because
+// the watch reuses the message's struct.
 //
-// The size limit is soft. When a full buffer is emptied, all waiting watches add their messages at the same time. The
-// excess is at most one message per watch. With a stream for each watch, the router would hold that much too.
+// The buffer can exceed its size limit by one message per watch, because all waiting watches proceed when it is
+// emptied. That is acceptable: separate streams would also hold one message per watch.
 type batch struct {
 	mu     sync.Mutex
 	chunks []chunk

@@ -27,9 +27,9 @@ type member struct {
 	inState  bool
 }
 
-// These are the states of a watch that shares a gRPC stream with other watches. Here, parked means idle and without a
-// goroutine. The state is one atomic value, so that a single compare-and-swap can check for new work and park the
-// watch.
+// These are the states of a watch that shares a gRPC stream with other watches. A parked watch is idle and has no
+// goroutine. The state is one atomic value, so a watch can check for new work and become idle in a single
+// compare-and-swap.
 const (
 	running  = iota
 	notified // there is new work: the watch is queued to run, or must run again before it becomes idle
@@ -65,8 +65,9 @@ func (m *member) work() {
 	m.park()
 }
 
-// resume runs a woken watch on the stream's goroutine. If only a few small changes are due, it sends them at once.
-// For any other work it starts a goroutine.
+// resume runs an idle watch that has received new work. It is called on the goroutine that serves all watches of the
+// gRPC stream, and must not hold that goroutine up. So it sends only a few small changes directly, and starts a new
+// goroutine for any other work.
 func (m *member) resume(now time.Time) {
 	w := m.watch
 	m.unpark()
@@ -92,7 +93,7 @@ func (m *member) resume(now time.Time) {
 // unpark marks the watch as running. That discards any pending wake-up, so the caller must look for work afterwards.
 func (m *member) unpark() { m.state.Store(running) }
 
-// park marks the watch as idle. If new work has arrived meanwhile, it queues the watch for the stream's goroutine
+// park marks the watch as idle. If new work has arrived while the watch was running, park schedules it to run again
 // instead. Either way, the calling goroutine must no longer use the watch.
 func (m *member) park() {
 	if !m.state.CompareAndSwap(running, parked) {
@@ -100,9 +101,10 @@ func (m *member) park() {
 	}
 }
 
-// wake records that the watch has new work. If the watch was idle, wake asks the stream's goroutine to run it, and
-// returns true. If wake returns false, the watch may be waiting on a goroutine of its own. The caller must then
-// signal that goroutine.
+// wake records that the watch has new work. If the watch was idle, wake schedules it to run, and returns true.
+//
+// If the result is false, a goroutine may already be running the watch. That goroutine may be blocked, so the caller
+// must signal it.
 func (m *member) wake() bool {
 	wasParked := m.state.Swap(notified) == parked
 	if wasParked {
@@ -136,12 +138,12 @@ func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 	return nil
 }
 
-// awaitRoom waits until the client has acknowledged enough of this watch's messages, and the stream's send buffer has
-// room. If the router shuts down, the wait for acknowledgements ends with an error.
+// awaitRoom waits until the watch may send another message. The client must have acknowledged enough earlier
+// messages, and the stream's send buffer must have room. If the router shuts down, the wait for acknowledgements ends
+// with an error.
 //
-// The wait has a timeout only while the watch is sending its initial state, the existing records. Those come from a
-// scan, and a router allows only a few scans at once. Without the timeout, a client that does not read could keep its
-// scan open forever.
+// A timeout applies only while a new watch is scanning and sending the existing records. A router allows only a few
+// scans at once, so a stalled client must not keep one open forever.
 func (m *member) awaitRoom() error {
 	ctx := m.watch.ctx
 	if timeout := m.stream.stream.StateTimeout; m.inState {

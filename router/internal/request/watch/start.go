@@ -73,12 +73,11 @@ func (w *watch) now(ctx context.Context) ([]mark, error) {
 	}
 }
 
-// sendState scans the watched keys and sends their current records, called the initial state (F9). The argument holds
-// each shard's version from just before the scan.
+// sendState scans the watched keys and sends their current records, called the initial state (F9). "first" holds each
+// shard's version from just before the scan.
 //
 // A record that was written during the scan is skipped, and is sent later as a change. The client thus gets no write
-// twice or out of order. The state lacks the skipped records until those changes are sent. Only then does the watch
-// report the state as complete.
+// twice or out of order. The watch reports the state as complete only after it has sent those changes.
 func (w *watch) sendState(first []mark) error {
 	w.stateBegins, w.incomplete = true, true
 	err := w.readState(func(scanned *kvpb.ScanResponse) error {
@@ -103,9 +102,9 @@ func (w *watch) sendState(first []mark) error {
 	return w.aimAt(second)
 }
 
-// aimAt sets the version that the watch must reach in each shard to be up to date. Once it has reached them all, the
-// watch tells the client. For a new watch, that means that all existing records have been sent. For a resumed watch,
-// it means that all missed changes have been sent.
+// aimAt gives the watch a target version in each shard. When the watch has reached all targets, it tells the client
+// that it is up to date. By then, a new watch has sent all existing records, and a resumed watch has sent all missed
+// changes.
 func (w *watch) aimAt(target []mark) error {
 	ranges := make([]partition.Range, len(target))
 	for i := range target {
@@ -124,9 +123,9 @@ func (w *watch) aimAt(target []mark) error {
 // A new watch can begin by sending the records that already exist. stateEvent converts one such record to an event,
 // and takes ownership of the record.
 //
-// If the watch covers a single key, a large value is dropped here. It is read again once memory is reserved for the
-// message. Otherwise thousands of watches could each hold the value outside any memory limit. Other watches keep
-// their values, because they get them from a scan, which has its own memory limit.
+// A watch of a single key drops a large value here, and reads it again after reserving memory. Otherwise thousands of
+// watches could each hold a copy, outside any memory limit. A watch of a key range keeps the value, because the
+// memory limit of its scan covers it.
 func (w *watch) stateEvent(r *kvpb.Record) *event {
 	e := &event{change: kvpb.Change{
 		Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Cause: kvpb.ChangeCause_CHANGE_CAUSE_STATE,

@@ -10,12 +10,13 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A resume token names no shard, store or router, so it stays valid when they are replaced (F8). This is its format,
-// with big-endian integers:
+// A resume token has this format, with big-endian integers:
 //
-//	format u8, cluster u64 or signature (see issuer), checksum of the watched key range u32
+//	format u8, cluster ID or signature u64, checksum of the watched key range u32
 //	for each range of hashes, ascending: last hash u32, generation u32, version u64
-//	checksum of all this u32
+//	checksum of all preceding bytes u32
+//
+// The token names no shard, store or router. It therefore stays valid when any of those is replaced (F8).
 const (
 	tokenFormat    = 1
 	tokenHeadBytes = 1 + 8 + 4

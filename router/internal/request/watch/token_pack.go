@@ -23,8 +23,8 @@ import (
 // this error, but would give up at INVALID_ARGUMENT.
 const (
 	packedMark = math.MaxUint64
-	// maxPlainRanges is the most hash ranges that a resume token may have without being compressed. Such a token
-	// takes 7,490 characters in base64, and proxies commonly allow 8 KiB.
+	// maxPlainRanges is the most hash ranges in an uncompressed resume token. With this many, the token takes 7,490
+	// characters in base64. That fits the 8 KiB that proxies commonly allow for HTTP headers.
 	maxPlainRanges = 350
 )
 
@@ -63,9 +63,11 @@ func PackToken(token []byte) []byte {
 
 func isPacked(token []byte) bool { return binary.BigEndian.Uint64(token[1:]) == packedMark }
 
-// columnsOf prepares the hash ranges of a resume token for compression. It returns the distinct pairs of range size
-// and generation (shapes), and each range's index in that list. The third result holds each range's version as a
-// zigzag-encoded difference from the previous one.
+// columnsOf prepares the hash ranges of a resume token for compression. A range's shape is its width and its
+// generation. The results are:
+//   - shapes: each distinct shape, listed once.
+//   - indexes: for each range, the index of its shape.
+//   - steps: for each range, its version minus the previous range's version, zigzag-encoded.
 func columnsOf(ranges []byte) (shapes []shape, indexes []int, steps []uint64) {
 	indexes, steps = make([]int, 0, len(ranges)/tokenPartBytes), make([]uint64, 0, len(ranges)/tokenPartBytes)
 	known := map[shape]int{}

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// If a watch sends a change without a resume token, it must send a token within the time tokenWithin. tokenTimers
-// holds the timers for that.
+// tokenTimers holds the timers that remind watches to send a resume token. A watch starts its timer when it sends a
+// change without a token. It stops the timer when it sends a token.
 //
-// One change may start the timers of thousands of watches, and the next change stops them all. A Go timer for each
-// watch would take a tenth of the watches' CPU time. So timers that start together share one Go timer.
+// One change may start or stop the timers of thousands of watches. Separate Go timers would take a tenth of the
+// watches' CPU time, so timers that start together share one.
 type tokenTimers struct {
 	mu     sync.Mutex
 	newest *sharedTimer

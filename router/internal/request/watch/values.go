@@ -31,14 +31,14 @@ type values struct {
 type valueID struct {
 	key     string
 	version uint64
-	// A watch can send the same version of a key in two ways: as an existing record when it starts, or as a change.
-	// The cause is part of the ID, so that the two get separate cache entries.
+	// cause says why the value is sent: because the key has changed, or because a new watch lists the existing
+	// records. The same version of a key can be sent for both reasons, and needs a cache entry for each.
 	cause kvpb.ChangeCause
 }
 
-// knownRead is an entry in the cache of values that were read for watches. For a small value, "kept" holds an
-// ordinary pointer. A large value has only the weak pointer, so that it is freed once no watch is sending it.
-// Otherwise it would hold memory that no limit accounts for.
+// knownRead is an entry in the cache of values that were read for watches. "kept" is set only for a small value, and
+// keeps it alive. No memory limit covers a large value in the cache. It therefore has only the weak pointer, and is
+// freed once no watch is sending it.
 type knownRead struct {
 	read weak.Pointer[valueRead]
 	kept *valueRead
@@ -56,8 +56,9 @@ func newValues(maxBytes int) *values {
 	return &values{slots: make(chan struct{}, maxValueReads), maxBytes: maxBytes / 2, newer: map[valueID]knownRead{}}
 }
 
-// readValue starts to read the large value that an event omits, and returns the pending read. If another watch has
-// already requested the same value, both share that read. readValue waits while too many reads are running.
+// readValue starts to fetch the value for the event e, and returns the pending read. This is needed because stores
+// report changes without their large values. Watches that need the same value share one read. readValue blocks while
+// too many reads are running.
 func (h *Hub) readValue(e *event, deadline time.Time) *valueRead {
 	r, isNew := h.values.find(e)
 	if isNew {
@@ -98,8 +99,10 @@ func (r *valueRead) hasFailed() bool {
 	}
 }
 
-// getValue fetches a changed key's value into r, and retries after BUSY until the deadline. The caller must have
-// acquired the semaphore h.values.slots, which getValue releases when the read has finished.
+// getValue fetches a changed key's value into r. If the read is refused with BUSY, it is retried until the deadline.
+//
+// The semaphore h.values.slots limits the concurrent reads. The caller must acquire it, and getValue releases it when
+// the read ends.
 func (h *Hub) getValue(r *valueRead, c *kvpb.Change, deadline time.Time) {
 	// Set WithTypes, so that the Get does not fail if the key has meanwhile become a collection, such as a hash.
 	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: c.Key, WithTypes: true}}}

@@ -39,27 +39,28 @@ type watch struct {
 	// slot is the watch's position among the watches of the same key or prefix in Hub.index. The index's lock guards
 	// it.
 	slot int
-	// member holds the extra state of a watch that shares a stream with other watches. Like the elements of w.parts,
-	// it is stored by value for speed. A change may go to thousands of watches, and a pointer would cost each of them
-	// a CPU cache miss.
+	// member holds the extra state of a watch that shares a gRPC stream with other watches. It is not a pointer, to
+	// save a CPU cache miss. That matters because one change may go to thousands of watches.
 	member member
 
 	mu sync.Mutex
 	// parts holds the watch's progress in each hash range, sorted by hash. Only the watch's goroutine replaces the
 	// slice.
 	parts []part
-	// Each shard has one cursor, which reads its changes for all watches. This slice lists those cursors as a
-	// shortcut: building a resume token from them is faster than from w.parts. It is set only if the watch covers
-	// every shard, with exactly one hash range in each. Several watches may share the slice.
+	// cursors holds one cursor per shard. A cursor reads the shard's changes for all watches. Building a resume token
+	// from this slice is faster than from w.parts.
+	//
+	// The slice is nil unless the watch covers every shard, with exactly one part in each. Several watches may share
+	// it.
 	cursors []*cursor
 	behind  int // the number of hash ranges in which the watch is still catching up
-	// Resume tokens normally use the position of each shard's cursor, which reads the shard's changes for all
-	// watches. But a watch can be ahead of a cursor, for example while the cursor is handing out a batch. "ahead"
-	// lists the hash ranges where that may be so. Ranges that are still catching up need not be listed.
+	// ahead lists the hash ranges in which the watch may be ahead of the cursor that reads the shard's changes. While
+	// the list is not empty, resume tokens cannot simply use the cursors' positions. Only ranges that have caught up
+	// need to be listed.
 	ahead     []*part
 	aheadRoom [2]*part
-	// unbound is true if the watch has lost its connection to a shard's reader (cursor), for example after a split.
-	// The watch must then call w.bind to connect again.
+	// unbound is true if a cursor that supplied this watch with a shard's changes has stopped, for example after a
+	// split. The watch must then call w.bind to get new cursors.
 	unbound bool
 	queue   []*event
 	// firstRoom is the initial backing array of w.queue and w.spare, each of which usually holds just one event.
@@ -84,14 +85,15 @@ type watch struct {
 	ignoreContext func() bool
 	releaseQuota  func()
 	owner         string // the user to whom this watch is counted, in the router's limit on watches
-	// A new watch can begin by sending the records that already exist, called the state. stateBegins is true if the
-	// next message is the first of the state. "incomplete" stays true until the whole state has been sent.
+	// A new watch can begin by sending its initial state: the records that already exist.
+	//   - stateBegins is true until the state's first message is sent.
+	//   - "incomplete" is true until the state's last message is sent.
 	stateBegins, incomplete bool
 	// catchingUp is true while a resumed watch is still sending the changes that the client has missed. Each message
 	// passes this flag on to the client (F20).
 	catchingUp bool
-	// hasTarget is set while the watch is catching up to a target version in each shard (see aimAt). When it has
-	// reached them all, the client is told that the watch is up to date.
+	// hasTarget is true while a starting watch works towards the shard versions that w.aimAt has set. Once the watch
+	// has reached those versions, it tells its client that it is up to date.
 	hasTarget bool
 	lastToken time.Time
 	// tokenTimer reminds the watch to send a resume token. It is nil unless the watch has sent changes since its last
@@ -225,8 +227,8 @@ type delivery struct {
 	events []*event
 	token  *[]byte // the resume token in a buffer from tokenBuffers; nil if no token is due
 	ending error   // if set, the watch ends with this error after the events
-	// reachesTarget is set if these events bring a starting watch up to date. The client then has all existing
-	// records, or all changes that it missed before resuming.
+	// reachesTarget is true if these events bring a starting watch up to date. A new watch has then sent all existing
+	// records. A resumed watch has sent all changes that its client missed.
 	reachesTarget bool
 }
 
@@ -300,9 +302,8 @@ func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
 }
 
-// These pools hold the buffers in which watches build resume tokens and messages. When one change goes to thousands
-// of watches, they reuse a few buffers, which stay in the CPU's cache. A separate buffer for each watch would not
-// stay there.
+// These pools hold the buffers in which watches build resume tokens and messages. With the pools, thousands of
+// watches reuse a few buffers, which stay in the CPU's cache. One buffer per watch would cause cache misses.
 var (
 	tokenBuffers = sync.Pool{New: func() any { return new([]byte) }}
 	messages     = sync.Pool{New: func() any { return new(kvpb.WatchResponse) }}
@@ -319,9 +320,8 @@ func (w *watch) token() *[]byte {
 
 // appendMarks appends the watch's position in each hash range to a resume token. The caller must hold mu.
 //
-// Each shard has a cursor, which reads its changes for all watches. If the watch's positions equal those of the
-// cursors, appendMarks reads them from the cursors. That is faster, because the cursors are in the CPU's cache,
-// whereas the positions of thousands of watches are not.
+// One cursor per shard reads changes for all watches. If the watch is exactly level with the cursors, appendMarks
+// uses the cursors' positions. That is faster, because the shared cursors are already in the CPU's cache.
 func (w *watch) appendMarks(b []byte) []byte {
 	if w.cursors == nil || w.behind > 0 || len(w.ahead) > 0 {
 		for i := range w.parts {

@@ -6,11 +6,11 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Only the shards with a namespace's longest-unused keys should evict. idlePart gives that comparison a tolerance of
-// 1/8. For example, if the oldest keys have been idle for 80 s, any shard with keys idle for 70 s evicts too.
+// A shard evicts only if its keys have been idle for about as long as the idlest keys of the namespace. The tolerance
+// is 1/idlePart. For example, if the longest idle time is 80 s, a shard with 70 s evicts too.
 //
-// The tolerance is needed because shards only estimate idle times from a sample. It lets evenly loaded shards evict
-// at the same time.
+// Shards only estimate idle times from a sample. The tolerance lets evenly loaded shards evict together, although
+// their estimates differ.
 const idlePart = 8
 
 // comparison says which shards hold a namespace's least recently used (cold) keys, and so should evict.
@@ -27,15 +27,15 @@ type comparison struct {
 	// largestBytes is the size of the largest candidate for eviction, including its value. Shards evict whole keys,
 	// so each may free up to this much more than it is asked to.
 	largestBytes uint64
-	// toScan holds the shards for which the router needs fresh idle times. They are asked only to find their least
-	// recently used keys, and to report how long those have been idle.
+	// toScan holds the shards that should search for their least recently used keys, and report how long those have
+	// been idle. These shards evict nothing yet.
 	toScan []*part
 }
 
-// compareParts chooses which of a namespace's shards should evict: those whose keys have been unused the longest. It
-// also lists the shards that should search for such keys first.
+// compareParts chooses which of a namespace's shards should evict: those whose keys have been idle the longest.
 //
-// The argument "random" lies between 0 and 1. It picks one shard to search again, if that shard is not evicting.
+// It also chooses which shards should scan their keys and report new idle times. These are the shards that have not
+// scanned yet, or else at most one random shard. "random" lies between 0 and 1, and selects that shard.
 func compareParts(all []*part, random float64) (c comparison) {
 	able := slices.DeleteFunc(slices.Clone(all), func(p *part) bool { return !p.answered() || p.got.Exhausted })
 	if len(able) < 2 {
@@ -58,8 +58,8 @@ func compareParts(all []*part, random float64) (c comparison) {
 		switch keys := p.coldKeys(); {
 		case keys == nil || keys.Untracked || keys.IdleMs >= c.minIdleMs:
 			c.cold = append(c.cold, p)
-		// This shard has reported no keys that are old enough to evict, but it has examined only a sample. Pick such
-		// a shard at random now and then, and have it search again.
+		// A shard that gets here has found no keys that are old enough to evict. But it has examined only a sample.
+		// So if the random number selects this shard, have it search again.
 		case i == int(random*float64(len(able))):
 			c.toScan = append(c.toScan, p)
 		}
@@ -67,10 +67,10 @@ func compareParts(all []*part, random float64) (c comparison) {
 	return c
 }
 
-// coldKeys returns the shard's report on its least recently used (cold) keys, or nil if it has sent none.
+// coldKeys returns the shard's report on its least recently used (cold) keys, or nil if there is none.
 //
-// The report is ignored while the shard refuses to evict. Only the shards with the oldest keys are asked to evict, so
-// a refusing shard could otherwise stop all eviction.
+// It also returns nil while the shard refuses to evict. If that shard reported the coldest keys, no other shard would
+// be asked to evict, and eviction would stop.
 func (p *part) coldKeys() *kvpb.ColdKeys {
 	if p.refusing {
 		return nil

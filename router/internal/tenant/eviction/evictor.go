@@ -39,12 +39,13 @@ const (
 	// maxRequests bounds how many shards of one namespace are asked concurrently to report their size or to evict
 	// keys.
 	maxRequests = 64
-	// measureTimeout is how long the Evictor waits for a shard to report a namespace's size, if it is asking other
-	// healthy shards too. It is well below the time that a write may wait for eviction, so that one unavailable shard
-	// does not make such writes fail.
+	// measureTimeout is how long the Evictor waits for a shard to report its part of a namespace's size. It applies
+	// when several healthy shards are asked. Writes may wait much longer than this for eviction, so one unavailable
+	// shard does not make them fail.
 	measureTimeout = 2 * time.Second
-	// refusedPause is how long the Evictor waits after all shards have refused its requests to evict keys. The likely
-	// cause is that the router's access policy is outdated, so a new policy ends the wait early.
+	// refusedPause is how long the Evictor waits after all shards have refused to evict. Shards refuse if the
+	// router's copy of the access policy, which holds the quotas, is outdated. So the wait ends early when a new
+	// policy arrives.
 	refusedPause = 250 * time.Millisecond
 )
 
@@ -87,9 +88,9 @@ type part struct {
 	refusing bool
 }
 
-// Shrink implements guard.Shrink. It measures a namespace that acts as a cache. If the namespace is over its quota,
-// Shrink asks its shards once to evict keys. It does not wait long for an unavailable shard, so that the other shards
-// can go on evicting.
+// Shrink measures a namespace that acts as a cache. If the namespace is over its quota, Shrink makes one attempt to
+// evict the excess. It soon gives up on an unavailable shard, which would otherwise delay eviction in the other
+// shards. It implements guard.Shrink.
 func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.CacheSize, error) {
 	changed := e.guard.Changed()
 	// Take the quota from the current access policy, and not from "record", which may be older. The quota must match
@@ -111,8 +112,8 @@ func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.Cac
 	evicting := setTargets(all, quota, rand.Float64())
 	e.askAll(ctx, n, request, evicting, false)
 	if len(evicting) > 0 && !slices.ContainsFunc(evicting, (*part).answered) {
-		// If all shards have refused to evict, wait briefly for a new access policy. The stores may have refused
-		// because this router's policy is outdated. Writes that need the eviction keep waiting meanwhile.
+		// If all shards have refused to evict, wait briefly for a new access policy. The policy holds the quotas, and
+		// stores refuse requests that are based on an outdated one. Writes that need room keep waiting meanwhile.
 		select {
 		case <-changed:
 		case <-time.After(refusedPause):
@@ -166,11 +167,10 @@ func (e *Evictor) measure(ctx context.Context, n guard.Namespace, request *kvpb.
 	return nil, asked[0].err
 }
 
-// recall looks up what the Evictor remembers about a namespace's shards, such as their last responses. The argument
-// "pins" lists the namespace's current shards. Entries for any other shard are deleted.
+// recall returns a namespace's shards, each with its last known response and error. "pins" lists the current shards,
+// and the Evictor forgets all others.
 //
-// The first result has all current shards. The second leaves out those that failed when they were last asked for
-// their size.
+// The second result omits the shards that failed when they were last asked for their size.
 func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []*part) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -219,9 +219,9 @@ func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.Evic
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	t := e.tallyOf(n)
-	// A request without a target only asks for the shard's size. If it fails, record the shard as unavailable. A
-	// request with a target asks for eviction, which even an available shard may refuse. That failure is recorded
-	// separately below.
+	// Record the outcome. If p.target is nil, the request only asked for the shard's size, and an error means that
+	// the shard is unavailable. If p.target is set, the request asked for eviction, which even an available shard may
+	// refuse.
 	if p.target == nil && !errors.Is(err, errMoved) {
 		t.failures[p.pin.Shard] = err
 	}

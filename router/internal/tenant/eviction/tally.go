@@ -5,9 +5,10 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// tally adds up the evicted and expired keys that the leaders of a namespace's shards report. A leader keeps its
-// counts in memory, and starts from zero in each term. The totals here never fall. They miss only the keys that a
-// leader removed after its last response.
+// tally counts a namespace's evicted and expired keys, from the reports of its shards' leaders.
+//
+// A leader's own counts restart at zero in each Raft term, but these totals never decrease. When a leader is
+// replaced, the keys that it removed since its last report stay uncounted.
 type tally struct {
 	name             string
 	last             map[ident.ShardID]*kvpb.EvictResponse // each shard's last response, or nil

@@ -22,8 +22,8 @@ func sizeOf(all []*part) guard.CacheSize {
 	return size
 }
 
-// setTargets decides how much each shard should evict, and returns the shards that must be sent a request. The
-// argument "random" lies in [0, 1). It drives random choices, such as which shards' amounts are rounded up.
+// setTargets decides how much each shard should evict, and returns the shards that must be sent a request. The caller
+// supplies a random number in [0, 1), which is used for random rounding and to pick shards.
 func setTargets(all []*part, quota *pdpb.Quota, random float64) (evicting []*part) {
 	capUnavailable(all, quota)
 	size := sizeOf(all)
@@ -85,8 +85,8 @@ func target(size, share uint64) uint64 {
 
 // divideBytes decides how many bytes each shard should evict. The argument "excess" is the total to be freed.
 //
-// Shards evict whole keys, so each may overshoot by one large key. To compensate, divideBytes asks for less than the
-// total, but for at least half. If the namespace is still too large, the next eviction frees the rest.
+// Shards evict whole keys, so each may overshoot by one large key. To compensate, divideBytes may ask for less than
+// the total, but always for at least half. If the namespace is still too large, the next eviction frees the rest.
 func divideBytes(all []*part, excess, meanKey, largestKey uint64, random float64) []uint64 {
 	if len(all) > 1 && excess >= 2*largestKey {
 		excess -= min(excess/2, uint64(len(all)-1)*(largestKey-min(largestKey, meanKey)))

@@ -8,8 +8,10 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// List keeps the items of each owner in order of use. The next victim is the least recently used item of
-// the owner whose items weigh the most. The zero value is empty. It is not safe for concurrent use.
+// List chooses which item a cache should evict next. Each item has an owner and a weight. List finds the owner with
+// the highest total weight, and picks that owner's least recently used item.
+//
+// The zero value is an empty List. A List is not safe for concurrent use.
 type List[T any] struct {
 	// lists has the items of each owner, with the most recently used one in front.
 	lists map[string]*list.List

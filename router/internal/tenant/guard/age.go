@@ -12,9 +12,10 @@ import (
 var ErrOutdated = errors.New("no placement driver has confirmed this router's users within --max-access-age: " +
 	"use another router, and see miructl cluster health")
 
-// LimitAge makes the router refuse all clients if no placement driver has confirmed its access policy within the
-// given time. This applies only if authentication is on. LimitAge checks once a second until ctx ends, so that
-// requests need not read the clock.
+// LimitAge makes the router refuse all clients once its access policy is too old. The policy's age is the time since
+// a placement driver last confirmed it. The limit applies only if authentication is on.
+//
+// LimitAge runs until ctx ends. It checks the age once a second, which spares each request a read of the clock.
 func (g *Guard) LimitAge(ctx context.Context, limit time.Duration, log *slog.Logger) {
 	for tick := time.Tick(time.Second); ; {
 		select {
@@ -28,9 +29,9 @@ func (g *Guard) LimitAge(ctx context.Context, limit time.Duration, log *slog.Log
 		if expired {
 			g.state.Store(&state{
 				policy: current.policy, accounts: current.accounts, occupancies: current.occupancies, outdated: true, replaced: make(chan struct{}),
-				// Keep measuring the usage of these quotas while clients are refused. For a namespace that evicts
-				// keys, measuring cannot be restarted once it has stopped. The next access policy reuses the same
-				// quota objects, and needs them to work.
+				// The new state refuses all clients, but must keep measuring the usage of the quotas. The next access
+				// policy will reuse the same quota objects. For a namespace that evicts keys, measuring could not be
+				// restarted then.
 				counted: current.counted,
 			})
 			close(current.replaced)

@@ -20,9 +20,8 @@ import (
 
 // Caller is the client of a connection or call. It is safe for concurrent use.
 //
-// A Caller keeps its credentials, and checks them again whenever the access policy changes. A client with valid
-// credentials thus need not log in again when authentication is turned on, or when the same password is set again.
-// The first check after a change may wait for a password to be hashed.
+// A Caller keeps its credentials, and checks them again whenever the access policy changes. As long as they are
+// valid, the client need not log in again. The first check after a change may wait for a password to be hashed.
 //
 // Many methods take an argument "action", which names the command or call in the audit log.
 type Caller struct {
@@ -31,17 +30,16 @@ type Caller struct {
 	remote   fmt.Stringer
 	view     atomic.Pointer[view]
 	reportTo *atomic.Pointer[string] // where to store the user's name, as set by ReportUserTo; may be nil
-	// A connection counts towards the connection limit of its caller's namespace, which can change with a login or a
-	// new policy. "claimed" is the value that the field "view" had when the connection was last counted. While the
-	// two are equal, ClaimConnection has nothing to do.
+	// ClaimConnection counts a connection towards its namespace's connection limit. "claimed" is the caller's view
+	// (its cached permissions and namespace) at that time. ClaimConnection needs to act again only if a login or a
+	// new policy has replaced the view.
 	claimed atomic.Pointer[view]
 
 	defaultNamespace string // the namespace for a caller that has none of its own
-	// standbyEpoch is zero for ordinary callers. It is set for the caller that copies a primary cluster's writes into
-	// this standby cluster.
+	// standbyEpoch is set only for the caller that copies a primary cluster's writes into this standby cluster.
 	//
-	// A cluster numbers its changes of mode, such as to read-only or standby (see kvpb.Mode). The value is the number
-	// of the change that made it a standby. It is unrelated to a shard's epoch.
+	// A counter increases whenever the cluster changes its mode, for example to read-only or standby. standbyEpoch is
+	// the counter's value from when the cluster became a standby. It is unrelated to a shard's epoch.
 	standbyEpoch uint64
 
 	selection *selection // the namespace and database that were passed to Select; may be nil
@@ -117,7 +115,7 @@ func (c *Caller) SaveLogin() (restore func()) {
 }
 
 // LoginLater saves credentials that arrive before the router has received the list of users. They grant nothing until
-// they have been checked against that list. If they are wrong, the client continues as after a failed Login.
+// they have been checked against that list. If they turn out to be wrong, they are discarded.
 func (c *Caller) LoginLater(credentials access.Credentials) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -302,11 +300,10 @@ func ForStandby(ctx context.Context, epoch uint64) context.Context {
 	return With(ctx, c)
 }
 
-// StandbyEpoch returns zero for ordinary callers. The exception is the caller that copies a primary cluster's writes
-// into this standby cluster (see ForStandby).
+// StandbyEpoch returns the epoch that was passed to ForStandby, or zero for an ordinary caller.
 //
-// A cluster numbers its changes of mode, such as to read-only or standby. For that caller, the result is the number
-// of the change that made the cluster a standby. It is unrelated to a shard's epoch.
+// This epoch is unrelated to a shard's. It is a counter that increases whenever the cluster changes its mode, for
+// example to read-only or standby. The result is its value from when the cluster became a standby.
 func (c *Caller) StandbyEpoch() uint64 { return c.standbyEpoch }
 
 // From returns the Caller that a context carries. If the context has none, From returns a Caller whose requests are

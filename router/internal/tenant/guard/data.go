@@ -15,14 +15,15 @@ import (
 // amount is a number of keys and a number of bytes.
 type amount struct{ keys, bytes uint64 }
 
-// dataQuota limits the number of keys and the stored bytes in some key ranges. The router measures this usage
-// periodically, and each measurement is called a count. The usage cannot be tracked write by write, because stores do
-// not know who wrote a key, and keys also expire. For whole namespaces and databases, a count reads totals that the
-// shards maintain. Other ranges are scanned.
+// dataQuota limits the number of keys and the stored bytes in some key ranges.
 //
-// A write that can add data is refused once the measured usage has reached the limit. The exception is the small
-// writes that an application needs to empty a work queue. They are accepted up to twice the limit, which is called
-// the ceiling. A scan stops counting at the ceiling.
+// The usage cannot be tracked write by write, because keys expire, and stores do not know who wrote a key. So the
+// router measures it periodically. For whole namespaces and databases, it reads totals that the shards maintain.
+// Other ranges are scanned.
+//
+// Once the measured usage reaches the limit, writes that can add data are refused. But an application must still be
+// able to drain a work queue, which takes some small writes. Those are accepted up to the ceiling, which is twice the
+// limit. A scan stops counting at the ceiling.
 type dataQuota struct {
 	limit amount // a field that is zero sets no limit
 	spans []Span
@@ -54,8 +55,8 @@ func newDataQuota(limit amount, spans []Span, cache *pdpb.Namespace) *dataQuota 
 	return q
 }
 
-// ceiling returns twice the quota's limit. Between the limit and this ceiling, ordinary writes are refused, but some
-// are still accepted, such as those that an application needs to empty a work queue.
+// ceiling returns twice the quota's limit. Most writes are refused at the limit. A few kinds are accepted up to the
+// ceiling, for example so that an application can still drain a work queue.
 func (q *dataQuota) ceiling() amount {
 	twice := func(n uint64) uint64 { return 2 * min(n, math.MaxUint64/2) }
 	return amount{twice(q.limit.keys), twice(q.limit.bytes)}
@@ -79,8 +80,8 @@ const (
 	// NoMove marks an ordinary write. Unlike RENAME, it does not move data from another key, so all its data counts
 	// against quotas.
 	NoMove Move = iota
-	// MoveToNewKey marks a write that moves existing data to a key that may be new. The moved data does not count
-	// against quotas again. The write adds at most one key, and the length of the key's name.
+	// MoveToNewKey marks a write that moves existing data to a key that may be new, as RENAME does. Only the new key
+	// and its name count against quotas. The moved data does not count again.
 	MoveToNewKey
 	// MoveToExistingKey marks a write that moves existing data to an existing key. A full quota does not refuse it.
 	MoveToExistingKey

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Shrink returns the size of a cache, which is a namespace that evicts keys. If the cache is over its quota, Shrink
-// first asks its shards once to evict keys. The size includes every write that had ended before the call.
+// Shrink makes one attempt to bring a cache within its quota, and returns the resulting size. A cache is a namespace
+// that evicts keys. The size includes every write that had ended before the call.
 type Shrink func(ctx context.Context, cache *pdpb.Namespace) (CacheSize, error)
 
 // CacheSize is the size of a namespace that evicts keys, as measured after an eviction.
@@ -28,8 +28,8 @@ type CacheSize struct {
 // limited amount of data, called the allowance. It requests the next measurement when half of the allowance is used.
 // The quota refuses writes only if no key can be evicted.
 //
-// Jobs that share a commit all end together, so one must never wait for another to end. To avoid that deadlock, a
-// job's writes count against the allowance only after the job has ended.
+// A job's writes count against the allowance only after the job has ended. Otherwise one job could use up the
+// allowance and block another job of the same commit. Neither could then finish.
 type cacheGate struct {
 	record *pdpb.Namespace
 	limit  amount
@@ -37,8 +37,8 @@ type cacheGate struct {
 	// same channel as countRounds.needed.
 	needed    signal
 	exhausted atomic.Bool
-	// The field "turn" is a lock that makes writes queue up while they wait for eviction. Only the lock's holder
-	// waits for the next eviction to finish. The writes thus stay in order, and are woken one at a time.
+	// The field "turn" is a lock that keeps delayed writes in order. The first write holds the lock and waits for
+	// eviction. The other writes wait for the lock, and so are woken one at a time.
 	turn signal
 
 	mu sync.Mutex
@@ -48,8 +48,8 @@ type cacheGate struct {
 	// These fields count the keys and bytes of recent writes, which the namespace's measured size may not include
 	// yet. "inFlight" is for running writes, and "ended" is for finished writes.
 	inFlight, ended amount
-	// strings.lengths remembers how long each string is, so that a SETBIT or SETRANGE counts only the bytes that it
-	// adds. The struct's other fields are unused here.
+	// This field remembers the lengths of string values, so that a SETBIT or SETRANGE counts only the bytes that it
+	// adds. Of the type "uncounted", only the map "lengths" is used here.
 	strings uncounted
 	// Writes wait on "counted" for the next measurement of the namespace's size, which closes the channel. It is nil
 	// once measuring has stopped.
@@ -83,8 +83,8 @@ func sameCache(a, b *pdpb.Namespace) bool {
 type cacheReservation struct {
 	gate   *cacheGate
 	growth amount
-	// inFlight is the amount that this reservation has added to the namespace's total of running writes
-	// (gate.inFlight). It is zero for a job, because a job's writes are counted only after they have ended.
+	// inFlight is this reservation's share of gate.inFlight, which sums up the keys and bytes of all running writes.
+	// That sum excludes jobs, so the field is zero for a job.
 	inFlight amount
 }
 
@@ -218,11 +218,11 @@ func (g *cacheGate) endCount(seen, size amount) {
 	g.counted = make(chan struct{})
 }
 
-// allowanceAt takes the newly measured size of a namespace that evicts keys. It returns how much may be written
-// before the next measurement. The caller must hold the lock, and g.size must still be the previous size.
+// allowanceAt returns how much may be written to an evicting namespace before its size is measured again. The
+// argument is the newly measured size, and g.size must still be the previous one. The caller must hold the lock.
 //
-// The namespace can be far above its quota, for example after the quota was lowered. Writes may then refill at most
-// half of what was just freed. They thus make progress, while the namespace keeps shrinking.
+// The namespace can be far above its quota, for example after the quota was lowered. Writes may then add at most half
+// of what it has shrunk since the previous measurement. Writes thus continue, but the namespace still shrinks.
 func (g *cacheGate) allowanceAt(size amount) amount {
 	allowance := func(size, before, limit uint64) uint64 {
 		usual := max(1, limit/cacheAllowancePart)
@@ -237,8 +237,8 @@ func (g *cacheGate) allowanceAt(size amount) amount {
 	return amount{allowance(size.keys, g.size.keys, g.limit.keys), allowance(size.bytes, g.size.bytes, g.limit.bytes)}
 }
 
-// stop lets all writes that wait for eviction proceed. It is called when a new access policy has replaced the quota,
-// because the measurement that those writes wait for will never come.
+// stop releases all writes that are waiting for eviction. It is called when a new access policy has replaced the
+// quota. No more eviction runs for the old quota, so the writes would wait in vain.
 func (g *cacheGate) stop() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -32,9 +32,9 @@ type counting struct {
 	sources Sources
 	log     *slog.Logger
 	slots   chan struct{} // a semaphore that admits maxScans scans
-	// "scanning" estimates how many quotas need scans to measure their usage. It counts a quota during the pause
-	// between its scans, which is most of the time. The more such quotas there are, the longer each one pauses. The
-	// total load of the scans thus stays bounded.
+	// The field "scanning" counts the quotas that are pausing between two scans of their usage. The pauses are much
+	// longer than the scans, so this is nearly all quotas that need scans. The pauses grow with this count, which
+	// bounds the total load of the scans.
 	scanning atomic.Int64
 }
 
@@ -217,9 +217,11 @@ func (c *counting) scan(ctx context.Context, q *dataQuota, spans []Span, mark *c
 	return c.guard.now().Sub(began), err
 }
 
-// worthScanning drops key ranges that are known to be empty. A quota on a key prefix has one range in each of the 16
-// Redis databases, but most clusters use only database 0. So worthScanning checks with a single scan whether
-// databases 1 to 15 of the root namespace are all empty. If they are, that scan replaces 15 scans for each prefix.
+// worthScanning returns the given key ranges, without those that it finds to be empty.
+//
+// A quota on a key prefix has one range in each of the 16 Redis databases, but most clusters use only database 0. So
+// worthScanning checks with one scan whether databases 1 to 15 of the root namespace are all empty. If so, it omits
+// their ranges.
 func worthScanning(ctx context.Context, scan Scan, spans []Span) ([]Span, error) {
 	databases := Span(keyspace.ReservedRanges()[0])
 	others := slices.DeleteFunc(slices.Clone(spans), func(s Span) bool { return s.coveredBy([]Span{databases}) })

@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// ErrNoCounters says that a shard cannot yet report how many keys and bytes each namespace has. Shards keep such
-// counters from the feature level level.Counters on. After reaching that level, a shard must first count its existing
-// data. Until then, only a scan can find the size of a namespace.
+// ErrNoCounters says that a shard cannot yet report how many keys and bytes each namespace has. Either the shard's
+// feature level is below level.Counters, or the shard is still counting its existing data. Meanwhile, only a scan can
+// find the size of a namespace.
 var ErrNoCounters = errors.New("a shard has no counters yet")
 
 // Counters holds a namespace's numbers of keys and bytes, summed over all shards. If they are unknown, the field Err

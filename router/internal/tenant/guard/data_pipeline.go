@@ -12,11 +12,11 @@ import (
 // thus exceed a small quota many times over, so a pipeline is cut into batches that fit.
 type PipelineGrowth struct {
 	total amount
-	// strings.lengths remembers how long each string is, so that a SETBIT or SETRANGE counts only the bytes that it
-	// adds. The struct's other fields are unused here.
+	// This field remembers the lengths of string values, so that a SETBIT or SETRANGE counts only the bytes that it
+	// adds. Of the type "uncounted", only the map "lengths" is used here.
 	strings uncounted
-	// first holds the keys and bytes of the batch's first command that adds any data. That command is exempt from the
-	// batch's size limit, because a single command cannot be split.
+	// first is how much data the batch's first command adds, ignoring commands that add nothing. This amount is
+	// exempt from the batch's size limit, because a single command cannot be split.
 	first amount
 }
 
@@ -34,9 +34,10 @@ func (p *PipelineGrowth) Add(r *kvpb.Request, move Move) {
 	p.total = p.total.plus(amount{g.keys, g.bytes + p.strings.extend(g.offsets)})
 }
 
-// EndCommand reports whether the latest command still fits into the current batch of pipelined commands. Pass the
-// command's requests to Add first. The caller's quotas limit how much data one batch may add. EndCommand does not
-// block.
+// EndCommand reports whether the latest command still fits into the current batch of pipelined commands. The quotas
+// of c determine how much data a batch may add.
+//
+// Call EndCommand after passing all of the command's requests to Add. It does not block.
 func (p *PipelineGrowth) EndCommand(c *Caller) (fits bool) {
 	if p.first == (amount{}) {
 		p.first = p.total
@@ -50,8 +51,8 @@ func (p *PipelineGrowth) EndCommand(c *Caller) (fits bool) {
 	return true
 }
 
-// batchLimit returns how much data pipelined commands may add if they are sent as one request. The first command is
-// exempt from this limit, because a single command cannot be split.
+// batchLimit returns how many keys and bytes one batch of pipelined commands may add. The batch's first command does
+// not count, because a single command cannot be split.
 func (q *dataQuota) batchLimit(routers uint64) amount {
 	if q.cache == nil {
 		q.uncounted.mu.Lock()

@@ -94,12 +94,13 @@ func (r *countRounds) scans() bool {
 	return r.last.scanned
 }
 
-// await waits for a fresh measurement of the quota's usage, and reports whether it got one. A measurement is fresh if
-// it started later than the first time argument, or later than this call if that argument is zero. The second time
-// argument is the deadline.
+// await waits for a fresh measurement of the quota's usage, and reports whether it got one. It requests the
+// measurement if needed.
+//   - "after": only a measurement that starts later than this time is fresh. Zero means now.
+//   - "limit": the deadline for the wait.
 //
-// await requests a measurement if needed. If measurements currently fail or take too long, it returns without
-// waiting. An unavailable shard thus does not hold up every write.
+// While measurements fail or take too long, await does not wait. An unavailable shard thus does not hold up every
+// write.
 func (r *countRounds) await(w *Wait, after, limit time.Time) bool {
 	r.mu.Lock()
 	ended := r.next

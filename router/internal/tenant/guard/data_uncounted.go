@@ -26,7 +26,7 @@ import (
 // may have missed the others.
 type uncounted struct {
 	mu    sync.Mutex
-	room  uint64 // the quota's free bytes at the latest measurement; zero until the first one
+	room  uint64 // the quota's free bytes as last measured; zero at first, and after a failed measurement
 	bytes uint64
 	// settled is the part of "bytes" that comes from finished writes. The next measurement of the quota's usage will
 	// include those writes.
@@ -35,14 +35,14 @@ type uncounted struct {
 	// SETRANGE has written. It is indexed by the hash of the key (keyHash). Without this map, each SETBIT would count
 	// as adding its whole bitmap.
 	lengths map[uint64]uint64
-	// lengthsAt is when the cache of string lengths (the field "lengths") was last replaced. That can happen after
-	// each measurement of the quota's usage.
+	// lengthsAt is when the map "lengths" was last replaced or cleared. endCount uses it to avoid clearing the map
+	// too often.
 	lengthsAt time.Time
 	// changed wakes the writes that wait for quota. It is closed when another write ends, or a measurement finds more
 	// free space. It is nil until a write needs to wait.
 	changed chan struct{}
-	// stalled is set when a write has timed out waiting for earlier writes to end. Later writes are then refused
-	// without that wait. The flag is cleared when a write ends or the quota has more free space.
+	// stalled is set if a write has timed out waiting for quota that running writes have reserved. Later writes then
+	// fail without waiting. The flag is cleared when a running write ends or the quota gains free space.
 	stalled bool
 }
 
@@ -158,9 +158,8 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool, w *Wait) (_ *
 			case d != nil:
 				return nil, true, check{view: v, caller: c, action: action}.overQuota(a, causeUncounted, "", d)
 			}
-			// The result "waited" tells the caller to check again whether the quota is full. A namespace that evicts
-			// keys can be full only if it has no key left to evict. So ask for the check in that case, whether or not
-			// the write has waited.
+			// If the namespace has no key left to evict, its quota may be full. Set "waited" in that case, even
+			// without a wait, because this result makes the caller check the quota again.
 			waited = waited || a.data.cache.exhausted.Load()
 			continue
 		}
@@ -186,8 +185,8 @@ func (c *Caller) reserve(action string, g *Growth, isRequest bool, w *Wait) (_ *
 	return r, waited, nil
 }
 
-// AddDeliveries extends the reservation by the bytes that a read such as XREADGROUP has added to a consumer group's
-// pending entries. Only the response shows how many entries there are. Call it before Settle.
+// AddDeliveries reserves more storage quota after a read such as XREADGROUP. Such a read adds pending entries to a
+// consumer group, and only its response shows how many. Call AddDeliveries before ending the reservation with Settle.
 func (r *Reservation) AddDeliveries(req *kvpb.Request, response *kvpb.Response) {
 	if r == nil {
 		return
@@ -267,8 +266,8 @@ func (q *dataQuota) addUnasked(bytes, routers uint64) {
 	q.add(bytes, routers)
 }
 
-// add records bytes that were written since the quota's usage was last measured. It requests a new measurement once
-// they reach half of what may be written between two measurements. The caller must hold the lock.
+// add counts bytes against the router's allowance, which is how much it may write until the quota's usage is measured
+// again. Once half of the allowance is used, add requests a new measurement. The caller must hold the lock.
 func (q *dataQuota) add(bytes, routers uint64) {
 	u := &q.uncounted
 	u.bytes += bytes
@@ -308,12 +307,11 @@ func (u *uncounted) settle(bytes uint64) {
 	u.wake()
 }
 
-// A router may write only a limited amount between two measurements of a quota's usage. When that amount is used up,
-// progress tells the next write what to wait for:
-//   - If "settled" is true, it should wait for a new measurement. That frees the amounts of earlier writes that have
-//     ended.
-//   - Otherwise all earlier writes are still running. The channel "changed" is closed when one of them ends. It is
-//     nil if such a wait has already timed out.
+// progress tells a write what to wait for when the router's allowance is used up. The allowance is how much the
+// router may write until the quota's usage is measured again. A measurement frees only the share of finished writes.
+//   - If "settled" is true, some writes have finished, so wait for a measurement.
+//   - Otherwise wait on "changed" for a write to finish. A nil channel means that another write has already waited in
+//     vain.
 func (u *uncounted) progress() (settled bool, changed <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -326,10 +324,11 @@ func (u *uncounted) progress() (settled bool, changed <-chan struct{}) {
 	return u.settled > 0, u.changed
 }
 
-// stall records that a write has timed out while waiting for earlier writes to free some quota. Later writes are then
-// refused without that wait, until a write ends or the quota gains room.
+// stall records that a write has timed out waiting for quota that running writes have reserved. Later writes then
+// fail without waiting, until a running write ends or the quota gains free space.
 //
-// The argument is the channel that the write waited on. If it has been closed meanwhile, stall does nothing.
+// The argument is the channel that the write waited on. If that channel has been closed meanwhile, stall does
+// nothing.
 func (u *uncounted) stall(awaited <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -347,15 +346,15 @@ func (u *uncounted) wake() {
 	u.changed, u.stalled = nil, false
 }
 
-// countMark carries data from the start of a measurement (count) of a quota's usage to its end. "settled" is the
-// bytes of the writes that had ended at the start. "room" is the free space that the measurement finds. From these,
-// endCount works out how much may be written before the next measurement.
+// countMark holds the state of one running measurement of a quota's usage. "room" is the free space that the
+// measurement finds. "settled" counts the bytes of the writes that ended before the measurement began. Together they
+// determine how much may be written before the next measurement.
 type countMark struct {
 	room, settled uint64
 	scanned       bool
-	// To tell how much a SETBIT or SETRANGE adds, the router remembers the lengths of the strings that those commands
-	// write. While a scan measures the quota's usage, it collects the actual lengths here, by hash of the key. This
-	// map then replaces the remembered one, uncounted.lengths.
+	// lengths holds the actual lengths of strings, as found by a scan and indexed by the hash of the key. When the
+	// scan ends, this map replaces uncounted.lengths. The router needs the lengths to tell how many bytes a SETBIT or
+	// SETRANGE adds.
 	lengths map[uint64]uint64
 }
 
@@ -387,9 +386,10 @@ func (u *uncounted) endCount(m *countMark) {
 		u.wake()
 	}
 	u.room = m.room
-	// Replace the remembered string lengths, which tell how much a SETBIT or SETRANGE adds. A scan provides new
-	// lengths. Without a scan, the lengths are simply forgotten, and the next SETBIT counts its whole bitmap as new.
-	// So forget them at most once per countInterval.
+	// Replace the remembered string lengths, which tell how many bytes a SETBIT or SETRANGE adds.
+	//
+	// If this measurement did not scan the keys, m.lengths is empty. The next SETBIT then counts its whole bitmap as
+	// new. To keep that rare, clear the lengths at most once per countInterval.
 	if m.scanned || time.Since(u.lengthsAt) >= countInterval {
 		u.lengths, u.lengthsAt = m.lengths, time.Now()
 	}

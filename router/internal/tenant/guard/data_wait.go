@@ -18,8 +18,8 @@ type Wait struct {
 	Arrived  time.Time
 	Context  context.Context
 	Deadline time.Time
-	// Pacer lets a script give up the CPU to other scripts while its write waits for quota. The quota check does all
-	// its waiting inside the function that it passes to Blocked.
+	// Pacer lets other scripts use the CPU while one script's write waits for quota. The quota check wraps each of
+	// its waits in a call of Pacer.Blocked.
 	Pacer interface{ Blocked(wait func()) }
 }
 
@@ -27,8 +27,8 @@ var (
 	// NoWait is for goroutines that must not block. With NoWait, a quota check returns ErrMustWait instead of
 	// waiting.
 	NoWait = &Wait{}
-	// ErrMustWait means that a quota check had to wait, but was given NoWait. The caller must repeat the check on a
-	// goroutine that may block. This error must not reach a client.
+	// ErrMustWait means that a quota check cannot finish without waiting, which the caller has forbidden with NoWait.
+	// The caller must repeat the check on a goroutine that may block. This error must not reach a client.
 	ErrMustWait = kvpb.Detail(kvpb.Reason_REASON_BUSY, "the write must wait for a count of its quota: try again")
 )
 

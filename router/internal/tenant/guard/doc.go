@@ -1,16 +1,16 @@
-// Package guard enforces the access policy in a router (docs/operations/security.md).
+// Package guard enforces the access policy in a router: authentication, permissions and quotas
+// (docs/operations/security.md).
 //
-// That covers authentication, permissions and quotas. The rules of users, roles and passwords belong in
-// internal/security/access, and choosing which shards of a cache evict in package eviction. An open cluster is
-// one without authentication, and the root is the keyspace outside all namespaces.
+// Package internal/security/access defines users, roles and passwords. Package eviction chooses the shards from which
+// a cache evicts keys. In this package, an open cluster is one without authentication, and the root is the keyspace
+// outside all namespaces.
 //
-// A Guard holds the last policy that the placement driver sent. A listener creates a Caller
-// for each connection or call, and puts it into the context of its requests. The router passes
-// every request to Caller.Authorize before it sends it. A request without a Caller is refused,
-// and so is a kind of request that rights.go does not list.
+// A Guard holds the last policy that the placement driver sent. A listener creates a Caller for each connection or
+// call, and puts it into the requests' context. Every request must pass Caller.Authorize before it goes to a store. A
+// request is refused if it has no Caller, or if rights.go does not list its kind.
 //
-// A Caller compares the policy with the one it last saw on every check, so changes apply to open
-// connections. Checks take no lock while the policy stays the same.
+// Each check looks for a new policy, so changes apply to existing connections. Checks take no lock while the policy
+// stays the same.
 //
 //	to change                                       edit
 //	a limit, an interval or a timeout               limits.go
@@ -45,5 +45,5 @@
 //	which events are audited                        caller.go (refuse, Audit)
 //	an audit line, their rate; roles and grants     internal/security/access
 //
-// The package knows no listener and must not import one.
+// The package must not import the gRPC, Redis or HTTP listeners.
 package guard

@@ -104,8 +104,8 @@ func Open() *Guard {
 	return g
 }
 
-// Enforce installs a new access policy. A nil argument confirms that the current policy is still up to date. If the
-// router had stopped trusting that policy as outdated, it takes effect again.
+// Enforce installs a new access policy. A nil argument confirms that the current policy is still up to date. A policy
+// expires if it stays unconfirmed for too long, and a confirmation puts it back in force.
 func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	g.replacing.Lock()
 	defer g.replacing.Unlock()

@@ -10,8 +10,8 @@ const (
 	maxNameBytes = 256
 )
 
-// A client's password cannot be checked if too many other checks are queued. The router then answers the client's
-// requests with BUSY for the duration busyPause, before it tries the check again.
+// busyPause is how long the router waits to retry a password check that has found the queue of checks full. During
+// this pause, the client's requests get BUSY.
 const busyPause = 100 * time.Millisecond
 
 // connectionRetryAfter is the retry delay suggested to a client whose connection is refused.
@@ -34,8 +34,8 @@ const throttledFor = 10 * time.Second
 // computation counts as one more request and unitBytes more bytes. Less than one unitTime costs nothing extra.
 const (
 	unitTime = time.Millisecond
-	// A store reports the cost of each request, roughly as the number of bytes processed (C11). Each unitWork of that
-	// cost counts as one extra request against rate quotas. It takes a store about a millisecond.
+	// unitWork is roughly the work that a store does in a millisecond. Stores report each request's work in bytes
+	// processed (C11). Against rate quotas, each full unitWork counts as one extra request and unitBytes extra bytes.
 	unitWork  = 64 << 10
 	unitBytes = 1 << 10
 )
@@ -52,9 +52,9 @@ const (
 	// Routers tell each other how much of each quota they use. If a router sends no report for silentAfter, the
 	// others discard its last report.
 	silentAfter = 3 * time.Second
-	// usageMemory is roughly the period over which a router averages its use of a rate quota. It must exceed the
-	// constant "burst", the time that a token bucket takes to refill. Otherwise a client that pauses between bursts
-	// would look idle, and every router would grant it a full bucket.
+	// usageMemory is roughly the period over which a router averages its use of a rate quota. It must be longer than
+	// a token bucket takes to refill. With a shorter period, a client that sends in bursts would look idle in
+	// between. Each router would then allow that client the whole quota.
 	usageMemory = 2 * time.Second
 	// minUsage is the fraction of a rate quota below which a router reports its usage as zero.
 	minUsage = 0.001
@@ -64,11 +64,12 @@ const (
 const (
 	// watchRetryAfter is the retry delay suggested to a client whose watch is refused by a quota.
 	watchRetryAfter = time.Second
-	// wantTime is how long a router that has refused a watch keeps asking the other routers for a larger share of the
-	// watch quota. It lasts beyond the client's next retry.
+	// After refusing a watch for lack of quota, a router asks the other routers for a larger share. wantTime is how
+	// long it keeps asking. This is long enough to cover the client's next retry.
 	wantTime = 2 * watchRetryAfter
-	// noticeTime is how long a router waits after asking for a larger share of the watch quota, before it uses that
-	// share. By then the other routers have heard the request, and reported their open watches.
+	// A router can ask the other routers for a larger share of the watch quota. It must then wait for noticeTime
+	// before it uses the larger share. This gives the others time to receive the request and report their open
+	// watches.
 	noticeTime = 2 * reportInterval
 )
 
@@ -84,14 +85,13 @@ const (
 	//   - The measurements tell the stores which namespaces are caches, whose keys may be evicted. Without them, the
 	//     stores would forget that.
 	idleInterval = 10 * time.Second
-	// While a storage quota is full, the router keeps asking the shards for its usage. It waits at least fullPause
-	// between two such requests.
+	// fullPause is the shortest pause between two measurements of a full storage quota. Each measurement asks the
+	// shards how much data they hold.
 	fullPause = 2 * time.Millisecond
-	// A write may have to wait until the router has measured the usage of a storage quota. maxCountWait bounds that
-	// wait.
+	// maxCountWait is the longest time that a write waits for the router to measure a storage quota's usage.
 	//
-	// Some measurements scan the keys. In the worst case, the write then waits for two scans and the pause between
-	// them. So it does not wait at all if the last scan took longer than maxAwaitedScan.
+	// If measuring needs a scan of the keys, the write may have to wait for a running scan, a pause and a fresh scan.
+	// So if the last scan took longer than maxAwaitedScan, the write does not wait at all.
 	maxCountWait   = 2 * time.Second
 	maxAwaitedScan = maxCountWait / 4
 
@@ -102,21 +102,21 @@ const (
 	// pauses for this many times the scan's duration. The factor is lower than pausePerScan, so that the router soon
 	// notices when deletions have made room.
 	pausePerScanAtLimit = 4
-	// After failing to measure a quota's usage, the router pauses for at least failedCountPause.
+	// failedCountPause is the shortest pause after a failed measurement of a quota's usage.
 	//
-	// To limit the load, a longer scan of the keys is followed by a longer pause. But a failed scan usually causes
-	// little load. So it counts as having taken at most failedCountPause.
+	// It has a second use. The pause after a scan of the keys grows with the scan's duration. A failed scan usually
+	// causes little load, so its duration is capped at failedCountPause in that calculation.
 	failedCountPause = time.Second
-	// maxScans is how many scans may measure quota usage at once. Writes may wait for these scans, so a short scan
-	// should not have to queue behind a long one.
+	// maxScans is how many scans may measure quota usage at once. It is more than 1, so that one long scan does not
+	// delay the writes that wait for other scans.
 	maxScans = 4
 )
 
 // These constants limit what may be written between two measurements of a storage quota's usage.
 const (
-	// Routers measure a storage quota's usage only from time to time. Between two measurements, all routers together
-	// may write as many bytes as were free, up to maxTrustedRoom. If little was free, they may still write
-	// quota/allowancePart bytes. So the quota can be exceeded by that much.
+	// These constants limit how much all routers together may write between two measurements of a storage quota. The
+	// limit is the free space at the last measurement, capped at maxTrustedRoom. But it is never less than
+	// quota/allowancePart, so usage can exceed the quota by that amount.
 	allowancePart  = 8
 	maxTrustedRoom = 64 << 20
 	// countRetryAfter is the retry delay for a write that was refused because measuring the quota's usage, or
@@ -133,11 +133,11 @@ const (
 	// together may write quota/cacheAllowancePart. This allowance shrinks when the cache is well over its quota, so
 	// that the excess stays within 2*quota/cacheAllowancePart.
 	cacheAllowancePart = 24
-	// cacheBatchPart limits the size of a batch of pipelined writes to a cache, a namespace that evicts keys when
+	// cacheBatchPart limits the bytes in one batch of pipelined writes to a cache, a namespace that evicts keys when
 	// full. The limit is quota/cacheBatchPart, divided by the number of routers.
 	//
-	// A router admits a batch as a whole, even if only a part of it fits. Batches must therefore be small, so that a
-	// cache exceeds its quota by less than a tenth.
+	// A router admits a whole batch even if only a part fits into the quota. Small batches help to keep the excess
+	// below 10 % of the quota.
 	cacheBatchPart = 64
 	// maxEvictionWait bounds how long a write to a full cache waits for keys to be evicted. It is longer than a
 	// leader election.

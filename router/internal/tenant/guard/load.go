@@ -71,12 +71,14 @@ func (c *Caller) Remote() string {
 	return c.remote.String()
 }
 
-// ReportUserTo lets other goroutines see which user the client c is. Each time c authenticates, the user's name is
-// stored in *name. The name is empty if authentication is off. Call ReportUserTo before c's first permission check.
+// ReportUserTo publishes the client's user name to other goroutines. Each time the client authenticates, the name is
+// stored in the given pointer. The name is empty if authentication is off. Call ReportUserTo before the first
+// permission check.
 func (c *Caller) ReportUserTo(name *atomic.Pointer[string]) { c.reportTo = name }
 
-// Credentials returns what identifies the caller to another router. That is an Authorization header if the caller has
-// credentials, and otherwise the user of its certificate. Both results may be empty.
+// Credentials returns the client's identity, for forwarding a call to another router. For a password or a token, it
+// returns an Authorization header. For a client with only a TLS certificate, it returns the certificate's user name.
+// For an anonymous client, both results are empty.
 func (c *Caller) Credentials() (header, certificateUser string) {
 	v := c.current()
 	c.mu.Lock()
@@ -90,13 +92,13 @@ func (c *Caller) Credentials() (header, certificateUser string) {
 	return "", ""
 }
 
-// OnBehalfOf returns the Caller for a client whose call another router has forwarded. c is the Caller of the
-// forwarding router.
+// OnBehalfOf handles a call that another router has forwarded. c represents that router, and the result represents
+// the original client.
 //
-// The client is identified by the call's Authorization header, or by certificateUser. The forwarding router has taken
-// certificateUser from the client's TLS certificate. Only a router with a node certificate is trusted to supply this
-// name. If any other sender supplies it, the client is refused. Merely ignoring the name would make the client
-// anonymous, which could give it more permissions.
+// The client is identified by the call's Authorization header, or by certificateUser, the name in the client's TLS
+// certificate. That name is trusted only if the sender has proved that it belongs to the cluster (routerIsNode). An
+// untrusted name makes the call fail. Ignoring it would be unsafe, because anonymous clients may have more
+// permissions than the named user.
 func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	if c.guard == nil {
 		return c
@@ -117,9 +119,9 @@ func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 
 // AuthorizeKill checks that the caller may close the connections of other clients. Only administrators may.
 //
-// If authentication is off, every client counts as an administrator. The action is then refused unless allowedIfOpen
-// is true (the flag --admin-actions). The reason is that such a cluster may rely on a firewall around the placement
-// driver to block administrative actions. This action runs on a router, so the firewall would not stop it.
+// With authentication off, it refuses every client unless allowedIfOpen is true (the flag --admin-actions). A cluster
+// without authentication may rely on a firewall around the placement driver to block administrative actions. Closing
+// connections needs only a router, and would bypass that firewall.
 func (c *Caller) AuthorizeKill(action string, allowedIfOpen bool) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	switch {

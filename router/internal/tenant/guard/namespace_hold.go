@@ -33,8 +33,9 @@ func (g *Guard) Hold(id uint64) (Hold, bool) {
 	if h.of == nil {
 		return Hold{}, false
 	}
-	// Count the new hold before checking whether the namespace was removed. This order makes a concurrent removal
-	// safe. Either this call sees the removal and fails, or the removal sees the hold and waits.
+	// Mark the namespace as in use first, and only then check whether it was removed. This order is safe against a
+	// concurrent removal. Either this call sees the removal and fails, or the removal sees the raised counter and
+	// waits.
 	h.of.holds.Add(1)
 	if h.of.closed.Load() {
 		h.Release()
@@ -42,9 +43,10 @@ func (g *Guard) Hold(id uint64) (Hold, bool) {
 	return h, h.Held()
 }
 
-// HoldNamespace delays the removal of the caller's namespace until the result is released. It does nothing for the
-// root namespace, or for a namespace that is already removed. So authorize the request after this call: the
-// authorization is what detects a removed namespace.
+// HoldNamespace delays the removal of the caller's namespace until the result is released. For the root namespace it
+// does nothing.
+//
+// It reports no error if the namespace is already removed. To detect that case, call Authorize after HoldNamespace.
 func (c *Caller) HoldNamespace() (h Hold) {
 	v := c.current()
 	if n := cmp.Or(v.namespace, v.selected); n != nil {
@@ -66,11 +68,10 @@ func (h *Hold) Release() {
 	}
 }
 
-// SettledRevision returns the revision of the access policy that is fully in effect on this router. The router
-// reports it to the placement driver.
+// SettledRevision returns the revision of the access policy that is fully in effect on this router. The placement
+// driver uses it to decide when a removed namespace's keys may be deleted.
 //
-// Requests may still be running in a namespace that a new revision has removed. Until they end, the result is a
-// revision from before the removal. Otherwise the placement driver would delete the namespace's keys too early.
+// While requests are still running in a removed namespace, the result stays at a revision from before the removal.
 func (g *Guard) SettledRevision() uint64 {
 	g.replacing.Lock()
 	defer g.replacing.Unlock()

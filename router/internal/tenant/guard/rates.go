@@ -10,8 +10,9 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// bucket is a token bucket whose balance can become negative. That is needed because a response's size is not known
-// in advance, and a batch may cost more than a full bucket holds. A nil bucket has no limit.
+// bucket is a token bucket whose balance can become negative. A response is paid for after its request was admitted,
+// and may cost more tokens than are left. A large batch may even cost more than a full bucket holds. A nil bucket has
+// no limit.
 type bucket struct {
 	perSecond uint64       // the allowed rate for all routers together
 	fullAt    atomic.Int64 // when the bucket will be full again, in terms of Guard.uptime
@@ -59,9 +60,9 @@ func (b *bucket) allowedPart() float64 { return math.Float64frombits(b.part.Load
 
 func (b *bucket) allowedPerSecond() float64 { return b.allowedPart() * float64(b.perSecond) }
 
-// measure returns the fraction of the rate quota that this router has used recently. While the bucket is overdrawn,
-// the result is at least the router's whole share of the quota. Otherwise the router would look idle, because the
-// requests that it refuses spend no tokens.
+// measure returns the fraction of the rate quota that this router has used recently. Refused requests spend no
+// tokens, so a router that is out of tokens would look idle. In that state, measure returns at least the router's
+// whole share of the quota.
 func (b *bucket) measure(now, elapsed time.Duration) float64 {
 	if b == nil {
 		return 0
@@ -136,8 +137,8 @@ func (c *Caller) ChargeMore(requests, bytes int) {
 	}
 }
 
-// Pace waits until the bytes charged so far are within the caller's rate quotas. A running scan calls it, so that
-// exceeding a quota slows the scan down instead of ending it with an error.
+// Pace waits while the caller is over a quota of bytes per second. A running scan calls it, so that the quota slows
+// the scan down instead of ending it with an error.
 func (c *Caller) Pace(ctx context.Context) {
 	for _, a := range c.current().accounts {
 		if debt := a.bytes.debt(c.guard.uptime()); debt > 0 {

@@ -9,13 +9,13 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// selection is the namespace and database that a gRPC or HTTP client has asked to use. Together they determine a
-// prefix, which the router adds to the client's keys.
+// selection is the namespace and database that a gRPC or HTTP client has asked to use. They determine a prefix, which
+// the router adds to the client's keys.
 //
 // Selecting a namespace grants no permissions in it. Permissions are checked on the full keys, including the prefix.
 //
-// A running request or watch relies on the prefix. So if a new access policy would change the prefix, the client is
-// refused.
+// The prefix must not change during a request or watch. If a new access policy would change it, the request or watch
+// fails.
 type selection struct {
 	// Selection.Confirmed, the key prefix that the client expects, is updated after creation. Caller.mu guards that
 	// field.
@@ -25,11 +25,11 @@ type selection struct {
 	invalid error
 }
 
-// Select sets the namespace and database that the client has chosen in its gRPC metadata or URL parameters. It must
-// be called before the caller's first request.
+// Select sets the namespace and database that the client has chosen in its gRPC metadata or URL parameters. Call it
+// before handling the client's first request.
 //
-// "confirmed" is the key prefix that the client expects its database to have, if it has sent one. The client's calls
-// are refused if the actual prefix differs.
+// The client may also send the key prefix that it expects, which is passed as "confirmed". If the actual prefix
+// differs, the client's calls are refused.
 func (c *Caller) Select(namespace, database, confirmed []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,8 +51,8 @@ func (c *Caller) Keyspace(action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail
 	return v.keys, nil
 }
 
-// apply adds the client's selected namespace and database to v, the client's permissions. It returns the result as a
-// copy. If s is nil, it returns v itself. The lock Caller.mu must be held.
+// apply takes a client's permissions, and returns a copy that also has the selected namespace and database. If s is
+// nil, it returns v unchanged. The lock Caller.mu must be held.
 func (s *selection) apply(v *view) *view {
 	if s == nil || v.err != nil {
 		return v
@@ -104,9 +104,11 @@ func (s *selection) keysIn(namespace *pdpb.Namespace, policy *access.Policy) *pl
 	return plainkeys.New(access.NamespaceOf(namespace).Database(s.Database), policy.HasKeyspaces())
 }
 
-// forgotSelection reports whether a gRPC or HTTP client seems to have forgotten to select its namespace. It assumes
-// so if the client's user belongs to a namespace, the client has selected none, and the key has no namespace or
-// database prefix. The result only affects the wording of the refusal.
+// forgotSelection helps to word a permission error. It guesses whether a gRPC or HTTP client has forgotten to select
+// its namespace. The result is true if all of these hold:
+//   - The client's user belongs to a namespace.
+//   - The client has selected no namespace.
+//   - The key has no namespace or database prefix.
 func (k check) forgotSelection(key []byte) bool {
 	if k.namespace == nil || k.keys != nil || keyspace.Reserved(key) {
 		return false

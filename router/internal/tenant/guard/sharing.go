@@ -165,8 +165,9 @@ type pool struct {
 	others []*relaypb.AccountUsage
 }
 
-// divideRate sets the fraction of a rate that this router allows, by max-min fairness. Routers that use less than an
-// equal share keep what they use. The rest is divided equally among this router and the remaining routers.
+// divideRate computes this router's share of a cluster-wide rate quota, and stores it in b. It uses max-min fairness.
+// Another router that needs less than an equal share gets what it needs. The rest is divided equally between this
+// router and the busier ones.
 func (p pool) divideRate(b *bucket, usageOf func(*relaypb.AccountUsage) float64) {
 	if b == nil {
 		return

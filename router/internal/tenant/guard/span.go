@@ -73,9 +73,9 @@ func spansOf(u *access.User, right access.Right) []Span {
 				spans = append(spans, Span{g.Prefix, append(bytes.Clone(g.Prefix), 0)})
 			case all.All():
 				return []Span{{}}
-			// Other databases and namespaces store their keys under reserved prefixes. A permission for a short
-			// prefix such as "_" must not cover those keys by accident. So keep only the part of the range that
-			// belongs to database 0 of the root namespace.
+			// If the permission is for an ordinary prefix, restrict it to database 0 of the root namespace. All other
+			// databases store their keys under reserved prefixes. Without the restriction, a permission for a short
+			// prefix such as "_" would cover their keys too.
 			case u.Databases() > 1 && !keyspace.Reserved(g.Prefix):
 				spans = append(spans, all.Within(spansOfRanges(keyspace.Keyspace{}.Ranges()))...)
 			default:

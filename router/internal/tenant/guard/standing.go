@@ -11,8 +11,8 @@ import (
 type Standing struct {
 	// User is empty if authentication is off.
 	User string
-	// Identified is true if the caller needed a password, a token or a certificate to become this User. It is false
-	// for the user that anonymous clients get, even if the caller has sent credentials.
+	// Identified is true if the caller has logged in with a password, a token or a certificate. But it is always
+	// false if User is the default user for anonymous clients.
 	Identified            bool
 	Monitors, Administers bool
 }

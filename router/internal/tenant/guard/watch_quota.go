@@ -18,9 +18,9 @@ type openWatches struct {
 // watchQuota is this router's share of a limit on open watches. The lock openWatches.mu guards it. A nil watchQuota
 // has no limit.
 //
-// An open watch is never closed to meet the quota, so two routers must not hand out the same free capacity. The
-// routers report their open watches to each other, and each may use an equal share of what is free. A router that
-// needs more says so in its report. The free capacity is then divided only among the routers that need more.
+// Routers never close a watch to meet the quota, so they must not admit too many in the first place. They report
+// their open watches to each other, and divide the unused quota equally. If some routers report that they need more,
+// the unused quota is divided among those routers only.
 type watchQuota struct {
 	limit   uint64 // the watches allowed on all routers together; never changes
 	allowed uint64 // the watches allowed on this router
@@ -66,9 +66,9 @@ func (c *Caller) OpenWatch(action string) (release func(), d *kvpb.ErrorDetail) 
 	return nil, check{view: v, caller: c, action: action}.overQuota(full, causeWatches, "", d)
 }
 
-// add counts a new watch against the quotas of the named accounts: the watch's user, its namespace and the cluster.
-// If one of those quotas is full, add counts nothing. It then returns the full account, and how many watches that
-// account may have on this router.
+// add counts a new watch against the quotas of its user, its namespace and the cluster. Each of these has an entry
+// (an account) in "accounts". If a quota is used up, add counts nothing. It then returns that quota's account, and
+// this router's share of the quota.
 func (o *openWatches) add(names []string, accounts map[string]*account, now time.Duration) (full *account, allowed uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

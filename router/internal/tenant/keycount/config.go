@@ -43,16 +43,15 @@ const (
 	// larger namespace spans several shards, its size is extrapolated from one shard.
 	maxExactKeys = 1 << 20
 
-	// When a client asks for a namespace's size, the router may have to scan the keys. These constants limit such
-	// scans like a token bucket. Each scan must be paid for with idle time: pausePerAskedScan times the scan's
-	// duration. A namespace can save up idle time, at most askedBurst. So a small namespace can be scanned for every
-	// request.
+	// These constants limit the scans that run when a client asks for a namespace's size. Each namespace has a token
+	// bucket that fills with elapsed time, up to askedBurst. A scan costs pausePerAskedScan times its duration. For
+	// example, a scan of 1 ms costs 20 ms, so a full bucket allows 250 such scans in a row.
 	pausePerAskedScan = 20
 	askedBurst        = 5 * time.Second
 
-	// These constants limit the periodic scans that count the keys of namespaces. All routers together spend about
-	// 1/pausePerRoutineScan of the time scanning any one namespace. In addition, one router's scans are on average at
-	// least routineGap apart, however many namespaces there are.
+	// These constants limit the periodic scans that count the keys of namespaces. A namespace is being scanned for
+	// about 1/pausePerRoutineScan of the time, summed over all routers. Each router also averages at most one scan
+	// per routineGap, summed over all namespaces.
 	pausePerRoutineScan = 200
 	routineGap          = 100 * time.Millisecond
 

@@ -41,8 +41,8 @@ func (s *Size) Total() Amount {
 	return total
 }
 
-// count scans a namespace to find its size. With too many keys for an exact count, it estimates the size from one
-// shard. If "large" is true, the namespace had too many keys last time, and count estimates right away.
+// count finds a namespace's size by scanning its keys. If there are too many keys, it scans one shard and
+// extrapolates. "large" means that there were too many last time, and skips the attempt at an exact result.
 func (c *Counter) count(n keyspace.Namespace, large bool) (Size, error) {
 	if n.OneShard() {
 		return c.scan(n, partition.Whole, 0)

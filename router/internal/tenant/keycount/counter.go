@@ -20,8 +20,8 @@ import (
 type Counter struct {
 	config Config
 	slots  chan struct{} // a semaphore that admits maxScans scans
-	// ctx is the context of the scans, which outlast the calls that ask for them. It is cancelled when the context of
-	// Run ends.
+	// ctx is the context for the scans that count keys. A scan does not use a client's context, because it continues
+	// after the client's call has ended. ctx is cancelled when the context of Counter.Run ends.
 	ctx  context.Context
 	stop context.CancelFunc
 
@@ -34,13 +34,13 @@ type Counter struct {
 // fields.
 type entry struct {
 	size Size
-	// "listed" is false for a new namespace, until the Counter first sees it in the list of namespaces. The Counter
-	// measures a new namespace at once, without waiting for the next periodic update.
+	// "listed" lets the Counter recognize a new namespace, and measure it without waiting for the next periodic
+	// update. It is set when the Counter first sees the namespace in the access policy.
 	listed bool
 	// scanning is closed when the running scan ends. It is nil if no scan runs.
 	scanning chan struct{}
-	// askedAt is the earliest time at which a client's request for the size may start another scan. routineAt is the
-	// earliest time for the next periodic scan.
+	// These are the earliest times for the next scan of the namespace's keys. askedAt applies when a client asks for
+	// the namespace's size, and routineAt applies to periodic scans.
 	askedAt, routineAt time.Time
 }
 
@@ -181,9 +181,9 @@ func (c *Counter) entryOf(id uint64) *entry {
 	return c.entries[id]
 }
 
-// scanIfDue starts counting a namespace's keys in the background, if it is time to and no scan is running yet. dueAt
-// supplies the earliest time for the scan. The returned channel is closed when the new or running scan ends. It is
-// nil if there is no scan.
+// scanIfDue starts a background scan that counts a namespace's keys. It starts none before the time that dueAt
+// returns, or while a scan is already running. The result is a channel that is closed when the scan ends, or nil if
+// no scan is running.
 func (c *Counter) scanIfDue(n guard.Namespace, dueAt func(*entry) time.Time) <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()

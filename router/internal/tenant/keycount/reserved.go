@@ -21,17 +21,17 @@ type ReservedKeys struct {
 	First []byte
 }
 
-// Reserved returns the result of the last search for keys with reserved prefixes. The router reports it to the
-// placement driver, which enables databases and namespaces only if no such key exists.
+// Reserved returns the result of the last check whether databases and namespaces can be enabled. These features need
+// certain key prefixes, which no existing key may use. The router reports the result to the placement driver.
 func (c *Counter) Reserved() ReservedKeys {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.reserved
 }
 
-// Databases and namespaces cannot be enabled while an existing key has one of their reserved prefixes. checkReserved
-// searches for such a key if the placement driver is asking for this check. Each call searches again, so the router
-// soon notices when the keys have been deleted.
+// checkReserved searches for a key that prevents enabling databases and namespaces. Such a key begins with one of the
+// prefixes that these features need. The search runs only while the placement driver asks for it. It is repeated at
+// every call, because the key may have been deleted.
 func (c *Counter) checkReserved(policy *access.Policy) {
 	var found ReservedKeys
 	if policy.Record().Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING {

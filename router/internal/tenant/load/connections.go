@@ -59,9 +59,8 @@ type conn struct {
 	ofRouter atomic.Bool // another router has opened the connection
 }
 
-// localAddr is a local address that also points to its connection, so that a call's handler finds the connection
-// without a lookup. The address is used because it is the only property of a connection that every server passes to
-// its handlers, even through TLS.
+// localAddr passes a pointer to a connection to the handlers of that connection's calls. The pointer is hidden in the
+// connection's local address, because every server gives that address to its handlers, even through TLS.
 type localAddr struct {
 	net.Addr
 
@@ -126,8 +125,8 @@ func connOfCall(ctx context.Context) *conn {
 	return connOf(ctx.Value(http.LocalAddrContextKey))
 }
 
-// AttachCaller makes the list of clients show the caller's user for a connection, once the caller has authenticated.
-// "local" must come from the connection's LocalAddr method, whose result carries a pointer to the connection.
+// AttachCaller links a Caller to its connection, so that the list of clients can show the connection's user. To
+// identify the connection, pass the result of its LocalAddr method as "local".
 func AttachCaller(local any, caller *guard.Caller) {
 	if c := connOf(local); c != nil {
 		caller.ReportUserTo(&c.user)
@@ -145,9 +144,9 @@ func MarkRouter(ctx context.Context) {
 	}
 }
 
-// AttachSession tells a connection which Session, such as a Redis client's, is serving it. The connection is
-// identified by the value of its LocalAddr method. The Session is used to describe the connection in the list of
-// clients, and to close it on request.
+// AttachSession links protocol-specific state, such as that of a Redis client, to a connection. The router uses s to
+// describe the connection in the list of clients, and to close it on request. To identify the connection, pass the
+// result of its LocalAddr method as "local".
 func AttachSession(local net.Addr, s Session) {
 	if c := connOf(local); c != nil {
 		c.session.Store(&s)

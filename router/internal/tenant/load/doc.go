@@ -1,9 +1,8 @@
-// Package load tells operators who causes load (docs/operations/console.md).
+// Package load shows which keys, users and clients cause a cluster's load (docs/operations/console.md).
 //
-// A Recorder samples the requests of one router and keeps its slow ones. Connections lists its
-// clients. The Service reports both to a caller: it removes what the caller may not see, asks the
-// other routers with the caller's credentials, and merges their responses. So each router checks
-// rights for itself, and sends nothing that the caller could not ask it for directly.
+// A Recorder samples one router's requests, and remembers slow requests. The type Connections lists that router's
+// clients. The Service collects this information from all routers, and merges it. It forwards the caller's
+// credentials, so each router checks the permissions and returns only what the caller may see.
 //
 //	to change                                   edit
 //	the rate of samples; the time they cover    recorder.go
@@ -17,5 +16,5 @@
 //	the limits on lists; filters                service.go; filter.go
 //	what is known of a connection               connections.go; router/internal/redis/resp/cmd_client_kill.go
 //
-// The package knows no listener and must not import one.
+// The package must not import the gRPC, Redis or HTTP listeners.
 package load

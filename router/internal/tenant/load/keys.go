@@ -87,12 +87,11 @@ func (t *keyTable) add(key []byte, user string, shard ident.ShardID, c counts) {
 	e.samples++
 }
 
-// evictColderHalf makes room in the table of frequently requested keys. It drops each key that was sampled no more
-// often than the median.
+// evictColderHalf makes room in the table of frequently requested keys. It drops each key whose number of samples is
+// at or below the median.
 //
-// Ranking by the estimated number of requests would be worse. During a burst, the router samples rarely, so one
-// sample represents very many requests. A key that was sampled once by chance could then displace a steadily busy
-// key.
+// It deliberately compares samples rather than estimated requests. During a burst, one sample stands for very many
+// requests. By that estimate, a key sampled once by chance could outrank a steadily busy key.
 func (t *keyTable) evictColderHalf() {
 	var samples [maxKeys]uint64
 	for i := range t.entries {

@@ -91,8 +91,8 @@ func addKey(to, from *loadpb.KeyLoad) {
 	to.Users = append(to.Users, from.Users...)
 }
 
-// addUsage merges one router's usage figures into the total "to". Traffic is added up. For stored keys and bytes the
-// maximum is taken, because every router reports those for the whole cluster.
+// addUsage merges one router's usage figures into the total "to". It adds up the traffic. For the stored keys and
+// bytes it takes the maximum, because each router's figures already cover the whole cluster.
 func addUsage(to, from *loadpb.Usage) {
 	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
 	to.Keys = max(to.Keys, from.Keys)

@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// peerTimeout bounds the wait for the other routers' responses to a forwarded call. It allows for the slow
-	// password check that each of them may have to make.
+	// peerTimeout is how long this router waits for other routers to answer a forwarded call. It is generous, because
+	// each router must authenticate the client again, and checking a password is slow.
 	peerTimeout = 3 * time.Second
 	// maxCalls bounds how many client calls this router forwards to other routers at once. The calls of
 	// administrators are counted separately from those of all other users.
@@ -44,10 +44,9 @@ const sharedAddress = "another router answers at this address: give each its own
 
 // callerOf returns the client that has made a call, even if another router has forwarded the call.
 //
-// A client's certificate cannot be forwarded, so the forwarding router sends the certificate's user name instead. The
-// name is trusted only if that router has a node certificate, which already gives it every permission at the
-// placement driver. The forwarding router's own certificate never authenticates the client, or the client would gain
-// the router's permissions.
+// A router cannot forward a client's TLS certificate, so it sends the certificate's user name. The name is trusted
+// only if the sender's own certificate marks it as a cluster node. This adds no risk, because nodes already have
+// every permission at the placement driver. The client never inherits the sender's permissions.
 func (s *Service) callerOf(ctx context.Context) *guard.Caller {
 	direct := guard.From(ctx)
 	users := metadata.ValueFromIncomingContext(ctx, forwardedUserKey)
@@ -70,17 +69,17 @@ type plan struct {
 	release      func()
 }
 
-// plan chooses the routers that must answer a client's call. By default these are all routers that the placement
-// driver last listed. If "local" is true, it is just this router. If "only" is set, it is the router with that
-// address. The caller must call the result's release function.
+// plan chooses the routers to ask for a call such as listing the cluster's clients. By default it chooses all
+// routers. "local" restricts the choice to this router. "only", if set, restricts it to the router with that address.
+// The caller must call the result's release function.
 func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local bool, only string) (*plan, error) {
 	table := s.config.Routes.Table()
 	if table == nil || s.addr.Load() == nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_NOT_READY, "this router has no routes yet: is a placement driver running?")
 	}
-	// If two routers advertise the same address, this router may forward a call to itself. Refuse such a call. If it
-	// were a KillClients call, it could disconnect the very client that made it. KillClients spares only the
-	// connection on which the call arrives, and here that is the router's own connection.
+	// Refuse a call that this router has forwarded to itself, which can happen if two routers advertise the same
+	// address. Serving it would be dangerous for KillClients. That call avoids closing its caller's connection, but
+	// would not recognize the original caller here.
 	if slices.Contains(metadata.ValueFromIncomingContext(ctx, forwardedByKey), s.instance) {
 		return nil, invalid(sharedAddress)
 	}
@@ -91,8 +90,8 @@ func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local
 			p.peers = append(p.peers, cmp.Or(r.PeerAddr, r.GrpcAddr))
 		}
 	}
-	// Remove this router from the list of peers. Its address appears twice if a misconfigured router advertises the
-	// same one. Leave such a duplicate in the list: the call to it fails, which shows the operator the problem.
+	// Remove this router's address from the list of peers, but only once. A second occurrence belongs to a
+	// misconfigured router with the same address. The call to that router will fail, and so reveal the problem.
 	if i := slices.Index(p.peers, p.self.Addr); i >= 0 {
 		p.peers = slices.Delete(p.peers, i, i+1)
 	}
@@ -121,8 +120,9 @@ func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local
 
 type response interface{ GetCoverage() *loadpb.Coverage }
 
-// askPeers sends a request to the other routers in p, and returns their responses. The second result lists which
-// routers have answered and which have not. The connections are closed afterwards, because these calls are rare.
+// askPeers sends a request to the other routers in p, and returns their responses. The second result says which
+// routers have answered. It opens new connections each time, because these calls are too rare to justify keeping
+// connections open.
 func askPeers[Req any, Resp response](ctx context.Context, p *plan,
 	method func(loadpb.LoadClient, context.Context, Req, ...grpc.CallOption) (Resp, error), request Req,
 ) ([]Resp, *loadpb.Coverage) {

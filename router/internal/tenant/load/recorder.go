@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// To estimate its traffic, a router samples some of the requested keys. A busy router takes from samplesPerTick/2
-	// to samplesPerTick samples per second. So a key that gets 1 % of the requests has 25 to 100 samples in a traffic
-	// report.
+	// samplesPerTick is how many requested keys a router aims to sample per second, to estimate its traffic. A busy
+	// router reaches at least half of this. A report covers 10 to 20 s, so a key with 1 % of the traffic gets 25 to
+	// 100 samples.
 	samplesPerTick = 512
-	// maxInterval bounds the sampling interval: the router samples at least one in this many requested keys. The
-	// value is high enough for 30 million keys per second.
+	// The router samples one in N requested keys, and raises N as traffic grows. maxInterval is the highest N. It
+	// keeps the cost of sampling constant up to 30 million keys per second.
 	maxInterval = 1 << 16
 	// windowLength is the length of the periods, or windows, in which samples are collected. A traffic report covers
 	// the current window so far and the previous one.
@@ -27,15 +27,14 @@ const (
 
 // Recorder estimates the traffic of a router by key, shard and user. It is safe for concurrent use.
 //
-// Counting every request would put a lock and three map lookups on the path of put and get. So Pick samples one key
-// in N at random, where N is called the interval. Only sampled keys are passed to Add, which counts each of them N
-// times. Estimates thus stay unbiased when N changes.
+// Counting every request would cost a lock and three map lookups. So Pick samples one key in N at random, and Add
+// counts each sampled key N times. The code calls N the interval.
 //
-// N follows the load, so that the cost stays constant. Tick sets it from the last second's traffic. In between, it
-// doubles after every samplesPerTick samples. A quiet router counts every request.
+// N grows with the traffic, so that the cost of sampling stays constant. On a quiet router N is 1. Tick recomputes N
+// every second. During a sudden burst, N also doubles after every samplesPerTick samples.
 //
 // Samples are collected in time windows. A report covers the current and the previous window, and older windows are
-// dropped. So nothing is kept of a key, shard or user without recent traffic.
+// dropped.
 type Recorder struct {
 	// The Recorder samples one in N requested keys, where N is a power of two. "mask" is N-1, and is applied to a
 	// random number.
@@ -139,8 +138,9 @@ func (w *window) add(user string, shard ident.ShardID, key []byte, c counts) {
 	}
 }
 
-// countSample counts one sampled key, which represents "weight" requested keys. After every samplesPerTick samples it
-// halves the sampling rate, so that sampling stays cheap during a sudden burst. The caller must hold r.mu.
+// countSample counts one sampled key. "weight" is the number of requested keys that the sample stands for. After
+// every samplesPerTick samples, the sampling rate is halved, so that a sudden burst stays cheap. The caller must hold
+// r.mu.
 func (r *Recorder) countSample(weight uint64) {
 	r.estimate += weight
 	r.samples++
@@ -161,8 +161,9 @@ func (r *Recorder) Run(ctx context.Context) {
 	}
 }
 
-// Tick adapts the sampling rate to the traffic since the last call. Samples are collected in time windows, of which
-// two are kept. Once per windowLength, Tick starts a new window and drops the oldest.
+// Tick does the Recorder's periodic work. It chooses what fraction of the requests to sample, based on the traffic
+// since the last call. Once per windowLength, it also starts a new measuring period (a window), and keeps only the
+// one that has just ended.
 func (r *Recorder) Tick(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,9 +13,8 @@ type Request struct {
 	// Request is what the client has sent. It is nil if this value describes a published Pub/Sub message instead.
 	Request  *kvpb.Request
 	Response *kvpb.Response
-	// Shard is the shard to which the request went, or zero if the request was refused before routing. With zero, the
-	// request is counted for its user but not for its key. Otherwise a user could make any key look busy, even
-	// without permission to access it.
+	// Shard is the shard to which the request went. It is zero if the request was refused before routing. Such a
+	// request counts for its user but not for its key, so that a user without permission cannot make a key look busy.
 	Shard ident.ShardID
 	// Routes is set if the keys lie in several shards. Each key is then counted for the shard that owns it.
 	Routes *routes.Table
@@ -23,8 +22,8 @@ type Request struct {
 	MessageBytes int
 }
 
-// CountKeys returns the number of keys in a request, but at least 1. Quotas count keys in the same way. Pass the
-// result to Recorder.Pick, which decides whether to sample the request.
+// CountKeys returns the number of keys in a request, for Recorder.Pick. As with quotas, a request without keys counts
+// as one key.
 func CountKeys(r *kvpb.Request) int {
 	_, keys := request.Parts(r)
 	return max(1, keys)

@@ -44,17 +44,17 @@ type Config struct {
 	OpenKill bool
 }
 
-// Service reports the routers' traffic, and lists and disconnects their clients. It implements loadpb.LoadServer, and
-// the router's other listeners call it too. The context of each call must carry a guard.Caller. It is safe for
-// concurrent use.
+// Service reports the routers' traffic, lists their clients, and disconnects clients. It is safe for concurrent use.
+// It implements the gRPC service loadpb.LoadServer, and the handlers of other protocols call it directly. The context
+// of each call must carry a guard.Caller.
 type Service struct {
 	loadpb.UnimplementedLoadServer
 	config   Config
 	instance string
 	// addr is the address at which other routers reach this router. It is nil until SetAddr has been called.
 	addr atomic.Pointer[string]
-	// These semaphores bound the calls that wait for other routers. Administrators have their own semaphore, so that
-	// they can find and disconnect a client even while other users fill userCalls.
+	// These semaphores limit how many client calls are being forwarded to other routers at once. Administrators have
+	// their own semaphore, so that other users cannot keep them from finding and disconnecting a client.
 	adminCalls, userCalls chan struct{}
 }
 

@@ -24,10 +24,10 @@ type result struct {
 	outcome string
 	// requestedRerun is true if the test has asked to be run again, by calling rerun.Fatalf.
 	requestedRerun bool
-	// hasMessage is set if the test has printed a message that could be an error. This prevents a rerun.
+	// hasMessage is set if the test has printed a message that could be an error. Such a test is not rerun.
 	//
-	// For a test that calls rerun.Fatalf, only messages after its request for a rerun count. Earlier errors are still
-	// noticed, because rerun.Fatalf follows the request with the message "the test had failed before".
+	// A request for a rerun, from rerun.Fatalf, clears the flag. If the test had already failed before, rerun.Fatalf
+	// prints a further message, which sets the flag again.
 	hasMessage bool
 }
 

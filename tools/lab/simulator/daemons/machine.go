@@ -87,8 +87,8 @@ func (m *machine) newDaemon(life context.Context, discardLog bool) (daemon, erro
 	config := kvnode.Config{
 		DataDir: m.dir, RaftLogDir: m.logDir(), Addr: m.Addr(), MetricsAddr: m.host + ":2", PDs: []string{m.driverAddr}, Log: m.log,
 		RetainBytes: kvnode.WorkerLogBytes, RecencyBytes: 1 << 10, Workers: 1, Readers: 2, NoReadBoost: true,
-		// Keep StopTimeout short, because the simulator kills a store by shutting it down. The store spends half of
-		// this timeout on trying to transfer its leaderships.
+		// The simulator cannot kill goroutines, so even a "killed" store goes through a normal shutdown. A short
+		// StopTimeout makes that shutdown end quickly.
 		StopTimeout: 400 * time.Millisecond,
 		Listen:      network.listen, Dial: network.dial, Now: m.now, OSBoot: fmt.Sprint(m.host, "-", m.boots),
 		OpenEngine: func(dir string, _ prometheus.Registerer) (engine.Engine, error) {

@@ -78,9 +78,9 @@ func (s *shelf[T]) walk(root string, visit func(dir string, item T) error) error
 	})
 }
 
-// freeze completes a snapshot of a volume, after its files have been copied to "root". The volume's fake databases
-// live in memory, so they were not copied with the files. freeze clones them, so that later changes do not affect the
-// snapshot.
+// freeze adds the in-memory fakes of RocksDB or etcd to a volume snapshot. The caller has already copied the volume's
+// files to the directory "root". freeze gives that copy its own clones of the fakes, so that later writes do not
+// change the snapshot.
 func (s *shelf[T]) freeze(root string) error {
 	return s.walk(root, func(dir string, item T) error { return s.put(dir, item.Clone(), true) })
 }

@@ -1,12 +1,12 @@
 // Package daemons runs whole stores, a placement driver and miructl in the virtual time of testing/synctest. It
 // provides the simulated machines for tools/internal/pairs, which tests two faults at a time.
 //
-// Package sim runs only the core of a store, and is deterministic. This package also runs the code around the core:
-// registration, the detection of outdated data directories, the replacement of a store (R48), the schedulers and
-// health reports. It uses ordinary goroutines, so two runs with the same seed can differ.
+// It covers code that the deterministic simulator in package sim leaves out: registration, the detection of outdated
+// data directories, store replacement (R48), the schedulers and health reports. The daemons use ordinary goroutines,
+// so two runs with the same seed can differ.
 //
-// The network (network.go), etcd (etcd.go) and the engine (database.go) are simulated. Everything else that a daemon
-// stores goes to real files. The test's main goroutine owns the machines.
+// The network (network.go), etcd (etcd.go) and the engine (database.go) are simulated. The daemons' other data goes
+// to real files. The test's main goroutine owns the machines.
 package daemons
 
 import (
@@ -70,6 +70,6 @@ func (s *Site) Search(dir string, visit func([]byte)) error {
 	return s.databases.walk(dir, func(_ string, d *database) error { return d.search(visit) })
 }
 
-// BallastBytes returns how much filler data a test must write to make snapshots slow. The simulator needs none,
-// because its engine always takes a fixed time to load a snapshot (importTakes).
+// BallastBytes returns how much filler data a test must write, so that a snapshot lasts long enough for a fault to
+// hit it. The simulator needs none, because loading a simulated snapshot takes a fixed time.
 func (s *Site) BallastBytes() int { return 0 }

@@ -75,8 +75,8 @@ type keyHistory struct {
 	// "shown" is the sequence number of the newest write to this key that a client has seen in a response. Operations
 	// that begin later must not see an older state.
 	shown uint64
-	// Once a client has seen that a value has expired, no later read may return that value. "expired" is the sequence
-	// number of the write that stored the newest such value.
+	// "expired" is the sequence number of the newest write whose value a client has seen expire. No later read may
+	// return that value.
 	expired uint64
 	// Every deletion that is not due to expiry must come from a client's request. "removes" counts this key's
 	// deletions that have not been matched with a request yet.

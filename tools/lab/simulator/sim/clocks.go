@@ -26,8 +26,8 @@ func (w *World) fastestClock() uint64 { return uint64(int64(w.clock()) + w.mostS
 
 func clockAt(t Time) uint64 { return 1_700_000_000_000 + uint64(t/millisecond) }
 
-// slowestAt returns the lowest time that any simulated store's clock can have shown since the true time t. A clock
-// may have been set back after t. So slowestAt uses the lowest skew of the whole run so far.
+// slowestAt returns a lower bound on what any simulated store's clock has shown since the true time t. Clocks can be
+// set back. So it assumes that a clock was as far behind as any clock has been in this run.
 func (w *World) slowestAt(t Time) uint64 { return uint64(int64(clockAt(t)) + w.leastSkew) }
 
 // useExpiringKey turns o into a random get, put or delete of a special key. Each simulated shard has one such key,

@@ -9,28 +9,26 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// CollectionSeeds is the first seed of the simulator runs that are dedicated to collections. A seed's range
-// determines the kind of run. These runs need the same simulated routers as cross-shard transactions, so their range
-// lies within the one that starts at TransactionSeeds.
+// CollectionSeeds is the first of the seeds that make the simulator test collections. These runs need simulated
+// routers, which only the seeds between TransactionSeeds and SplitSeeds get. So the value must lie in that range.
 const CollectionSeeds = TransactionSeeds + TransactionSeeds/2
 
-// collections is the simulated workload on lists, sorted sets, hashes, sets and streams.
+// The type "collections" is the simulated workload on lists, sorted sets, hashes, sets and streams. Its requests are
+// defined in collection_calls.go. In some runs they are sent by the clients of the transaction workload (type bank).
+// In other runs they are sent by the plain key-value clients, and all collections share a hash tag.
 //
-// It has two kinds of keys. A "queue" only has elements pushed, popped, or moved to another queue. A "bag" is also
-// trimmed, expires as a whole or by field, and is deleted or overwritten by a string.
+// There are two kinds of keys. Clients only push, pop and move the elements of a "queue". They may also trim, delete
+// or overwrite a "bag", and set TTLs on it or its fields.
 //
-// The calls are in collection_calls.go. In some runs the clients of the transaction workload (type bank) make them.
-// In other runs the plain key-value clients do, and all collections share a hash tag.
+// The checker repeats each write on a reference copy of the collection in memory, and checks three things:
 //
-// Each write is run again on a reference copy of the collection in memory. Three checks use that copy:
+//   - collection_history.go: the shard and the copy have the same record under the collection's key.
+//   - collection_checker.go: each reply matches the copy, and the requests are serializable.
+//   - collection_replicas.go: each replica stores the same tree nodes as the copy. No unused node remains when the
+//     run ends.
 //
-//   - collection_history.go: the write must leave the same record under the collection's key.
-//   - collection_checker.go: each reply must fit the copy, and the calls must have a serial order.
-//   - collection_replicas.go: each replica must store the same tree nodes as the copy. No unused node may remain when
-//     the run ends.
-//
-// The copy uses package collection too, so these checks do not test what an op means. They test that replication,
-// batches, rollbacks, snapshots and splits do not change an op's result.
+// The copy runs the product's own code for ops, so these checks cannot find a bug within an op. They show that
+// replication, batches, rollbacks, snapshots and splits do not change an op's result.
 type collections struct {
 	*World
 	queues, bags []collectionKey
@@ -87,14 +85,12 @@ func isCollectionKey(key string) bool { return isQueue(key) || strings.Contains(
 // 1. It is prime, so that this choice is independent of other choices that use a remainder of the seed.
 const fieldsEvery = 7
 
-// placement turns a collection's name into a key, and thus chooses the collection's namespace and shard. The argument
-// "nth" is a group number. The collections of one group get the same key prefix, so one range deletion can remove
-// them all.
+// placement turns a collection's name into a key, which determines the collection's namespace and shard. Collections
+// with the same value of "nth" get the same key prefix, so one range deletion can remove them all.
 type placement func(nth int, name string) string
 
-// overShards returns a function that builds keys for collections, spread over the shards. The salt becomes part of
-// each key, so a different salt gives different hashes. The seed and the collection's group number, "nth", put a key
-// in one of three places:
+// overShards returns a function that builds keys for collections, so that they spread over the shards. The salt is
+// appended to each name, to vary the hashes. Depending on the seed and on the function's argument "nth", a key is:
 //   - outside any namespace,
 //   - in a namespace that is confined to one shard, or
 //   - in a namespace that is spread over all shards.
@@ -110,9 +106,8 @@ func overShards(seed uint64, salt int) placement {
 	}
 }
 
-// underOneTag returns a function that builds keys for collections, all with the same hash. It covers keys both with
-// and without a namespace. The former are in the namespace "c", whose keys all have the hash tag {__ns:c__}. The
-// latter get that tag as a suffix.
+// underOneTag returns a function that builds keys for collections, all with the hash tag {__ns:c__}. Half of the keys
+// are in the namespace "c", which gives them this tag. The other half are in no namespace, and get the tag appended.
 func underOneTag(seed uint64) placement {
 	return func(nth int, name string) string {
 		if (nth+int(seed%2))%2 == 0 {
@@ -189,8 +184,8 @@ func (w *World) mixCollections(p scenario) scenario {
 	return p
 }
 
-// useCollections randomly replaces a simulated client's next operation with a call on collections, and reports
-// whether it did. It makes a few such calls even before the feature level allows collections, to check that the
+// useCollections sometimes turns a simulated client's next operation into a request for a collection, and reports
+// whether it did. A few such requests are sent while the feature level is still too low, to check that the simulated
 // stores refuse them.
 func (c *client) useCollections(o *operation) bool {
 	w := c.world
@@ -205,11 +200,11 @@ func (c *client) useCollections(o *operation) bool {
 	return true
 }
 
-// collectionScenarios returns the simulator's scenarios for collections. A run uses the scenario at index seed %
-// length.
+// collectionScenarios returns the simulator's scenarios for collections. A run picks one by taking its seed modulo
+// the number of scenarios.
 //
-// Keep the length odd. By default the seeds of these runs are eight apart. With an even length they would reach only
-// some indexes; with a length of 8, always the same one.
+// Keep that number odd. By default only every eighth seed tests collections, so with an even number some scenarios
+// would never run.
 func collectionScenarios() []bankScenario {
 	queuesOnly := func(act func(*bank)) func(*bank) {
 		return func(b *bank) {
@@ -248,9 +243,9 @@ func deleteUnderReaders(b *bank) {
 	b.advance(b.shape.faultDuration)
 }
 
-// consumersThatDisconnect is a scenario in which clients block on queues, while responses get lost and simulated
-// routers are killed. It checks that a waiting request returns soon after its key changes. The simulated stores
-// suffer no faults here, so any long delay is a bug.
+// consumersThatDisconnect is a scenario in which clients block on queues. It checks that a blocked request returns
+// soon after its key changes. Faults hit only the simulated routers and their messages. The simulated stores stay
+// healthy, so any long delay in a store is a bug.
 func consumersThatDisconnect(b *bank) {
 	b.openWithManyFaults()
 	for _, k := range b.collections.queues {

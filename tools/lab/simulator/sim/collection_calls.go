@@ -28,10 +28,10 @@ const (
 	maxOperations = 16
 	// longQueue is the length at which useQueue stops pushing to a queue, and only pops from it.
 	longQueue = 40
-	// fillElements is how many elements one call adds to make a collection large. The number is high enough to test
-	// two cases (C12):
-	//   - When the collection is deleted, the shard needs several log entries to free all its elements.
-	//   - A shard saves replies in case the client retries. A reply with all these elements is too large for that.
+	// fillElements is how many elements one call adds to make a collection large. This size exercises two special
+	// cases (C12):
+	//   - Deleting the collection takes several log entries.
+	//   - A reply with all the elements is too large for the shard to save for retries.
 	fillElements = 280
 )
 
@@ -130,9 +130,9 @@ func (x *collections) length(k collectionKey) int {
 	return int(n)
 }
 
-// move fills the call c with a transaction that moves one element between the workload's two queues. It first
-// computes the reply of the pop locally, as a router's job would (C15). The transaction applies only if the source
-// queue's version is unchanged, and the real reply has the same checksum as the computed one.
+// move fills the call c with a transaction that pops an element from one queue and pushes it onto the other. Like a
+// router's job, it works out in advance which element will be popped (C15). The transaction applies only under two
+// conditions: the source queue is unchanged, and the pop gives the expected reply.
 func (x *collections) move(c *bankCall, from collectionKey) {
 	head, pop := x.newest(from.name), popping(from.typ, 1)
 	seen, err := collection.Run(&pop, head.stored(0))
@@ -244,9 +244,8 @@ func (x *collections) multi(c *bankCall) {
 	}
 }
 
-// element returns a unique element for a collection: the padding, followed by an ID. The members of a sorted set thus
-// share a long prefix. That makes the separator keys in the set's B+tree long, so a few members suffice for a deep
-// tree.
+// element returns a unique element for a collection, such as "xxxx#7.2". "padding" is the number of leading x's. A
+// long common prefix makes the separator keys in a sorted set's B+tree long, so even a small set gets a deep tree.
 func element(c *bankCall, i, padding int) []byte {
 	return fmt.Appendf(nil, "%s#%d.%d", strings.Repeat("x", padding), c.nextID(), i)
 }

@@ -12,20 +12,20 @@ import (
 )
 
 // callCheck checks the clients' calls on collections at the end of a run. It compares them with the shards'
-// histories, which list all applied writes.
+// histories, which list all applied writes. It checks three things:
 //
-// Each write names the call and the operation that made it. That reveals a write that is lost, duplicated or half
-// applied. Each reply must equal the reply that the same op gives on the checker's copy of the collection.
-//
-// The calls must also be serializable (txn_order.go). For that check, all writes of one call to one key count as a
-// single write.
+//   - No call is lost, duplicated or half applied. For this, each applied write is traced back to its call.
+//   - Each op's reply is the one that the op gives on the checker's own copy of the collection.
+//   - The calls are serializable (txn_order.go). Here, all writes of one call to one key count as a single write.
 type callCheck struct {
 	*collections
 	own    map[operationID]*effect
 	before map[*effect]*effect // for each write, the previous write to the same key; nil for none
-	// "states" lists each key's successive states. All writes of one call to a key count as one state.
-	// The serializability check identifies a state by a unique name, such as "the state of call 7". The map "names"
-	// gives that name for the last write of each state.
+	// "states" lists the successive states of each key. If a call writes a key several times, only its last write
+	// counts as a state.
+	//
+	// "names" maps each such write to a unique label, such as "the state of call 7". The serializability check
+	// identifies states by these labels.
 	states    map[string][]*effect
 	names     map[*effect]string
 	writes    map[*bankCall][]keyWrite
@@ -168,9 +168,9 @@ func (k *callCheck) checkRollback(c *bankCall) {
 	}
 }
 
-// follow checks one operation of a call that took effect. It works out which state of the key the operation has read,
-// and adds that read to s.reads. The serializability check uses those reads later. If the client got an answer,
-// follow checks the answer too.
+// follow examines one operation of a call that took effect. It finds the state of the key that the operation saw, and
+// adds that state to s.reads for the serializability check. If hasAnswer is true, it also verifies the answer that
+// the client got.
 func (k *callCheck) follow(s *step, index int, hasAnswer bool, found map[string]*effect) {
 	c := s.call
 	op, e := c.txn.ThenOps[index], k.own[operationID{c, index}]
@@ -236,8 +236,9 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 	state, touched := found[key]
 	switch {
 	case touched:
-	// In a cross-shard transaction, the answer to a write may lack the key's version. Skip the check in that case,
-	// because only the version tells which state the op has seen.
+	// If the answer lacks the key's version, skip it. That can happen for a write in a cross-shard transaction.
+	// Without the version, the checker cannot tell which contents the collection had, and so cannot compute the
+	// expected reply.
 	case exists && version == 0 && c.kind == transaction:
 		return
 	case exists && k.byVersion[keyVersion{key, version}] == nil:
@@ -269,9 +270,8 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 	}
 }
 
-// checkNoExpiredField fails the run if a call has found a hash field that expired before the call began. Two kinds of
-// call are exempt: a stale read, and a nodeFetch. A nodeFetch only gets more B+tree nodes for a read that began
-// earlier.
+// checkNoExpiredField fails the run if a call has seen a hash field that expired before the call began. Stale reads
+// are exempt. So are requests for B+tree nodes (nodeFetch), because they only continue a read that began earlier.
 func (k *callCheck) checkNoExpiredField(s *step, found *effect) {
 	first := found.firstFieldExpiry()
 	if first != 0 && first <= k.slowestAt(s.began) && s.call.kind != nodeFetch && s.call.kind != staleRead {
@@ -279,8 +279,8 @@ func (k *callCheck) checkNoExpiredField(s *step, found *effect) {
 	}
 }
 
-// checkFetched checks the answer to a request for a collection's B+tree nodes. The nodes and the key's own record,
-// which holds the root, must belong to the same version of the collection (C14).
+// checkFetched checks the answer to a request for a collection's B+tree nodes. The answer holds the key's record and
+// some nodes. All of them must come from the same version of the collection (C14).
 func (k *callCheck) checkFetched(c *bankCall, state *effect) {
 	if state == nil {
 		return

@@ -28,8 +28,8 @@ func inOneShardNamespace(namespace string, database int, name string) string {
 	return fmt.Sprintf("{__ns:%s__}%d:%s", namespace, database, name)
 }
 
-// plainKey returns one of the keys that clients put and delete. In a namespace, a put must read the old value to
-// update the namespace's counters. Key 0 is in no namespace, so that puts without that read are tested too.
+// plainKey returns one of the keys that clients put and delete. The key is in a namespace, unless "number" is 0. Both
+// cases need testing, because only a put in a namespace must read the old value to update usage counters.
 func plainKey(shard ident.ShardID, number int) string {
 	name := fmt.Sprintf("%d/%d", shard, number)
 	if number == 0 {
@@ -40,9 +40,9 @@ func plainKey(shard ident.ShardID, number int) string {
 
 func expiringKey(shard ident.ShardID) string { return inSpreadNamespace(1, fmt.Sprintf("%d/t", shard)) }
 
-// When an upgrade introduces the namespaces' usage counters, each shard must count its existing keys. countStepBytes
-// returns how many bytes a shard scans in one step of that count. The value is small compared with the run's data, so
-// that the count takes many steps.
+// countStepBytes returns how many bytes a shard scans per step when it initializes the usage counters of its
+// namespaces. A shard does that after the upgrade that introduces these counters. The value is small, so that the
+// scan takes many steps.
 func countStepBytes(w *World) int {
 	if w.collections != nil {
 		return 64 << 10

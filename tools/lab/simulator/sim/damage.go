@@ -16,8 +16,8 @@ type badBlocks struct {
 	// odds is the chance that a read fails. Sending a snapshot of the space always fails, because that reads every
 	// block.
 	odds float64
-	// state is set if the bad blocks also cover the replica's state record, which holds its applied index. The store
-	// then cannot read that record when it starts.
+	// "state" is true if the bad blocks also make the replica's state record unreadable when the store starts. That
+	// record holds the replica's applied index.
 	state bool
 }
 
@@ -53,8 +53,8 @@ func (p *injector) damageSomeCopy() {
 
 // endDamage makes the store's simulated bad disk blocks readable again.
 //
-// If a shard's only replica has hit a bad block, it stays suspended until its store restarts. So in a run with one
-// replica per shard, endDamage also crashes a store that had bad blocks.
+// A shard's only replica stays suspended after a bad read until its store restarts. So in a run with one replica per
+// shard, endDamage crashes a store that had bad blocks, to force that restart.
 func (n *node) endDamage() {
 	if len(n.badBlocks) > 0 && n.world.shape.replicas == 1 {
 		n.crash()

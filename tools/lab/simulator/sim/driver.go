@@ -17,9 +17,10 @@ type driver struct {
 	known  []shardRecord // the records as last read or written; shard i+1 is at index i
 	dead   bool
 	rounds int
-	// An unreachable driver gets no reports from the stores.
-	// An idle driver moves no replicas. If another driver takes over, an idle driver does not notice. It would find
-	// out only by trying to record a move in etcd.
+	// If "unreachable" is set, the driver gets no reports from the stores.
+	//
+	// If "idle" is set, the driver moves no replicas. It then never notices being deposed, because a simulated driver
+	// learns that only when it tries to record a move in etcd.
 	unreachable, idle bool
 	// frozen stops the simulated driver from reading or writing etcd. The driver still sends instructions to the
 	// stores.
@@ -31,9 +32,9 @@ type driver struct {
 	moves map[ident.ShardID]*move
 }
 
-// The leading simulated driver reloads its records from etcd once in readEvery iterations of its loop. It must do so
-// because the simulator lets deposed drivers write to etcd too, by compare-and-swap. A real driver never reloads,
-// because only the leader can write.
+// readEvery is the number of loop iterations after which the leading simulated driver reloads its records from etcd.
+// Its copy can become outdated, because the simulator lets deposed drivers write to etcd too. A real driver needs no
+// reload, because only the leader can write.
 const readEvery = 20
 
 // read loads all records from etcd.
@@ -108,8 +109,8 @@ func (d *driver) due() []*metapb.Shard {
 		}
 	case !d.pd.moving:
 	case !w.quorumLoss():
-		// Return early, so that the driver neither starts nor advances a recovery. This run never loses a quorum, so
-		// its replica moves must finish without one.
+		// If the run never loses a quorum, return before the driver can start or advance a recovery. In such a run,
+		// replica moves must finish without the help of a recovery.
 		return due
 	case !d.pd.settling && w.odds(0.005):
 		due = append(due, d.sealAtRandom(w.rng.IntN(w.shape.shards))...)

@@ -102,9 +102,10 @@ func (n *node) stopNow(reboot bool) {
 	}
 }
 
-// raftState records a replica's Raft state at a clean stop, so that the simulator can check it after the restart. The
-// field "left" says that the replica was removed from its shard. Its commit index is then not checked, because it may
-// drop the entries after its removal (R23).
+// raftState records a replica's Raft state at a clean stop, so that the simulator can check it after the restart.
+//
+// "left" is true if the replica was removed from its shard. Such a replica may discard the log entries that follow
+// its removal, so its commit index is not checked (R23).
 type raftState struct {
 	term, commit uint64
 	left         bool
@@ -157,8 +158,9 @@ func (n *node) checkRestart() {
 	}
 }
 
-// checkVote checks that a replica grants no vote during the first election timeout after its restart. Such a vote
-// could elect a new leader while the old one still holds a lease that the replica has confirmed (P-13).
+// checkVote checks that a replica grants no vote during the first election timeout after its restart. Just before the
+// restart, the replica may have helped to renew the leader's lease. An early vote could elect a new leader while that
+// lease is still valid (P-13).
 func (n *node) checkVote(e *transport.Envelope) {
 	m := &e.Message
 	if (m.Type == raftpb.MsgVoteResp || m.Type == raftpb.MsgPreVoteResp) && !m.Reject && n.resumed[e.From] && n.ticks <= electionTicks {

@@ -9,11 +9,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// A change of the durability settings takes several steps, and etcd tracks them in a record called the plan.
-// durabilityChanges holds that record for the simulator. The real cluster.Durability decides on each step (R53).
+// durabilityChanges is the simulator's state for changing the durability settings. A change takes several steps,
+// which the real cluster.Durability chooses (R53). The progress is kept in an etcd record called the plan.
 type durabilityChanges struct {
-	// enabled is true if this run changes the durability settings. Other runs may destroy a Raft log even if it is on
-	// disk. In this run, such a log survives every power failure.
+	// enabled is true if this run changes the durability settings. The checker then expects Raft logs on disk to
+	// survive every power failure. It cannot expect that in other runs, whose faults may destroy such logs.
 	enabled bool
 	// changesLeases says that the run turns leases on and off. Such a change is tracked in "plan", like a change of
 	// the durability settings.
@@ -32,8 +32,8 @@ func (s *shape) created() *metapb.Durability {
 	return d.Settled()
 }
 
-// During a change of the durability settings, some stores have the old settings and some have the new ones. certain
-// returns the durability that all stores provide even then, according to the simulated etcd.
+// "certain" returns the minimum durability that every store is certain to provide, according to the simulated etcd.
+// While the settings are changing, some stores may provide more.
 func (w *World) certain() *metapb.Durability {
 	if plan := w.durability.plan; plan != nil {
 		return plan.Certain
@@ -72,8 +72,8 @@ func (n *node) checkProvides(certain *metapb.Durability) {
 	}
 }
 
-// While all Raft logs are on disk, stores may skip the extra syncs for transactions. checkLogMove fails the run if
-// some store still skips them although n now keeps its log in memory.
+// checkLogMove fails the run if n keeps its Raft log in memory while some store assumes that all logs are on disk. A
+// store with that assumption skips the syncs that make transactions durable.
 func (n *node) checkLogMove() {
 	for _, other := range n.world.nodes {
 		if !n.logOnDisk && other.up() && other.stepper.ReliesOnLogsOnDisk() {

@@ -25,8 +25,9 @@ func (n *node) refuseConnections() {
 	}
 }
 
-// refusalDuringLease cuts off a leader while it holds a lease. A simulated firewall refuses connections to it, so its
-// peers suspect that it is down. Clients read during the failover.
+// refusalDuringLease tests that refused connections do not lead to stale reads under a lease. It isolates a leader
+// that holds a lease. The peers' connections to the leader are refused, so they suspect that it is down. Clients keep
+// reading at the old leader during the failover.
 func refusalDuringLease(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, _ := w.roles()
@@ -39,8 +40,9 @@ func refusalDuringLease(w *World) {
 	w.readAcrossFailover(leader)
 }
 
-// brokenLink refuses all connections between a leader and one follower. The leader must keep its leadership. Clients
-// are paused, so that the follower's log stays up to date and the group may quiesce.
+// brokenLink tests that a leader keeps its leadership if only its link to one follower breaks. Each of the two stores
+// suspects that the other is down. Clients are paused, so the follower's log stays current enough to win an election,
+// and the Raft group may go idle.
 func brokenLink(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	w.roles()

@@ -168,8 +168,8 @@ func (c *consumer) takeChanges(h *history, changes []byte) {
 		want := h.at(due)
 		got := effect{key: string(change.Key), value: string(change.Value), deleted: change.Deleted, expiry: change.Expiry}
 		if change.LacksValue() && change.Length > keys.MaxStoredValue && change.Length == len(want.value) {
-			// A watch's change record has only the length of a large value, so skip the comparison. A real router
-			// would fetch the value separately.
+			// The change leaves out a large value, and gives only its length. The length is right, so fill in the
+			// expected value. A real router would fetch the value separately.
 			got.value = want.value
 		}
 		if change.Type == want.typ && got.value == want.shownValue() {
@@ -282,11 +282,11 @@ func twoRecoveries(w *World) {
 	w.advance(200 * millisecond)
 }
 
-// trimmedHistory tests a watch that resumes just as the shard trims (discards) the changes that the watch needs. The
-// watch must either get all changes, or be told that they are gone.
+// trimmedHistory tests a watch that resumes just as the shard trims (discards) its old changes. The watch must either
+// get every change that it has missed, or be told that some are gone.
 //
-// The scenario pauses one simulated watch for about as long as the shard retains changes. A second watch goes on
-// reading, so that the shard keeps recording them.
+// The scenario pauses one simulated watch for about as long as the shard retains changes. A second watch stays
+// active, so that the shard keeps recording new changes.
 func trimmedHistory(w *World) {
 	w.focusClients()
 	for range 3 {

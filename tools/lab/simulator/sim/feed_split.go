@@ -37,8 +37,8 @@ func (c *consumer) narrowTo(child *metapb.SplitChild) {
 	c.state = stateAfter(c.seen)
 }
 
-// passForeign moves this simulated watch past writes whose keys a split has given to another shard. It stops at the
-// first write to one of its own shard's keys, or at the sequence number upTo.
+// passForeign advances this simulated watch over foreign writes. A write is foreign if a split has moved its key to a
+// different shard. The method stops at the first write that is not foreign, or at the sequence number upTo.
 func (c *consumer) passForeign(h *history, upTo uint64) {
 	for next := uint64(len(c.seen) + 1); next <= upTo && h.at(next) != nil && h.at(next).foreign; next++ {
 		c.seen = append(c.seen, effect{foreign: true})

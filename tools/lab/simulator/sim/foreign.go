@@ -17,9 +17,9 @@ const (
 	foreignEvery = 7
 )
 
-// foreignDriver simulates a mix-up of addresses: the stores call their placement driver, but reach a driver of
-// another cluster. Real code decides on both sides. Package pd/cluster decides whether the driver accepts a store,
-// and pd/client decides whether a refused store must stop.
+// foreignDriver simulates a mix-up of addresses, in which stores reach the placement driver of another cluster. The
+// simulation uses the product's own code. Package pd/cluster decides whether the driver accepts a store, and
+// pd/client decides whether a refused store must stop.
 type foreignDriver struct {
 	view *cluster.View
 	// share is the probability that a store's new heartbeat stream reaches the wrong cluster's driver. At 1, the
@@ -91,8 +91,8 @@ func (p *pd) reachesForeign(n *node) bool {
 	return true
 }
 
-// When a placement driver refuses to register a store, the store calls Discover to learn the driver's cluster.
-// discoverForeign answers that call as a driver of another cluster would. Sometimes it simulates a failure instead.
+// discoverForeign answers a store's Discover call as the placement driver of another cluster would, or simulates a
+// failed call. A store calls Discover after a driver has refused it, to learn which cluster that driver belongs to.
 func (p *pd) discoverForeign() (*pdpb.DiscoverResponse, error) {
 	switch p.world.rng.IntN(4) {
 	case 0:

@@ -29,8 +29,8 @@ func hungDiskScenarios() []scenario {
 	}
 }
 
-// hang simulates a hung disk by blocking the given loops of a store until the returned function is called. The
-// callback "show" must make the hang visible to the store's watchdog, which detects hung disks.
+// hang simulates a hung disk. It blocks some of the store's simulated goroutines (loops) until resume() is called.
+// show() must make the hang visible to the store's disk watchdog, and return a function that undoes this.
 func (n *node) hang(show func() (end func()), loops ...*loop) (resume func()) {
 	n.world.mark('H', uint64(n.id))
 	n.world.tracef("the disk of store %v hangs", n.id)

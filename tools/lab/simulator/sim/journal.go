@@ -2,9 +2,9 @@ package sim
 
 import "slices"
 
-// powerFailsAgain cuts the power of all stores under load, and again during or after each recovery. One member may be
-// cut off from its peers meanwhile, and miss whole generations. Every member must catch up from the journals, and
-// enter the new generation without a snapshot (R60, R61).
+// powerFailsAgain tests repeated power failures of all stores under load. Each further failure comes during or after
+// the recovery from the previous one. One member may be isolated throughout, and so miss whole generations. In the
+// end, every member must catch up from the journals, without a snapshot (R60, R61).
 func powerFailsAgain(w *World) {
 	_, followers := w.rolesOfThree()
 	if followers == nil {
@@ -28,9 +28,9 @@ func powerFailsAgain(w *World) {
 	}
 	w.network.heal()
 	w.spreadClients()
-	// The loop below checks that the followers have entered the new generation without a snapshot. That check is
-	// valid only if all journals are complete. Installing a snapshot leaves a gap in a store's journal. So skip the
-	// check if any store has installed one during the power failures above.
+	// Check that the followers enter the new generation without a snapshot. Skip the check if any store has installed
+	// a snapshot during the power failures. That store's journal has a gap, so a follower may be unable to catch up
+	// from it.
 	exempt := w.installed > installed
 	behind := func(n *node) bool { return n.reached(targetShard).generation < w.pd.generation(targetShard) }
 	w.until(2*second, func() bool { return !slices.ContainsFunc(followers, behind) })

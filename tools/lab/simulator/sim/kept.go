@@ -11,11 +11,11 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A replica's old data may contain writes that the cluster lacks. In that case the store keeps the data, and an
-// administrator must deal with it (R63).
+// keptChecker fails the run if a store needlessly keeps the data of an obsolete replica.
 //
-// keptChecker fails the run if a store keeps data needlessly. Ordinary crashes, power failures, partitions, moves and
-// splits must never create such work for an administrator.
+// A store keeps such data if it may hold writes that the shard's current replicas lack. An administrator must then
+// decide what to do with it (R63). Ordinary crashes, power failures, partitions, moves and splits must never make
+// that necessary.
 type keptChecker struct {
 	// forced says that an administrator has forced a recovery.
 	forced bool
@@ -27,9 +27,9 @@ type keptSpace struct {
 	space engine.Space
 }
 
-// A store keeps a replica's old data if that data may contain writes that the cluster lacks. It notes this in a
-// localpb.Kept record. If the given write is such a record, recordKept saves it in b.kept. The simulator then checks
-// the store's decision when the batch commits.
+// recordKept saves the given write in b.kept if it is a localpb.Kept record. Such a record says that the store keeps
+// an obsolete replica's data, which may hold the only copy of some writes. When the batch commits, the simulator
+// checks whether that decision was justified.
 func (b *tappedBatch) recordKept(key, value []byte) {
 	if record := new(localpb.Kept); bytes.HasPrefix(key, []byte("kept/")) && proto.Unmarshal(value, record) == nil {
 		b.kept = record

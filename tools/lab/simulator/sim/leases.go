@@ -128,9 +128,9 @@ func leaseAfterTransfer(w *World) {
 	leader.start()
 }
 
-// restartDuringLease tests that a restarted follower does not vote while a lease that it has confirmed may still be
-// valid. It restarts the follower, isolates the leader, and lets the other follower campaign. Writes are paused, so
-// that the candidate's log stays up to date.
+// restartDuringLease tests that a restarted follower does not vote while the leader's lease may still be valid. It
+// restarts one follower, isolates the leader, and lets the other follower campaign. Writes are paused, so that the
+// candidate's log is current enough to win.
 func restartDuringLease(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()

@@ -37,8 +37,8 @@ func changeLeases(w *World) {
 			w.disturbChange()
 			c.cutPower(pick(w, w.nodes...))
 		}
-		// Usually wait until this change of the lease setting has finished. Otherwise go straight on, so that the
-		// next iteration reverses a change that is still in progress.
+		// In 60% of the iterations, cause a failover and then wait for the change of the lease setting to finish. In
+		// the rest, the next iteration may reverse the change while it is still in progress.
 		if w.odds(0.6) {
 			refusalDuringLease(w)
 			c.finish(on)
@@ -53,9 +53,9 @@ func changeLeases(w *World) {
 	c.planLost = false
 }
 
-// Leases are turned on in stages: all stores must honour leases before any store uses them for reads. A store that
-// ignores leases could vote for a new leader too early. checkStages fails the run if one store uses leases while
-// another ignores them. It repeats every 2 ms for the rest of the run.
+// checkStages fails the run if one store serves reads under leases while another store ignores leases. The second
+// store could vote for a new leader before the old leader's lease has expired. Leases are turned on in stages to
+// prevent that. The check repeats every 2 ms for the rest of the run.
 func (c *leaseChanges) checkStages() {
 	c.after(2*millisecond, c.checkStages)
 	var user, ignorer *node
@@ -152,9 +152,9 @@ func (c *leaseChanges) finish(on bool) {
 	}
 }
 
-// The plan is etcd's record of the latest change of settings, and keeps the stores in step. If etcd is restored to an
-// older state, the plan is lost, and the stores may end up with different settings. losePlan simulates that result:
-// it turns leases off on a shard's followers, but not on its leader.
+// losePlan makes the stores disagree about leases: it turns leases off on a shard's followers, but not on its leader.
+// In a real cluster, that can happen if etcd is restored to an older state. etcd then loses the plan, which is its
+// record of the latest change of settings.
 func (c *leaseChanges) losePlan() {
 	_, followers := c.roles()
 	if c.failure != "" {

@@ -10,9 +10,9 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// releases decides which release each process runs. Half of the runs start at the newest feature level, and the
-// others at the first level. In a run that starts at the first level, any restart may upgrade or downgrade a store or
-// driver, until the cluster's level is raised.
+// "releases" chooses the software release of each simulated store and driver. Half of the runs start at the newest
+// feature level. The other half start at the first level. There, each restart may upgrade or downgrade the restarted
+// process, until the cluster's level is raised.
 type releases struct {
 	// rng is separate from World.rng, so that drawing releases does not change the faults of a seed.
 	rng   *rand.Rand
@@ -131,9 +131,9 @@ func twoReleases(w *World) {
 // history. A version is that number plus an offset that depends on the generation. Versions therefore jump at a
 // recovery, and sequence numbers do not.
 func (x *Checker) sequence(id ident.ShardID, version uint64) uint64 {
-	// Each generation adds its own offset, here called "base", to a sequence number to make a version. Find the
-	// offset of this version: it is the highest known offset that does not exceed the version. In a shard created at
-	// the first feature level, the offset is the version's top 16 bits.
+	// A version is a sequence number plus an offset ("base") that depends on the generation. Use the highest known
+	// offset that does not exceed this version. Start from the version's top 16 bits, which hold the offset in a
+	// shard that was created at the first feature level.
 	base := version &^ (1<<48 - 1)
 	for b := range x.versionBases[id] {
 		if b <= version {

@@ -12,9 +12,9 @@ import (
 // events can happen between them.
 func (n *node) submit(r *store.Request) {
 	var read *store.LocalRead
-	// In half of the runs, first try the read shortcut for a router in the store's own process. Choose those runs by
-	// counting the seed's set bits. A test of seed%2 would miss the scenarios that run only with even seeds, or only
-	// with odd ones.
+	// In half of the runs, first try a local read, as a router inside the store's process would. The number of set
+	// bits in the seed selects those runs. seed%2 would not do, because some scenarios get only even seeds or only
+	// odd seeds.
 	if bits.OnesCount64(n.world.seed)%2 == 1 {
 		read = n.store.LocalReads.Begin(r.Call)
 	}

@@ -43,9 +43,9 @@ func newMembership(w *World) *membership {
 	return &membership{world: w, newest: map[ident.ShardID]confOf{}, left: map[ident.PeerID]departure{}}
 }
 
-// applied is called when a replica has applied its log up to the given index, and has the Raft configuration conf. It
-// checks that the replica has applied nothing after its own removal. If no replica has applied conf before, it also
-// checks that the members of conf are allowed.
+// "applied" is called when a replica has applied its log up to the given index. conf is the replica's Raft
+// configuration at that index. The method checks that the replica has applied nothing beyond its own removal. If conf
+// is new, it also checks that etcd allows each member's store to hold a replica.
 func (b *membership) applied(n *node, p *progress, conf fsm.Configuration, index uint64) {
 	p.conf = conf
 	row := n.rows[p.shard]
@@ -235,8 +235,9 @@ func (n *node) shardIn(s engine.Space) ident.ShardID {
 	return 0
 }
 
-// DropSpace drops a space, and what the simulator has recorded about it. Only the replica's last applied state is
-// kept, in node.discarded. The checker needs that state if one of the replica's responses is sent later.
+// DropSpace drops a space from the engine and from the simulator's records. It saves how far the space's replica had
+// applied its log, in node.discarded. The checker needs that position if the store later sends a response from the
+// dropped replica.
 func (t tap) DropSpace(s engine.Space) error {
 	delete(t.node.badBlocks, s)
 	if err := t.Engine.DropSpace(s); err != nil {

@@ -1,7 +1,7 @@
 package sim
 
-// These scenarios test a recovery while the store with the newest data is down for a long time. A recovery may go
-// ahead without a store only if that store cannot have shown clients any data that the other stores lack (R22).
+// These scenarios test a recovery while the store with the newest data is down for a long time. If that store may
+// have shown clients data that the other stores lack, the recovery must wait for it (R22).
 
 // withoutLeader tests that a recovery loses no acknowledged write while the last leader is down. The leader
 // acknowledges writes that its followers have not applied. Then the leader crashes, and the followers lose their
@@ -80,8 +80,9 @@ func (w *World) rolesOfThree() (leader *node, followers []*node) {
 	if leader, followers = w.roles(); leader == nil {
 		return nil, nil
 	}
-	// Make one write, and wait until all replicas have applied it. Applying an entry also records which store led in
-	// its term. A recovery needs that information to decide whether it can go ahead without a store (R22).
+	// Make one write, and wait until all replicas have applied it. By applying it, each replica records which store
+	// leads the current term. A recovery needs to know that leader to decide whether it must wait for a missing store
+	// (R22).
 	c, done := newClient(w, 1000), false
 	c.do(&operation{shard: targetShard, kind: put, key: "1/0"}, func(o *operation) { done = o.outcome == answered })
 	h := w.checker.history(targetShard)
@@ -99,8 +100,9 @@ func (w *World) rolesOfThree() (leader *node, followers []*node) {
 	return leader, followers
 }
 
-// recoverWithout makes a recovery necessary while the store "gone" is down. It crashes that store, and restarts the
-// stores in "stay" without their Raft logs. It restarts "gone" only after enough time for a recovery.
+// recoverWithout makes a recovery necessary while one store is down. It crashes the store in the first argument, and
+// restarts the other given stores without their Raft logs. It keeps the first store down long enough for a recovery,
+// and then restarts it.
 func (w *World) recoverWithout(gone *node, stay []*node) {
 	gone.crash()
 	for _, n := range stay {

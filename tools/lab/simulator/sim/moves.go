@@ -145,9 +145,9 @@ func (d *driver) beginMove(s *state) {
 	d.writeStores(s.id, append(slices.Clone(s.stores), uint64(n.id)))
 }
 
-// resolveNonMember handles a store that the shard's record in etcd lists, but that is not in the shard's Raft group.
-// It either adds the store's replica to the group, or removes the store from the record. It returns true if there was
-// nothing to do.
+// resolveNonMember handles a store that is listed in the shard's etcd record, but is not in the shard's Raft group.
+// It works towards either adding the store to the group, or removing it from the record. It returns true if it took
+// no action.
 func (d *driver) resolveNonMember(s *state, store ident.StoreID) bool {
 	w, r := d.pd.world, s.reports[store]
 	spare := len(s.voters) >= w.shape.replicas && (d.pd.settling || w.odds(0.05))
@@ -175,8 +175,8 @@ func (d *driver) addMember(s *state, r *pdpb.ReplicaReport) bool {
 	return d.addVoter(s, r.Peer)
 }
 
-// cancelMove tests that a delayed instruction cannot add a store that has since been dropped from the shard. It sends
-// an instruction to add a learner, and delays its delivery. Meanwhile it cancels the move.
+// cancelMove cancels a replica move while the instruction to add the new learner is still in flight. The instruction
+// may arrive after the learner's store has been dropped from the shard's etcd record. It must then have no effect.
 func (d *driver) cancelMove(s *state, r *pdpb.ReplicaReport) bool {
 	w, to := d.pd.world, d.pd.world.nodes[ident.PeerID(s.leader.Peer).Store()-1]
 	late := &pdpb.Order{Shard: d.known[s.id-1].Shard, Step: &pdpb.Order_Change{Change: &pdpb.Change{
@@ -231,9 +231,9 @@ func (d *driver) removal(s *state) []*pdpb.PeerChange {
 	return []*pdpb.PeerChange{single(pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE, leaver.Id)}
 }
 
-// dropStore tries to remove a store from the shard's record in etcd. That is safe only when no delayed instruction
-// can make the store a member again. So dropStore first tells the leader to raise the fence, which invalidates such
-// instructions. A later call removes the store.
+// dropStore takes one step towards removing a store from the shard's record in etcd. Call it repeatedly. It first
+// tells the leader to raise the fence, so that no delayed instruction can add the store again. Once that is done, it
+// removes the store.
 func (d *driver) dropStore(s *state, store ident.StoreID) bool {
 	f := s.move.leaving[store]
 	if f == nil {

@@ -50,9 +50,8 @@ type node struct {
 	rows map[ident.ShardID]*localpb.Replica
 	// leftAt holds the time at which each of the store's replicas applied its own removal from its shard.
 	leftAt map[ident.PeerID]Time
-	// If a store restarts with an intact log, the simulator checks that none of its replicas has to rejoin its shard.
-	// rejoiningAtCrash lists the shards that are exempt, because their replicas were still rejoining when the store
-	// crashed.
+	// rejoiningAtCrash lists the shards that the store was still rejoining with new replica IDs when it crashed.
+	// After a restart with an intact log, the run fails if the store has to rejoin any other shard.
 	rejoiningAtCrash []uint64
 	replicaIDs       map[ident.PeerID]bool // the IDs of the store's replicas since the last start
 	badBlocks        map[engine.Space]badBlocks
@@ -60,9 +59,8 @@ type node struct {
 	// stoppedAt is the replicas' state at the last clean stop.
 	stoppedAt map[ident.PeerID]raftState
 
-	// witnessed is what the store's peers know of its progress: its latest boot, and the last sync that it has
-	// announced. It is used to detect an outdated copy of the data directory (R1). A directory is outdated if it
-	// lacks that boot or that sync.
+	// "witnessed" is the latest boot and the latest sync that the simulated store has announced to its peers. If the
+	// store starts with a data directory from before that point, the directory is an outdated copy (R1).
 	witnessed *metapb.BootMark
 	// onOldCopy says that a scenario has replaced the store's data directory with an outdated copy. While it is set,
 	// the run does not fail if the store's start is refused.

@@ -9,13 +9,12 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// proveLineage checks that a starting store continues from its latest boot and sync. If it does not, its data
-// directory is an outdated copy, and proveLineage crashes the store (R1). The check runs at every start, so it also
-// tests that an up-to-date directory is never refused.
+// proveLineage checks that a starting store's data directory is not an outdated copy (R1). The directory must include
+// the store's latest boot and its latest announced sync. Otherwise proveLineage crashes the store. The check runs at
+// every start, so it also tests that a current directory is never refused.
 //
-// In a real cluster the store's peers make this check, using what they have learnt from its heartbeats. The simulator
-// acts as a peer that has missed no heartbeat. The model tools/lab/model/copies.pml covers peers that have missed
-// some.
+// In a real cluster, the store's peers make this check with information from its heartbeats. The simulator acts as a
+// peer that has received every heartbeat. Lost heartbeats are covered by the model tools/lab/model/copies.pml.
 func (n *node) proveLineage() error {
 	boot := n.local.Boot
 	err := lineage.Check(n.witnessed, lineage.Claim{Boot: boot.Boot, Nonce: boot.Nonce, Ancestors: boot.Ancestors})
@@ -24,8 +23,8 @@ func (n *node) proveLineage() error {
 		n.witnessed = &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce}
 		return err
 	}
-	// The store may not start, because its data directory is outdated. A real store records this refusal on disk.
-	// Skip that half of the time, to simulate a crash just before the record is written.
+	// The data directory is outdated, so the start is refused. Record the refusal on disk, as a real store does, but
+	// only half of the time. The other half simulates a crash before the record is written.
 	if n.world.odds(0.5) {
 		if err := n.local.RecordRefusal(old.Detail); err != nil {
 			return err
@@ -41,9 +40,9 @@ func (w *World) canRestoreOldCopy() bool {
 	return s.replicas == 3 && !s.early && !s.quorumLoss && !s.moves && !s.splits && !s.disk && !s.bank
 }
 
-// restoreOldCopy lets a leader commit writes with one follower, and then replaces that follower's directory by an
-// earlier copy. The restored follower must not vote, because it could help to elect the other follower, which also
-// lacks those writes. restoreOldCopy reports whether it could set up this situation.
+// restoreOldCopy tests a follower whose data directory is replaced with an outdated copy. The copy lacks committed
+// writes that only this follower and the leader had. The restored follower must not vote, because it could elect the
+// other follower, and those writes would be lost. The result is false if the scenario could not be set up.
 func restoreOldCopy(w *World) bool {
 	leader, followers := w.rolesOfThree()
 	if leader == nil || !w.canLoseLog(followers[0]) {
@@ -59,8 +58,8 @@ func restoreOldCopy(w *World) bool {
 	}
 	w.focusClients()
 	w.awaitWrites(5, second)
-	// Wait until the victim has told its peers of a sync that happened after its directory was copied. Only then is
-	// the cluster sure to recognize the copy as outdated.
+	// Wait until the follower ("victim") has announced a sync that is newer than the copy of its directory. Only then
+	// are its peers sure to recognize the copy as outdated.
 	noticeable := w.until(second, func() bool { return victim.witnessed.Sequence > copiedAt })
 	w.spreadClients()
 	w.network.heal()
@@ -74,8 +73,9 @@ func restoreOldCopy(w *World) bool {
 		victim.start()
 	}
 	w.advance(w.between(500*millisecond, second))
-	// Start the intact stores first, as an administrator would. Otherwise a recovery could include the store with the
-	// outdated directory, and would then wait for an administrator's decision (R24).
+	// Restart the former leader before the store with the outdated directory rejoins, as an administrator would.
+	// Otherwise that store could take part in a recovery. The recovery would find synced data missing, and wait for
+	// an administrator to accept the possible loss (R24).
 	leader.start()
 	w.mustWrite(targetShard, availableTimeout)
 	victim.rejoinFromOldCopy()
@@ -101,8 +101,8 @@ func (n *node) copyDirectory() (restore func()) {
 // rejoinFromOldCopy restarts a store that was refused because its data directory is an outdated copy. Like an
 // administrator, it uses --copied-raft-log=discard, which lets the store rejoin with new replica IDs.
 func (n *node) rejoinFromOldCopy() {
-	// Start the store repeatedly. It can rejoin only after an earlier start has recorded on disk that the data
-	// directory is outdated. The simulator crashes half of the starts before they write that record.
+	// Start the store many times. It can rejoin only once a refused start has recorded on disk that the data
+	// directory is outdated. In the simulator, each refused start writes that record with a probability of only 50%.
 	const maxStarts = 64
 	n.rejoinOldCopy, n.lost = true, true
 	for range maxStarts {

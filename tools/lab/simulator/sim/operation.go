@@ -36,8 +36,8 @@ type operation struct {
 	// floor is used to detect stale reads: the operation must not see an older state of its key. It is the sequence
 	// number of the key's newest write that any client had observed when the operation began.
 	floor uint64
-	// Once a client has found a record expired, no later operation may see that record. "expired" is the sequence
-	// number of the key's newest such record when this operation began.
+	// "expired" is the sequence number of a record that this operation must not see. It is the key's newest record
+	// that some client had already found expired when the operation began.
 	expired uint64
 	// floors is set only for a scan, and gives the oldest state that the scan may return. For each key of the shard,
 	// it holds the newest write and the newest expiry that clients had observed when the scan began.
@@ -45,8 +45,8 @@ type operation struct {
 	effect uint64 // the sequence number of the operation's write, 0 for none
 
 	returned sentResponse // the store's response, delivered or not
-	// lossAllowed exempts the operation from the checks. It is set if a recovery may have undone the operation's
-	// result, because the store lost power before a sync.
+	// lossAllowed is true if the store lost power before syncing the operation's result, so that a recovery was
+	// allowed to undo it. The checker then skips the operation.
 	lossAllowed bool
 }
 

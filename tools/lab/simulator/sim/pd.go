@@ -12,11 +12,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// pd simulates etcd and the placement drivers. Each driver makes its decisions with its own real cluster.View, and
-// writes to etcd by compare-and-swap.
+// pd simulates etcd and the placement drivers. Each driver makes its decisions with its own instance of the real
+// cluster.View, and writes to etcd by compare-and-swap.
 //
-// Even a deposed driver may write the steps of a recovery, so only the compare-and-swap keeps two drivers from
-// writing conflicting steps. In contrast, only the leading driver may change which stores can hold a shard's replicas
+// The simulator lets deposed drivers keep writing the steps of a recovery. So compare-and-swap alone must prevent
+// conflicting steps. But only the leading driver may change the list of stores that can hold a shard's replicas
 // (R23).
 type pd struct {
 	world *World
@@ -32,8 +32,8 @@ type pd struct {
 	loss     etcdLoss
 
 	formed bool // formed is set while every serving shard has started its newest generation on all its members.
-	// While "moving" is set, the drivers move replicas at random, and a new driver sometimes takes over. "settling"
-	// ends both, and the drivers then only finish the moves that have begun.
+	// While "moving" is set, the simulated drivers start random replica moves, and sometimes fail over. Once
+	// "settling" is set too, no new moves or failovers begin. The drivers then only finish the moves in progress.
 	moving, settling bool
 }
 

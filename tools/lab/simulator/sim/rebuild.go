@@ -18,11 +18,11 @@ const lossEvery = 5
 type etcdLoss struct {
 	pd      *pd
 	enabled bool
-	// "lost" is true between the loss of etcd's data and its rebuild.
+	// "lost" is true from the loss of etcd's data until its rebuild.
 	//
-	// lostVersion is the version of etcd's state at the loss. A real loss would break the drivers' connections, so
-	// instructions in flight would never arrive. The simulator uses lostVersion to recognize and drop those
-	// instructions.
+	// lostVersion is the version that etcd's state had when it was lost. Each instruction carries such a version, and
+	// is dropped if that is at most lostVersion. This mimics a real loss, which breaks the connections with the
+	// instructions in flight.
 	lost        bool
 	lostVersion uint64
 	// states holds every saved state of etcd. Version i is at index i-1.
@@ -43,9 +43,10 @@ func (l *etcdLoss) enable() {
 	}
 }
 
-// noteWrite saves etcd's state as a new version after a write, and sometimes schedules the loss of etcd right
-// afterwards. That timing exposes the most bugs: etcd is rebuilt from the stores' copies of its state, and only some
-// stores have the new version yet.
+// noteWrite is called after each write to the simulated etcd. It appends etcd's new state to l.states.
+//
+// Sometimes it also destroys etcd's data shortly afterwards, when only some stores have a copy of the new state. That
+// timing exposes the most bugs, because etcd is rebuilt from the stores' copies.
 func (l *etcdLoss) noteWrite() {
 	l.states = append(l.states, etcdState{slices.Clone(l.pd.records), slices.Clone(l.pd.registry)})
 	odds := 0.2

@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// drawQuorumLoss decides at random whether this run may destroy the Raft logs of a majority of stores. In such a run
-// shards need recoveries, which may lose their latest writes. A result that a client has received must still survive,
-// unless the store that returned it lost power before syncing it.
+// drawQuorumLoss decides at random whether this run may destroy the Raft logs of a majority of stores. The shards
+// then need recoveries, which may lose recent writes. A write that a client has seen may be lost in only one case:
+// the responding store lost power before syncing that write.
 func (s *shape) drawQuorumLoss(w *World) {
 	s.quorumLoss = w.odds(0.3) || s.moves && w.odds(0.4)
 	if s.quorumLoss && !s.moves && w.odds(0.15) {
@@ -66,9 +66,9 @@ func (n *node) mayHaveLost(id ident.ShardID, sequence uint64, since Time) bool {
 	})
 }
 
-// This method tells the checker that a shard has been recovered into a new generation. The checker keeps one history
-// of writes per generation. The new history begins as a copy of the source replica's history, without the writes
-// after f.BaseIndex.
+// This method tells the checker that a shard has been recovered into a new generation. The recovery takes its data
+// from the replica on the store f.Source. So the new generation's history of writes starts as a copy of that
+// replica's history, up to f.BaseIndex.
 func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
 	if x.splitLineage.children[id] != nil || f.BaseIndex == 0 && x.splitLineage.origins[id] != nil {
 		x.world.fail("shard %v is recovered at %d, although it has split or is a child", id, f.BaseIndex)
@@ -101,11 +101,10 @@ func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
 }
 
 // checkTruncation checks a recovery that discards all writes after the sequence number "end". It fails the run unless
-// the durability guarantees allow that loss. It returns true if a store had already shown a discarded write in a
-// response.
+// the durability guarantees allow that loss. It returns true if some response had already shown a discarded write.
 //
-// It also updates the operations that are still in flight. If one of them misses a discarded write, that no longer
-// counts as a stale read.
+// It also relaxes the checks of the operations in flight, so that they are no longer required to see the discarded
+// writes.
 func (x *Checker) checkTruncation(id ident.ShardID, h *history, end uint64) (lost bool) {
 	for _, o := range x.operations {
 		if o.shard != id || o.lossAllowed {
@@ -126,9 +125,9 @@ func (x *Checker) checkTruncation(id ident.ShardID, h *history, end uint64) (los
 				last := h.key(name).before(end)
 				o.floors[name] = floors{min(f.shown, last), expiredBefore(last, f.expired)}
 			}
-			// A response to this operation may still be on its way to the client. It may say that a key is absent,
-			// although the recovery has undone the key's deletion. So skip the operation's checks if its store has
-			// lost power with unsynced writes since responding.
+			// Exempt this pending operation from the checks if its store has responded, and then lost unsynced writes
+			// in a power failure. The response may still reach the client. It could report a key as absent although
+			// the recovery has undone the key's deletion.
 			o.lossAllowed = o.lossAllowed || o.returned.by != nil && o.returned.by.mayHaveLost(id, uint64(len(h.effects)), o.returned.at) && uint64(len(h.effects)) > end
 		}
 		if o.effect > end {
@@ -200,9 +199,8 @@ func (h *history) until(end, index uint64) *history {
 	return next
 }
 
-// The checker remembers a key's newest expired record by its sequence number, "expired". expiredBefore returns the
-// number to remember after a recovery. The argument "last" is the key's last write that has survived the recovery. If
-// the expired record came later, it is lost, and the result is 0.
+// expiredBefore returns "expired", the sequence number of a key's expired record, if that record has survived a
+// recovery. Otherwise it returns 0. "last" is the sequence number of the key's last surviving write.
 func expiredBefore(last, expired uint64) uint64 {
 	if expired > last {
 		return 0
@@ -251,8 +249,8 @@ func majorityLogLoss(w *World) {
 	w.spreadClients()
 }
 
-// takeDown crashes a simulated store, and schedules its restart. With losesLog, the store also loses its Raft log.
-// With "absent", it returns much later. With neither, it crashes only half of the time.
+// takeDown crashes a simulated store, and schedules its restart. If losesLog is true, the store also loses its Raft
+// log. If "absent" is true, the restart comes much later. If both are false, the store is spared half of the time.
 func (w *World) takeDown(n *node, losesLog, absent bool) {
 	switch {
 	case losesLog && w.odds(0.7):

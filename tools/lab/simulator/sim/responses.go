@@ -78,9 +78,9 @@ func (x *Checker) compare(o *operation, h *history, s observation, at uint64) {
 	}
 }
 
-// absence is for an operation that has found its key absent. It returns the earliest sequence number in the history
-// that can explain that result. The search starts at o.floor, the key's newest write that clients had seen before the
-// operation began. An earlier absence would be a stale read.
+// absence explains why an operation has found its key absent. It returns the sequence number of a deletion, or of a
+// record that may have expired. It picks the earliest one from o.floor on. o.floor is the key's newest write that
+// clients had seen before the operation began. If there is none to pick, the read was stale, and the run fails.
 func (x *Checker) absence(o *operation, h *history, k *keyHistory) uint64 {
 	if o.floor == 0 {
 		return 0

@@ -16,11 +16,11 @@ import (
 // To test this, the simulator adds other shards to a client's scan of one shard. It checks only the records of the
 // original shard.
 
-// mergeWithOthers turns the scan of one shard into a request that scans several shards. It adds all shards that
-// descend from a different initial shard, and so hold different keys.
+// mergeWithOthers turns the scan of one shard into a request that scans several shards. It adds every shard that is
+// not related to the scanned shard by splits. The added shards have different keys.
 //
-// The request is still addressed to one shard, r.Target. For half of the scans, mergeWithOthers readdresses it to a
-// scanned shard whose leader is on the store n.
+// The request is still addressed to a single shard, r.Target. In half of the scans, the method changes r.Target to a
+// scanned shard that the store n leads.
 func (a *attempt) mergeWithOthers(n *node, r *kvpb.Request) {
 	w, o := a.client.world, a.operation
 	own, _ := w.keyIn(o.shard)

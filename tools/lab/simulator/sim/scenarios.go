@@ -359,8 +359,8 @@ func awaitCandidates(w *World) {
 			w.nodes[l.from-1].ticksPaused = true
 			return hold
 		case m.Message.Reject && l.from != voter.id && l.to != voter.id:
-			// Drop rejections between the two candidates. A rejection could tell one candidate the other's term. It
-			// would then campaign in a higher term, but the test needs both in the same term.
+			// Drop rejections between the two candidates, to keep both in the same term. A candidate that learnt its
+			// rival's term from a rejection would campaign in a higher one.
 			return drop
 		}
 		return deliver

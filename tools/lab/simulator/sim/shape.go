@@ -80,8 +80,8 @@ func drawShape(w *World) shape {
 		fileBytes:   pick(w, 8<<10, 64<<10, int64(1<<20)),
 		early:       w.odds(0.2),
 	}
-	// Give the stores up to 16 workers in one run of 13. Doing so more often would just slow the simulator down with
-	// idle workers.
+	// In every 13th run, give each store up to 16 workers. Such runs are rare because idle workers slow the simulator
+	// down.
 	if w.seed%13 == 0 {
 		s.workers = 1 + int(w.seed/13%16)
 	}
@@ -89,8 +89,9 @@ func drawShape(w *World) shape {
 	s.chunkDelay = pick(w, 300*microsecond, 3*millisecond, 10*millisecond)
 	if s.tinyLog = w.odds(0.4); s.tinyLog {
 		s.retain = int64(s.workers) * pick[int64](w, 1<<10, 2<<10, 8<<10)
-		// A replica that catches up from spilled entries needs no snapshot. To test snapshots too, turn spilling on
-		// in only half of these runs. Never turn it on for the scripted split scenarios, which wait for snapshots.
+		// Turn spilling on in only half of the runs with a tiny log. In the other half, lagging replicas need
+		// snapshots, which must be tested too. Keep spilling off in the scripted split scenarios, because they wait
+		// for snapshots.
 		s.spills = w.seed/7%2 == 0 && directedSplitOf(w.seed) == nil
 	}
 	s.replicas = 3

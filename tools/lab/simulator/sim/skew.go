@@ -10,13 +10,14 @@ import (
 // maxSkew is the largest clock skew with which a store may lead. Only the scenario skewedClock exceeds it.
 const maxSkew = 450 * millisecond
 
-// yieldTimeout is how long a store may go on leading after its clock has become wrong. In that time the store must
-// detect the clock's error from heartbeats, finish pending requests and perhaps retry the leadership transfer.
+// yieldTimeout is how long a store with a wrong clock may take to give up its leadership. It allows for detecting the
+// wrong clock from heartbeats, for finishing pending requests, and for retrying a failed leadership transfer.
 const yieldTimeout = 1500 * millisecond
 
-// skewedClock sets a leader's clock far from the other stores' clocks. The leader must transfer its leadership, and
-// must not take it back. If no other replica can campaign, the store must lead despite its wrong clock. Even then,
-// the time recorded in the shard's state must not get more than maxSkew ahead of the correct clocks.
+// skewedClock sets a leader's clock far from the other stores' clocks, and checks three things:
+//   - The store gives up its leadership, and does not take it back.
+//   - As an exception, the store does lead while no other replica can campaign.
+//   - The time in the shard's state never gets more than maxSkew ahead of the correct clocks.
 func skewedClock(w *World) {
 	w.advance(w.between(50*millisecond, 200*millisecond))
 	leader, _ := w.roles()

@@ -17,10 +17,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// In runs with splits, the drivers use the real pd/cluster to split random shards, including the children of earlier
-// splits. Unlike in a real cluster, each initial shard has its own set of keys, and covers the whole hash range.
+// In runs with splits, the simulated drivers use the real pd/cluster to split random shards, including the children
+// of earlier splits. Half of these runs have random faults, and half follow a scripted scenario (split_scene.go).
 //
-// Half of these runs have random faults, and half follow a scripted scenario (split_scene.go).
+// Unlike in a real cluster, the initial shards do not divide the hash range among them. Each covers the whole range,
+// and the clients use separate keys for each.
 
 // SplitSeeds is the lowest seed whose run splits shards. The runs of all higher seeds split shards too.
 const SplitSeeds = 1 << 50

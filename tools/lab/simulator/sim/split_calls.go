@@ -26,9 +26,9 @@ func callsAcrossASplit(s *scene) {
 	s.finishCalls(calls, s.children...)
 }
 
-// callsAcrossASplitAndBack tests calls across a split that is undone. A batch, a scan and a range deletion are
-// redirected to the split's children, but the children never serve. A recovery brings the parent shard back, and the
-// calls must finish there.
+// callsAcrossASplitAndBack tests client calls that are in progress while a split happens and is undone. A batch, a
+// scan and a range deletion are redirected to the split's children, which never start serving. A recovery then
+// restores the parent shard, where the calls must finish.
 func callsAcrossASplitAndBack(s *scene) {
 	calls := s.startCalls()
 	s.quiet()
@@ -83,9 +83,8 @@ func (s *scene) awaitRoutes(calls []*call, shards ...ident.ShardID) {
 	})
 }
 
-// finishCalls lets the calls from startCalls finish. Until now their responses have been dropped. It first waits
-// until the calls are routed to the given shards. It then lets the responses through, and waits until the calls are
-// done.
+// finishCalls completes the calls that startCalls has stalled by dropping their responses. It waits until the calls
+// are routed to the given shards, and then lets the responses through. It returns when the calls are done.
 func (s *scene) finishCalls(calls []*call, shards ...ident.ShardID) {
 	s.awaitRoutes(calls, shards...)
 	for _, c := range calls {

@@ -14,18 +14,18 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// After a split, the checker's history of each child starts as a copy of the parent's history. Writes to the other
-// child's keys stay in it as placeholders, so that a sequence number means the same in parent and child.
+// After a split, the checker's history of each child starts as a copy of the parent's history. A write to one of the
+// other child's keys becomes a placeholder, so that all writes keep their sequence numbers.
 //
-// The copy is made when the first replica applies EndShard, the log entry that hands the parent's keys to the
-// children. At that point a recovery can still undo the split. The split is final once a child commits an entry, or
-// etcd records the handover. From then on every operation on a key is checked against the child's history, whichever
-// shard answers it.
+// The copy is made as soon as any replica applies EndShard, the log entry that hands the parent's keys to the
+// children. A recovery can still undo the split at that point. The split is final once a child commits an entry, or
+// etcd records the handover. From then on, all operations are checked against the children's histories, even those
+// that the parent answers.
 
 // splitLineage records for the checker which shards have split, and into which children.
 type splitLineage struct {
-	// origins says, for each child of a split, which history it inherits. A child is added as soon as any replica
-	// applies the log entry that hands the parent's keys to the children.
+	// origins maps each child of a split to its starting point, including the parent's history of writes. A child is
+	// added as soon as any replica applies the log entry that hands the parent's keys to the children.
 	origins map[ident.ShardID]*origin
 	// children maps each shard that has split to the new shards, once they have taken over its keys.
 	children map[ident.ShardID][]ident.ShardID
@@ -54,8 +54,9 @@ func (x *Checker) home(id ident.ShardID, key string) ident.ShardID {
 	return id
 }
 
-// checkEnded checks a replica of a shard that has split. Its state must not have changed since it handed its keys to
-// the child shards. The first call for a split also creates the checker's histories of the children (S12).
+// checkEnded checks a replica of a shard that has ended, that is, handed its keys to the children of a split. The
+// replica's state must not have changed since the handover (S12). The first call for a split also gives each child a
+// copy of the parent's history of writes.
 func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fsm.End) {
 	h := x.historyIn(id, state.Generation)
 	if at := h.marks[end.At.Index]; at.sequence != state.Sequence || at.time != state.Time || at.level != state.Level {
@@ -133,8 +134,8 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 			x.world.fail("shard %v takes over from shard %v, which has not ended in its newest generation", child, parent)
 			return
 		}
-		// A history also records which writes clients have seen. Clients may have seen more of the parent's writes
-		// since the child's history was copied from it, so copy it again.
+		// Copy the parent's history to the child once more. The first copy may be outdated, because a history also
+		// records which writes clients have seen so far.
 		x.history(child).inherit(o)
 		x.splitLineage.children[parent] = append(x.splitLineage.children[parent], child)
 	}
@@ -147,8 +148,8 @@ func (x *Checker) moveKeys(parent ident.ShardID, children []uint64) {
 
 // checkVoid checks an abandoned (void) split. Its child shards must never have served a request.
 //
-// Some store may nevertheless have started replicas of the children. In that case the parent must continue with a
-// higher generation and range version than theirs, so that it supersedes them (S18).
+// A store may still have started replicas of the children. To supersede those replicas, the parent must then get a
+// higher generation and range version than the children had (S18).
 func (x *Checker) checkVoid(was, is *metapb.Shard) {
 	begun := x.splitLineage.origins[ident.ShardID(is.Split.Children[0].Shard)]
 	switch {
@@ -190,9 +191,9 @@ func (x *Checker) checkChild(n *node, id ident.ShardID, p *progress, space uint3
 	x.world.reach(childBegun, n)
 }
 
-// startsWithCopy reports whether a split is copying the parent shard's data into the space s, for a child shard. It
-// assumes so if no replica owns the space, or if the owner is sealed. That test is valid only for a new space, in
-// which no log entry has been applied yet.
+// startsWithCopy reports whether the new space s is being filled by a split, with data from the parent shard. That is
+// assumed if the space has no replica yet, or only a sealed one. Call it only for a space in which no log entry has
+// been applied.
 func (n *node) startsWithCopy(s engine.Space) bool {
 	row := n.rows[n.shardIn(s)]
 	return row == nil || row.State == localpb.ReplicaState_REPLICA_STATE_SEALED

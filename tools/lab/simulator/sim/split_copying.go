@@ -15,9 +15,9 @@ func firstLevel(w *World, _ *shape) { w.releases.level = level.First }
 
 func delayRaise(w *World) { w.pd.newest().view.SetRaiseAfter(time.Hour) }
 
-// splitFromFirstLevel splits a shard that was created at the first feature level. Such a shard derives its record
-// versions from its generation. The children have a new generation, but must continue the parent's versions without a
-// jump (S5).
+// splitFromFirstLevel tests that record versions do not jump when a shard splits (S5). It uses a shard that was
+// created at the first feature level, where versions are derived from the generation. The children of a split get a
+// new generation, which must not affect their versions.
 func splitFromFirstLevel(s *scene) {
 	c := newClient(s.World, 1000)
 	s.write(c, &operation{key: "1/old"})
@@ -54,9 +54,9 @@ func crashWhileCopying(s *scene) {
 // replay, so that the split need not start over (S10).
 func crashWhileFollowing(s *scene) {
 	s.castRoles()
-	// The store to crash must have writes that are in the parent shard, but not yet copied to the child shards.
-	// Choose the leader. A follower applies and copies a write in the same turn, so the scenario could not catch it
-	// in between.
+	// Choose the leader as the store to crash. The crash must come after the store has applied a write to the parent
+	// shard, but before it copies that write to the children. A follower does both in the same turn, which leaves no
+	// such moment.
 	victim, slow := s.leader, s.followers[0]
 	slow.pause(copierLoop)
 	s.begin()

@@ -33,8 +33,9 @@ func splitWithPowerFailure(s *scene) {
 	s.awaitState(stateDone)
 }
 
-// retryAtAChild drops the response to a write that a shard applies just before it splits. The retry reaches a child
-// shard, which must answer it from the client sessions that it has inherited (S14).
+// retryAtAChild tests that a write which is retried after a split takes effect only once (S14). The parent shard
+// applies the write just before the split, but the response is lost. The retry reaches a child shard, which must
+// return the result that the parent saved.
 func retryAtAChild(s *scene) {
 	s.makeReady()
 	c := newClient(s.World, 1000)
@@ -85,18 +86,18 @@ func lateEndShard(s *scene) {
 	s.end()
 }
 
-// fastWithLeases turns leases on, and shortens the simulated delays. A split's child can then elect a leader and
-// commit a write while the parent's leader still has its lease. That is when the parent could wrongly serve an
-// outdated value.
+// fastWithLeases sets up a run in which a split's parent could wrongly serve an outdated value under its lease. It
+// turns leases on, and shortens the simulated delays. A child shard can then elect a leader and commit a write before
+// the parent's lease expires.
 func fastWithLeases(_ *World, s *shape) {
 	s.leases, s.latency = true, millisecond
 	s.workerDelay, s.applierDelay, s.syncDelay, s.recorderDelay = 100*microsecond, 100*microsecond, 200*microsecond, 200*microsecond
 }
 
 // slowLeaderWithALease tests that the leader of a split's parent serves no outdated value under its lease (S12, S13).
-// It keeps that leader from applying the entry that hands the keys to the children. Meanwhile the other stores start
-// the children, and a client overwrites a key there. Clients then read that key at the parent's leader, and also send
-// writes to that leader.
+// The scenario keeps that leader from applying the entry that hands the keys to the children. The other stores start
+// the children, and a client overwrites a key in one child. Clients then send reads of that key, and new writes, to
+// the parent's leader.
 func slowLeaderWithALease(s *scene) {
 	s.makeReady()
 	s.renewLease(s.leader, 50*millisecond)
@@ -132,9 +133,9 @@ func endWithoutADriver(s *scene) {
 	s.awaitEnded()
 }
 
-// slowFollowers delays both followers in applying the entry that hands a split's keys to the children. The driver's
-// instruction to start the children therefore reaches them too early. They must still keep the data that they have
-// copied for the children, because fetching snapshots instead would make the keys unavailable for a long time (S17).
+// slowFollowers tests followers that are told too early to start a split's children. They have not yet applied the
+// entry that hands the parent's keys to the children. The followers must keep the data that they have copied for the
+// children. Replacing it with snapshots would make the keys unavailable for a long time (S17).
 func slowFollowers(s *scene) {
 	s.makeReady()
 	told := 0
@@ -154,9 +155,9 @@ func slowFollowers(s *scene) {
 	s.expect("no store needs a snapshot", s.staged == snapshots)
 }
 
-// stuckFollower keeps a follower from applying the entry that hands a split's keys to the children. After a timeout,
-// the follower's store drops the data that it has copied for the children. It must then get that data from snapshots
-// (S17).
+// stuckFollower tests a follower that is stuck during a split. It cannot apply the entry that hands the parent's keys
+// to the children. After a timeout, its store must discard the data that it has copied for the children, and use
+// snapshots instead (S17).
 func stuckFollower(s *scene) {
 	s.makeReady()
 	stuck, snapshots := s.followers[0], s.staged

@@ -14,11 +14,9 @@ import (
 // In these scenarios a split loses something that it relies on: stores, the data copied for the children, or records
 // in etcd (S16 to S18).
 
-// A split takes effect through a log entry that hands the parent's keys to the children. A store that has applied
-// this entry has proof of the split.
-//
-// In proofOnAFollower, only one follower has the proof. That follower goes down, and the other stores lose their
-// logs. The parent must be recovered unsplit, and the follower must drop the children when it returns.
+// proofOnAFollower tests a recovery that undoes a split. Only one follower has proof of the split: it has applied the
+// entry that hands the parent's keys to the children. That follower goes down, and the other stores lose their logs.
+// The recovery must restore the parent shard. When the follower returns, it must drop its replicas of the children.
 func proofOnAFollower(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -30,8 +28,8 @@ func proofOnAFollower(s *scene) {
 	away.start()
 }
 
-// A split's parent ends when it hands its keys to the children. endUnreported lets the parent end only on the store
-// n, and keeps n from reporting that to the driver.
+// endUnreported lets only the store n apply the entry that ends a split's parent and hands its keys to the children.
+// It also stops n's reports, so that the driver does not learn of the handover.
 func (s *scene) endUnreported(n *node) {
 	n.mute = true
 	s.advance(2 * reportEvery)
@@ -45,12 +43,10 @@ func (s *scene) loseAllBut(away *node) {
 	s.restartWithoutLogs(s.others(away)...)
 }
 
-// A split takes effect through a log entry that hands the parent's keys to the children. A store that has applied
-// this entry has proof of the split.
-//
-// In proofOnTheLeader, only the leader has the proof. The leader goes down, and the other stores lose their logs. The
-// parent's recovery must wait until the leader returns and reports the split, or until an administrator forces the
-// recovery (R22).
+// proofOnTheLeader tests a recovery while only the leader has proof of a split. The leader alone has applied the
+// entry that hands the parent's keys to the children. It goes down, and the other stores lose their logs. The
+// parent's recovery must wait until the leader returns and reports the split, unless an administrator forces it
+// (R22).
 func proofOnTheLeader(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -115,10 +111,9 @@ func (s *scene) missWrites(n *node) {
 	s.quiet()
 }
 
-// proofWithoutAnyCopy tests followers that have proof that a split took effect, but have no data for the child
-// shards. Both followers first lose the data that they have copied for the children. They then apply the parent's
-// final entry, and the leader goes down. The followers must copy the data again from their own replicas of the parent
-// (S17).
+// proofWithoutAnyCopy tests followers that must start a split's children, but have lost the data that they copied for
+// them. Both followers apply the parent's final entry, which proves that the split took effect. The leader then goes
+// down. The followers must copy the data again from their own replicas of the parent (S17).
 func proofWithoutAnyCopy(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -134,9 +129,9 @@ func proofWithoutAnyCopy(s *scene) {
 	s.leader.start()
 }
 
-// childSealedEarly starts the recovery of a split's child before any store has started that child. This is allowed,
-// because a seal may come at any time (R18). All stores then report a sealed replica without data. The driver must
-// not recover the child from such a replica, which would lose the child's keys.
+// childSealedEarly seals a split's child for a recovery before any store has started that child. A seal is allowed at
+// any time (R18). All stores then report an empty replica of the child. The driver must not recover from these
+// replicas, or the child's keys would be lost.
 func childSealedEarly(s *scene) {
 	s.makeReady()
 	s.quiet()
@@ -165,9 +160,9 @@ func (n *node) sealedEmpty(id ident.ShardID) bool {
 	return r.GetState() == pdpb.ReplicaState_REPLICA_STATE_SEALED && r.Applied == 0
 }
 
-// childWithoutState lets only one store switch from a split's parent to the children. That store sends snapshots of
-// one child to the other stores, and then goes down. The second child now has no data on any running store. It must
-// wait for that store, or for a forced recovery from the parent's data (S18).
+// childWithoutState tests a split's child whose data is on no running store. Only the leader's store finishes the
+// split. It sends the other stores snapshots of one child, and then goes down. The second child must wait until that
+// store returns, or until an administrator forces a recovery from the parent's data (S18).
 func childWithoutState(s *scene) {
 	s.makeReady()
 	s.quiet()

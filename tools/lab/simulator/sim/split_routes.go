@@ -54,8 +54,8 @@ func (c *client) successorsOf(id ident.ShardID) []*kvpb.Successor {
 
 // learn remembers a shard's children if a store's error says that the shard has split.
 //
-// The split may have been abandoned since, and learn then ignores the error. It can tell because the parent's range
-// version in etcd is then at least as high as the children's.
+// It ignores an error about a split that was later abandoned. After such a split, the parent's range version in etcd
+// is at least as high as the children's.
 func (c *client) learn(d *kvpb.ErrorDetail) {
 	if s := d.GetSuccessors(); s != nil && s[0].Epoch.Version > c.world.pd.records[d.Shard-1].Version {
 		c.successors[ident.ShardID(d.Shard)] = s
@@ -87,8 +87,8 @@ func (w *World) keyIn(id ident.ShardID) (initial ident.ShardID, key string) {
 	return initial, key
 }
 
-// extendInto extends a key until its hash lies in a range. The first tries append one plus sign each. Later tries
-// append a number instead, because a narrow range takes thousands of tries.
+// extendInto adds a suffix to a key so that the key's hash lies in the given range. It first tries "+", "++" and so
+// on. A narrow range can take thousands of tries, so it then switches to numbers such as "+33" to keep the key short.
 func extendInto(r *metapb.HashRange, key string) string {
 	const maxPluses = 32
 	extended := key

@@ -14,8 +14,8 @@ import (
 // directedSplit is a scripted scenario that steers a split of targetShard into one particular situation, such as a
 // crash during the copy.
 //
-// It runs on three stores, and no random fault disturbs it. It must therefore reach its situation with every seed,
-// and fails the run otherwise. The seed still decides the timing and the settings.
+// The scenario runs on three stores, without random faults. The seed decides only the timing and the settings. The
+// run fails if the intended situation does not arise.
 type directedSplit struct {
 	name  string
 	shape func(w *World, s *shape) // shape, if set, adjusts the run's parameters before the cluster is created.
@@ -48,10 +48,10 @@ func directedSplits() []directedSplit {
 	}
 }
 
-// directedSplitOf returns the scripted split scenario for a seed, or nil if the seed has none. From SplitSeeds on,
-// every second seed has one.
+// directedSplitOf returns the scripted split scenario for a seed, or nil. About half of the seeds above SplitSeeds
+// have one.
 //
-// The scenarios repeat after an odd number of seeds. A sample of the seeds, such as every fourth, therefore still
+// The seeds cycle through the scenarios. The cycle's length is odd, so a test that runs only every fourth seed still
 // covers all scenarios.
 func directedSplitOf(seed uint64) *directedSplit {
 	all := directedSplits()

@@ -47,16 +47,16 @@ type effect struct {
 	// operation is the client operation that caused the write. It is nil for a delete that has not been matched to an
 	// operation yet.
 	operation *operation
-	// foreign marks a placeholder in the history of a split's child. It stands for a write of the parent to a key
-	// that the other child now owns.
+	// foreign is true for a placeholder in the history of a split's child. The placeholder replaces a write from
+	// before the split whose key went to the other child. It keeps the sequence numbers of later writes unchanged.
 	foreign bool
 	// reaped is set if the shard may have deleted the key by itself, because the key had expired. For any other
 	// deletion, the checker demands that some client has requested it.
 	reaped bool
 
-	// These fields describe a write to a collection's key: the value's type, the op that made the write, and the
-	// resulting contents. For such a key, effect.value may hold the encoded root of the collection's B+tree instead
-	// of a string.
+	// These fields are set for a write to a key of the collection workload. They hold the value's type, the op that
+	// made the write, and the resulting contents. If the type is a collection, effect.value holds only the encoded
+	// root of its B+tree.
 	typ      collection.Type
 	source   *opSource
 	contents *contents
@@ -113,9 +113,8 @@ type tappedBatch struct {
 // dataPrefix is the prefix of user keys in the engine.
 const dataPrefix = 'd'
 
-// isTapped reports whether the simulator takes this key's writes from the engine's batches, to pass them to the
-// checker. It does so for all user keys except collections. Writes to collections are taken from the state machine
-// instead.
+// isTapped reports whether the checker learns of this key's writes by inspecting the engine's batches. That holds for
+// all user keys except collections, whose writes are observed in the state machine instead.
 func isTapped(key []byte) bool {
 	return key[0] == dataPrefix && !isCollectionKey(string(keys.UserKey(key)))
 }
@@ -203,10 +202,11 @@ func (n *node) reached(id ident.ShardID) *progress {
 	return &progress{}
 }
 
-// respondsFrom returns how far the store has applied a shard's log, for checking a response of that store.
+// respondsFrom returns how far the store has applied a shard's log. The checker calls it when the store sends a
+// response.
 //
-// A move or a split can discard a replica while one of its responses still waits for a sync. In that case
-// respondsFrom returns how far the discarded replica had got.
+// A move or a split may have discarded the replica while the response was waiting for a sync. The result is then the
+// discarded replica's last position.
 func (n *node) respondsFrom(id ident.ShardID) *progress {
 	p := n.reached(id)
 	if last := n.discarded[id]; p.index == 0 && last != nil {

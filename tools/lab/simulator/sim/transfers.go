@@ -11,12 +11,12 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// A transfer is a transaction over two keys with the same hash tag, which stand for bank accounts. If the first
-// account is unchanged since the client last saw it, the transfer credits it and debits the second account. Otherwise
-// the transfer writes a third key, to record that it was declined. Both branches read both accounts.
+// A transfer is a transaction that moves money between two keys (accounts) with the same hash tag. If the first
+// account is unchanged since the client last saw it, the transfer credits that account and debits the second.
+// Otherwise it writes a third key, to record that it was declined. In either case it reads both accounts.
 //
-// The checker treats a transfer as a conditional put of the first account. Some transfers end with a write that fails
-// and rolls them back, and the checker treats those as gets. This file checks the transfer's other keys.
+// The main checker looks only at the first account, and treats a transfer as a conditional put. A transfer that is
+// rolled back on purpose counts as a get. This file checks the second account and the third key.
 type transfer struct {
 	unchanged *kvpb.Condition
 	// A transfer writes two accounts. It sets the first to this balance, and the second to the negative of it.
@@ -118,9 +118,9 @@ func (x *Checker) checkTransfer(o *operation, r *kvpb.TxnResponse) {
 	}
 }
 
-// A money transfer writes several keys with the same hash tag. One of them, the first account, is checked like an
-// ordinary key. attributeInTag checks the writes to the other keys with that tag. It reports whether e is such a
-// write. If not, the caller must check e itself.
+// attributeInTag checks the write e if it goes to a secondary key of a money transfer, such as the second account. It
+// then returns true. For any other key, including a transfer's first account, it returns false and leaves the check
+// to the caller.
 func (x *Checker) attributeInTag(h *history, e *effect) bool {
 	if !strings.HasPrefix(e.key, "{") || strings.HasSuffix(e.key, firstAccount) {
 		return false
@@ -138,8 +138,8 @@ func (x *Checker) attributeInTag(h *history, e *effect) bool {
 
 // checkTransferBatch checks that an engine batch leaves no partial money transfer behind:
 //   - If the batch writes a transfer's first account, it must also write the second.
-//   - The stored count of expiring keys must match the expiry index. They could differ if the rollback of a transfer
-//     restored only one of them.
+//   - The stored count of expiring keys must match the expiry index. An incomplete rollback of a transfer would break
+//     that.
 func (x *Checker) checkTransferBatch(n *node, t *touched) {
 	for i, e := range t.effects {
 		if strings.HasSuffix(e.key, firstAccount) && (i+1 == len(t.effects) || t.effects[i+1].key != inTag(e.key, secondAccount)) {

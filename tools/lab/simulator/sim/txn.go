@@ -97,8 +97,9 @@ func (s *shape) drawBank(w *World, p *bankScenario) {
 	}
 	s.bank, s.early, s.largeValues, s.clients = true, false, false, 0
 	s.moves = s.moves && p.chaos
-	// Do not let the run destroy a majority's Raft logs if the logs are on disk and wal.sync is not "always". With
-	// those settings, only the logs make the steps of a transaction durable (X22).
+	// If the Raft logs are on disk and wal.sync is not "always", never destroy the logs of a majority. With those
+	// settings, stores rely on the logs to make transactions durable, so losing the logs could break a transaction
+	// (X22).
 	if s.disk && s.sync != store.SyncAlways {
 		s.quorumLoss = false
 	}
@@ -261,9 +262,9 @@ func (b *bank) unsettled() string {
 	return ""
 }
 
-// openTransaction looks for a leftover of a transaction that a replica should have removed: prepared writes, or the
-// record of a decision to commit or abort. It describes the first leftover, or returns "". The format of these
-// records is in shard/fsm/txn_format.go.
+// openTransaction checks that the store's replica of a shard has cleaned up after all transactions. It looks for
+// leftover prepared writes, and for leftover decisions to commit or abort. It returns a description of the first
+// leftover, or "". The format of these records is in shard/fsm/txn_format.go.
 func (n *node) openTransaction(id ident.ShardID) string {
 	space := engine.Space(n.rows[id].GetSpace())
 	state, _, err := n.load(space)

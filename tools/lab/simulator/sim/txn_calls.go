@@ -31,8 +31,10 @@ type bankCall struct {
 	answer        *kvpb.TxnResponse
 	answersDiffer bool // a retry got a different result
 
-	// unsynced lists the call's responses that did not wait for a sync. A power failure may lose the data that they
-	// showed. If that happens, "excused" is set, and the checker treats the call's outcome as unknown.
+	// unsynced lists the responses to this call that a store sent without waiting for a sync.
+	//
+	// "excused" is set if a recovery has legitimately lost data that one of those responses may have shown. The
+	// checker then treats the call's outcome as unknown.
 	unsynced []unsyncedResponse
 	excused  bool
 
@@ -131,10 +133,10 @@ func (b *bank) some(keys []string, count int) []string {
 	return keys[:count]
 }
 
-// reading returns a call of the given kind, which the checker treats as a read of the keys.
+// "reading" returns a call of the given kind with one get for each key.
 //
-// It is also used for range deletions. A range deletion leaves its keys absent, so the checker treats it like a read
-// that has found them absent.
+// Range deletions are built this way too. The checker treats a range deletion as a read that finds all its keys
+// absent.
 func (b *bank) reading(kind callKind, keys []string) *bankCall {
 	c := b.newCall(kind)
 	for _, key := range keys {
@@ -153,11 +155,11 @@ func (b *bank) readSome(keys []string) *bankCall {
 	return c
 }
 
-// transfer returns a transaction that moves money between accounts, on condition that they still have their present
+// transfer returns a transaction that moves money between accounts, provided that they still have their present
 // values. It creates absent accounts, and may delete the first account.
 //
-// If the condition fails, the transaction runs its ElseOps, which read the accounts. To test writes in that branch
-// too, it sometimes writes a note, a key that holds no money.
+// If an account has changed, the transaction runs its ElseOps, which read the accounts. Sometimes the ElseOps also
+// write a key that is not an account, to test writes in that branch.
 func (b *bank) transfer(accounts []string) *bankCall {
 	c := b.newCall(transaction)
 	moved := int64(0)
@@ -234,9 +236,8 @@ func (c *bankCall) noteOp(b *bank, key string) *kvpb.TxnOp {
 	return op
 }
 
-// compare makes the transaction conditional on the key keeping its present value, and returns that value. It also
-// adds a read of the key to ElseOps. If the condition fails, that read lets the checker verify that the key had
-// really changed.
+// compare adds a condition to the transaction: the key must still have its present value. It returns that value. It
+// also adds a read of the key to ElseOps, so that the checker can verify a failed condition.
 func (c *bankCall) compare(b *bank, key string) string {
 	condition := c.unchanged(b, key)
 	c.txn.Compare = append(c.txn.Compare, &kvpb.Compare{Key: []byte(key), Condition: condition})

@@ -26,8 +26,9 @@ type unsyncedResponse struct {
 	at    Time
 }
 
-// excuse is called after the recovery of a shard. It marks the calls whose results the recovery may have lost without
-// breaking a guarantee. The checker treats the outcome of such a call as unknown.
+// excuse is called after the recovery of a shard. The recovery is allowed to lose some data that clients have seen,
+// such as unsynced writes after a power failure. excuse marks the calls that may have seen such data. The checker
+// treats their outcomes as unknown.
 func (w *World) excuse(calls []*bankCall, id ident.ShardID, f *metapb.Formation) {
 	for _, c := range calls {
 		for _, r := range c.unsynced {
@@ -135,11 +136,10 @@ func (b *bank) stepsOf(c *bankCall) []*step {
 	return []*step{s}
 }
 
-// The serializability check normally demands that a call takes effect between its start and its end. allowStaleness
-// relaxes both limits for a stale read:
-//   - The read may show old data. So its start moves back by the allowed age plus the clock skew.
-//   - A follower may show a write that a later read at the leader does not see yet. So the stale read gets no end,
-//     and may be ordered after that later read.
+// allowStaleness widens the time span in which a stale read may take effect, for the serializability check:
+//   - The span starts earlier, by the allowed age of the data plus the clock skew.
+//   - The span never ends. A follower may show a write before the leader does, so the stale read may have to be
+//     ordered after a later read.
 func (w *World) allowStaleness(s *step) {
 	s.began, s.ended = s.began-staleAge-Time(w.mostSkew-w.leastSkew+1)*millisecond, never
 }
@@ -168,8 +168,8 @@ func (c *bankCall) answeredStep() *step {
 	return s
 }
 
-// If a transaction's comparison held, the key had the expected value. The checker treats that like a read of the
-// value. compared returns such a read for each comparison. Call it only if all comparisons held.
+// "compared" returns the reads that the transaction's comparisons imply. A comparison that held shows that the key
+// had the expected value, just as a read would. Call the method only if all comparisons held.
 func (c *bankCall) compared() (reads []keyRead) {
 	for _, compare := range c.txn.Compare {
 		reads = append(reads, keyRead{key: string(compare.Key), value: c.expected[compare.Condition]})
@@ -207,9 +207,9 @@ func (b *bank) unknownSteps(c *bankCall) []*step {
 	return []*step{s}
 }
 
-// quietSteps prepares a money transfer for the serializability check, if the transfer was sent with the option Quiet.
-// With that option, the answer omits the results of the writes. So quietSteps looks the writes up in the shards'
-// histories.
+// quietSteps prepares a money transfer with the option Quiet for the serializability check. The answer to such a
+// transfer omits the results of its writes. So quietSteps looks for those writes among the ones that the shards have
+// applied.
 func (b *bank) quietSteps(c *bankCall) []*step {
 	if moved := slices.ContainsFunc(c.txn.ThenOps, b.tookEffect); moved != (c.answer.Succeeded && c.answer.Applied) {
 		b.fail("%v was answered with %v, and its effect is %v", c, c.answer, moved)
@@ -227,8 +227,8 @@ func (b *bank) tookEffect(op *kvpb.TxnOp) bool {
 	return put != nil && slices.ContainsFunc(b.changes(string(put.Key)), func(e *effect) bool { return e.value == string(put.Value) })
 }
 
-// The checker calls mayDelete for a deletion e that it cannot match to any client's answer. mayDelete reports whether
-// some call could still have caused e. That call may be a range deletion, or a delete with an unknown outcome.
+// mayDelete reports whether some client call could have caused the deletion e, although no answer shows it. The
+// candidates are range deletions, and deletes with an unknown outcome.
 func (b *bank) mayDelete(e *effect) bool {
 	deletes := func(op *kvpb.TxnOp) bool { return string(op.GetWrite().GetDelete().GetKey()) == e.key }
 	return !isAccount(e.key) && slices.ContainsFunc(b.calls, func(c *bankCall) bool {

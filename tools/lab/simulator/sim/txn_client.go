@@ -230,8 +230,8 @@ func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
 		txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: a.Get}})
 	case *kvpb.Response_FetchNodes:
 		txn.Answers = append(txn.Answers, &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: a.FetchNodes.Head}})
-		// If a retry brings a second answer, keep the B+tree nodes of the first. The checker uses the first answer,
-		// and the nodes must belong to the same version of the collection.
+		// Save the B+tree nodes only from the call's first answer, which is the answer that the checker uses. The
+		// answer to a retry could have nodes from a different version of the collection.
 		if c.outcome != answered || c.answer == nil {
 			c.nodes = a.FetchNodes.Nodes
 		}
@@ -249,8 +249,8 @@ func (c *bankCall) asTxn(r *kvpb.Response) *kvpb.TxnResponse {
 
 // servePage runs one page of a scan or range deletion on one shard.
 //
-// The call c starts with a list of keys, and the checker expects a result for each. One page may cover only some of
-// those keys, so servePage removes the others from the list.
+// The checker expects a result for every key in c.txn.ThenOps. So servePage removes the keys that the page does not
+// cover from that list.
 func (r *router) servePage(c *bankCall, respond func(*kvpb.Response)) {
 	route := r.cache.Table().Find(pick(r.bank.World, c.txn.ThenOps...).GetGet().Key)
 	prefix := strings.SplitAfter(string(write.TxnKey(c.txn)), "/")[0]

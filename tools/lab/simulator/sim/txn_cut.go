@@ -12,13 +12,13 @@ import (
 )
 
 // Simulated backups take their consistent snapshots with the real package router/routing/cut. The checker treats a
-// backup as a transaction that reads all keys. The account balances in a backup must therefore add up to zero. If a
-// backup includes a client's write, it must also include that client's earlier writes.
+// backup as a transaction that reads all keys. So, as in any such read, the balances of the bank workload's accounts
+// must add up to zero. A backup that includes a client's write must also include that client's earlier writes.
 
 // These are the simulated stores' time limits for a cut, the consistent snapshot that a backup reads.
 //   - cutPause is how long a shard may pause its writes for the cut.
 //   - cutWait is the longest time from the cut's first step until that pause.
-//   - pinLifetime is how long a shard keeps its part of the snapshot (its pin) while it is unused.
+//   - pinLifetime is the idle time after which a shard discards its part of the snapshot (its pin).
 const (
 	cutPause    = 50 * millisecond
 	cutWait     = 700 * millisecond
@@ -162,9 +162,9 @@ func writesBetweenPins(s bankScene) {
 	s.advance(15 * millisecond)
 }
 
-// commitAfterDrain tests that a backup never contains half of a transfer (B3). The backup first drains the shards,
-// that is, waits for their prepared transactions to finish. The scenario then commits a transfer before the shards
-// take their snapshots. Only the first shard applies its write, and the second shard's write stays prepared.
+// commitAfterDrain tests that a backup never contains half of a money transfer (B3). A backup first waits for
+// prepared transactions to finish (the drain), and then takes a snapshot of each shard. The scenario commits a
+// transfer between these two steps. When the snapshots are due, only one of the two shards has applied its write.
 func commitAfterDrain(s bankScene) {
 	pins := s.holdCutStep(kvpb.CutStep_CUT_STEP_PIN, homeShard, otherShard)
 	s.beginBackup(pins)
@@ -189,8 +189,8 @@ func deposedLeaderPins(s bankScene) {
 	s.network.isolate(deposed.id)
 	s.await("another store leads", func() bool { return s.leader(homeShard) != deposed })
 	if successor, cache := s.leader(homeShard), &s.routers[0].cache; successor != nil {
-		// The test needs the old leader to take an outdated snapshot for the backup. An uncommitted write in its log
-		// would keep it from doing so. So route the following writes straight to the new leader.
+		// Route the following writes straight to the new leader. The scenario needs the old leader to take an
+		// outdated snapshot for the backup. It would take none if it had an uncommitted write in its log.
 		cache.Confirm(cache.Table().Shard(homeShard), successor.id)
 	}
 	s.run(s.set(s.notes[0]))

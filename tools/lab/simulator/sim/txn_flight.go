@@ -24,13 +24,13 @@ type flight struct {
 	store   ident.StoreID // if not zero, the only store to ask
 	call    *bankCall     // the client's call that the request serves, or nil
 	respond func(*kvpb.Response)
-	// moved is called if the request is meant for one particular shard, and a split has replaced that shard. If an
-	// earlier attempt may have taken effect, "doubt" is that attempt's error. Otherwise it is nil.
+	// "moved" is the callback for a request to one particular shard, in case a split has replaced that shard. Its
+	// argument is the error of an earlier attempt that may have taken effect, or nil if there was none.
 	moved func(doubt *kvpb.ErrorDetail)
 
 	router *router
-	// write tracks this request in the router's own session, which makes retries safe. It is nil if the request does
-	// not use that session.
+	// "write" is this request's entry in the router's session. The session keeps a retried request from taking effect
+	// twice. The field is nil if the request does not use the router's session.
 	write    *session.Write
 	session  *kvpb.Session
 	attempts retry.Attempts

@@ -16,12 +16,12 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// follower simulates a continuous backup ("miructl backup follow"), and has nothing to do with a Raft follower. It
-// uses the real packages router/routing/cut and shard/delta.
+// follower simulates a continuous backup ("miructl backup follow"). It is unrelated to Raft followers. It uses the
+// real packages router/routing/cut and shard/delta.
 //
-// It takes one consistent snapshot after another, and saves the changes since the previous snapshot. As a check, it
-// also reads each snapshot in full. The first snapshot plus all saved changes must equal the current snapshot (B9,
-// B10). If its router crashes, the backup resumes after the last saved changes.
+// Each iteration takes a consistent snapshot, and saves the changes since the previous one. As a check, it also reads
+// the new snapshot in full. The result must equal the first snapshot plus all saved changes (B9, B10). After a router
+// crash, the backup resumes where the saved changes end.
 type follower struct {
 	bank *bank
 	// positions says how far each shard is backed up. If it is nil, the next backup is a full one.
@@ -102,8 +102,8 @@ func (r *followerRound) readAll() {
 	}
 }
 
-// ask sends a read request for the snapshot (pin) that one shard keeps for the backup. It passes a successful
-// response to the callback, and saves the first error in r.failure. Once all reads are answered, it finishes this
+// ask sends a read request to a pin, the snapshot that one shard keeps for the backup. A successful response goes to
+// the callback. The first error is saved in r.failure. The response to the last outstanding read also completes this
 // iteration of the backup.
 func (r *followerRound) ask(pin cut.Pin, request *kvpb.Request, then func(*kvpb.Response)) {
 	r.open++
@@ -193,10 +193,10 @@ func (r *followerRound) complete() {
 	r.end(nil)
 }
 
-// apply adds an incremental backup to f.keys, which holds the data that has been backed up so far.
+// apply adds the records of an incremental backup to f.keys, the data that has been backed up so far.
 //
-// A changed record may lack the elements of its collection. A real backup would fetch them from the stores. The
-// simulator takes them from the argument "whole", a full copy of the same snapshot.
+// The record of a changed collection may come without its elements, which a real backup would then fetch from the
+// stores. The simulator takes them from "whole" instead, a full copy of the data at the time of this backup.
 func (f *follower) apply(changed []*kvpb.Record, whole map[string]*savedKey) {
 	f.bank.counts.Deltas++
 	for _, record := range changed {
@@ -237,9 +237,8 @@ func edited(old []collection.Element, runs []byte, now []collection.Element) (el
 	return append(elements, part(old, e.Rest, uint64(len(old)))...)
 }
 
-// compare fails the run unless the keys that the continuous backup has saved equal those of a full snapshot. As an
-// exception, the backup may still hold an expired key that the snapshot lacks, because it may learn of that removal
-// later.
+// compare fails the run unless the continuous backup holds the same data as the full snapshot "whole". Extra keys in
+// the backup are tolerated if they have expired, because their deletion may reach the backup later.
 func (f *follower) compare(whole map[string]*savedKey) {
 	b := f.bank
 	latestMs := uint64(b.wallTime().UnixMilli() + b.mostSkew)

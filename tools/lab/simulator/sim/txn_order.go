@@ -11,19 +11,21 @@ import (
 // serialOrder checks strict serializability. It builds a graph whose vertices, called steps, are mostly client calls.
 // An edge says that one step must come before another. A serial order exists if the graph has no cycle.
 //
-// The shards' histories give the order of each key's states, and every value identifies the step that wrote it. A
-// step comes after the writer of each state that it read or replaced, and before the writer of the next state. It
-// also comes after all steps that ended before it began.
+// The shards' histories give the order of each key's values. Every value is unique, and so identifies its writer. A
+// step that reads or replaces a value comes after that value's writer, and before the key's next writer. A step also
+// comes after all steps that ended before it began.
 //
-// An absent key has no value that could identify its writer. A deletion that no response shows is therefore a step of
-// its own, and so is the expiry of a record. A read that finds nothing may fit several periods in which the key was
-// absent. Such a read gets only the edges that hold for all of these periods.
+// Absent keys need extra rules, because they have no unique value:
+//
+//   - An expiry gets a step of its own. So does a deletion that cannot be traced to a call.
+//   - A read that finds nothing may fit several periods in which the key was absent. It gets only the edges that hold
+//     for all of these periods.
 type serialOrder struct {
 	world  *World
 	steps  []*step
 	states map[string][]*keyState // each key's states, oldest first
-	// A key can be absent several times in its history. If a read has found nothing, it may be unclear which absence
-	// the read has seen. "ambiguous" lists those reads.
+	// "ambiguous" lists the reads that found a key absent, but cannot be placed in the graph yet. Each could belong
+	// to any of several periods in which its key was absent.
 	ambiguous []ambiguousRead
 	// visit numbers the searches of the graph. A search marks each visited vertex with its number, so old marks need
 	// no clearing.
@@ -33,22 +35,22 @@ type serialOrder struct {
 // step is a vertex in the graph of the serializability check. It stands for an action that must appear atomic, such
 // as a client's call or a record's expiry.
 type step struct {
-	// call is the client call that this step stands for. It is nil if the step is an expiry, or a deletion by an
-	// unknown call. It is also nil for the helper steps that represent the times at which calls ended.
+	// call is the client call that this step stands for. It is nil if the step stands for an expiry, for a deletion
+	// that cannot be traced to a call, or for a point in time.
 	call *bankCall
-	// name describes this step in failure messages, if the step is an expiry or another action without a client call.
-	// It is empty for a helper step that only represents a point in time.
+	// name describes a step without a client call, such as an expiry, in failure messages. It is empty for the steps
+	// that orderByRealTime adds to represent points in time.
 	name         string
 	began, ended Time
 	reads        []keyRead
 	writes       []keyWrite
 	// showsExpired says that the call may return expired records, as a backup does.
 	showsExpired bool
-	// deletesBlindly marks a transaction that deletes a key without reading it.
+	// deletesBlindly is true for a transaction that deletes a key without reading it.
 	//
-	// Deletions have no unique value, so the checker cannot find this one in the key's history. It only checks that
-	// the key was absent at some point. That point may lie after the call's return, because a shard may apply the
-	// delete that late.
+	// The checker cannot tell which deletion in the key's history came from this transaction. It only checks that the
+	// key was absent at some point. That point may lie after the call has returned, because a shard may apply a
+	// transaction's writes after the client's acknowledgement.
 	deletesBlindly bool
 
 	later   []*step
@@ -64,9 +66,9 @@ type keyRead struct {
 	version    uint64 // 0: not known
 }
 
-// keyWrite is a call's put or deletion of a key. The checker must find each such write in the key's history. It finds
-// a put by its unique value. For a deletion it uses the call's read: if the call read "v7", the deletion must
-// directly follow the put of "v7".
+// keyWrite is a call's put or deletion of a key. The checker must find each such write in the key's history. A put is
+// identified by its unique value. A deletion is identified by the value that it removed. If the call read "v7", its
+// deletion must directly follow the put of "v7".
 type keyWrite struct {
 	key, value      string // an empty value stands for a deletion
 	version, expiry uint64 // 0: not known
@@ -104,12 +106,11 @@ func (s *step) read(key string) string {
 	return s.reads[i].value
 }
 
-// checkSerialOrder fails the run unless the clients' calls are strictly serializable. Each element of "steps" lists
-// one call's reads and writes. The callback "changes" returns the writes that the shards have really applied to a
-// key.
-//
-// A key may have been deleted although no call lists that deletion. The callback mayDelete then says whether some
-// call could have caused it.
+// checkSerialOrder fails the run unless the clients' calls are strictly serializable.
+//   - "steps" has the reads and writes of each call.
+//   - changes() returns the writes that the shards have really applied to a key.
+//   - mayDelete() is called for an applied deletion that appears in no step. It reports whether some call could have
+//     caused that deletion.
 func (w *World) checkSerialOrder(steps []*step, keys []string, changes func(key string) []*effect, mayDelete func(*effect) bool) {
 	o := &serialOrder{world: w, steps: steps, states: map[string][]*keyState{}}
 	for _, key := range keys {
@@ -170,8 +171,8 @@ func (o *serialOrder) claim(s *step, write keyWrite) {
 // orderWrites adds one key's history to the serializability graph. Each change of the key gets an edge to the next
 // change.
 //
-// Most changes belong to a client call, which already has a vertex. orderWrites creates vertices for the others:
-// deletions by unknown calls, and the expiry of records with a TTL.
+// Most changes come from a client call, which already has a vertex. orderWrites adds a vertex for each expiry, and
+// for each deletion that cannot be traced to a call.
 func (o *serialOrder) orderWrites(key string, mayDelete func(*effect) bool) {
 	states := o.states[key][:1:1]
 	for i, s := range o.states[key][1:] {
@@ -234,9 +235,9 @@ func (o *serialOrder) nextWriter(key string, at int) *step {
 	return o.states[key][at+1].writer
 }
 
-// place adds the edges for one read to the serializability graph. The call s has read some state in
-// o.states[key][first:last+1]. So s must come after the writer of the first of those states. It must also come before
-// the writer that replaced the last one.
+// place adds the edges for one read to the serializability graph. The call s has seen one of the key's states, with
+// an index from "first" to "last". So s comes after the writer of state "first", and before the writer of state
+// last+1.
 func (o *serialOrder) place(s *step, key string, first, last int) {
 	precede(o.states[key][first].writer, s)
 	precede(s, o.nextWriter(key, last))
@@ -263,8 +264,8 @@ func (o *serialOrder) orderRead(s *step, r keyRead) {
 	o.place(s, r.key, at, last)
 }
 
-// orderAbsence handles a read that found no record. It orders the read in the serializability graph, within a period
-// in which the key was absent. If several periods fit, it adds the read to o.ambiguous, to be ordered later.
+// orderAbsence adds a read that found no record to the serializability graph. The read must fall into a period in
+// which the key was absent. If several periods are possible, the read is put into o.ambiguous, and handled later.
 func (o *serialOrder) orderAbsence(s *step, key string) {
 	var candidates []int
 	for at, state := range o.states[key] {
@@ -293,9 +294,9 @@ func (o *serialOrder) orderAbsence(s *step, key string) {
 	}
 }
 
-// orderByRealTime orders each call after all calls that ended before it began. An edge for each such pair would be
-// too many. So the graph gets a chain of extra vertices, one for each end time. Each call comes before its own end
-// time, and after the last end time that precedes its start.
+// orderByRealTime orders each call after all calls that ended before it began. Direct edges between the calls would
+// grow quadratically. Instead, each call's end time becomes a vertex, and these vertices are linked in time order. A
+// call comes before its own end time, and after the last end time that precedes its start.
 func (o *serialOrder) orderByRealTime(steps []*step) {
 	var moments []*step
 	for _, s := range steps {
@@ -362,9 +363,9 @@ func shortened(cycle []*step) (short []*step) {
 	return short
 }
 
-// narrow checks a read that has found nothing, for a key that was absent several times. It rules out each absence
-// that must have ended before the read, or begun after it. If no absence remains, it fails the run. Otherwise it
-// orders the read between the start of the first remaining absence and the end of the last.
+// narrow handles a read that could belong to several periods in which its key was absent. It rules out each period
+// that the graph orders wholly before or after the read. If no period remains, the run fails. Otherwise the read is
+// placed between the start of the first remaining period and the end of the last.
 func (o *serialOrder) narrow(r ambiguousRead) {
 	left := slices.DeleteFunc(r.candidates, func(at int) bool {
 		return o.precedes(r.step, o.states[r.key][at].writer) || o.precedes(o.nextWriter(r.key, at), r.step)

@@ -30,9 +30,9 @@ func bankScenarios() []bankScenario {
 	}
 }
 
-// The transaction scenarios repeat every bankPeriod seeds. In each period, every scripted scenario gets one seed, and
-// the random scenarios share the rest. The number is odd, so that a sample of the seeds, such as every fourth, still
-// covers all scenarios.
+// bankPeriod is the length of the cycle in which seeds are assigned to transaction scenarios. In each cycle, every
+// scripted scenario gets one seed, and the random scenarios share the rest. The length is odd, so a test that runs
+// only every fourth seed still covers all scenarios.
 const bankPeriod = 49
 
 // bankScenarioOf returns the cross-shard transaction scenario that a seed selects, or nil if the seed's run has no

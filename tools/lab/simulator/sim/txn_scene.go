@@ -11,12 +11,12 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// bankScene scripts a few transactions so that they reach a situation that random faults seldom produce. It controls
-// their timing by holding requests back in the simulated routers, and fails the run if the situation does not arise.
-// The usual checks at the end of the run then verify what the clients saw.
+// bankScene is a scripted scenario that steers a few transactions into a situation that random faults seldom produce.
+// It controls their timing by holding back requests in the simulated routers. The run fails if the situation does not
+// arise. What the clients saw is checked at the end of the run, as usual.
 //
-// There are two shards. If a transaction writes to both, the first shard decides whether it commits, and is called
-// its home.
+// There are two shards. For a transaction that writes to both, the first shard records the decision to commit or
+// abort. That shard is called the transaction's home.
 type bankScene struct{ *bank }
 
 // These are the two shards of a scripted transaction scenario. If a transaction writes to both, homeShard records
@@ -53,8 +53,9 @@ func directed(name string, act func(s bankScene)) bankScenario {
 	}}
 }
 
-// calmBank sets up a run in which nothing disturbs a scripted transaction scenario. Delays are short, no replica
-// moves, and no quorum is lost. There are two shards, which either share three stores or have one store each.
+// calmBank sets up a run in which nothing disturbs a scripted transaction scenario. Delays are short, replicas stay
+// on their stores, and no quorum is lost. There are two shards, which either share three stores or have one store
+// each.
 func calmBank(w *World, s *shape) {
 	w.releases.level = level.Newest
 	s.speedUp()
@@ -149,8 +150,8 @@ func (s bankScene) run(c *bankCall) {
 
 // set returns a transaction that writes the keys unconditionally. A key that is a bank account keeps its balance.
 //
-// The transaction does not ask for the keys' new versions, which are known only once all shards have applied the
-// writes. The router can therefore answer right after the commit, even if the scenario holds back TxnFinish.
+// The transaction does not ask for the keys' new versions. Otherwise the router could answer only after all shards
+// had applied the writes, and many scenarios delay that step.
 func (s bankScene) set(keys ...string) *bankCall {
 	c := s.newCall(transaction)
 	c.options = transact.Options{NoVersions: true}

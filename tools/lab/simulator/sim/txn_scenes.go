@@ -108,17 +108,17 @@ func powerFailureAfterRepeat(s bankScene) {
 	s.failPower(s.storesOf(homeShard)...)
 }
 
-// powerFailureAfterFinish tests that a finished cross-shard transfer survives a power failure. It waits until the
-// shard that recorded the commit has deleted that record. It then cuts the power of the other shard. That shard must
-// still have its write, because it can no longer look up the outcome.
+// powerFailureAfterFinish tests that a finished money transfer between two shards survives a power failure. It waits
+// until the first shard has deleted the transaction's commit record, and then cuts the power of the second shard. The
+// second shard's write must already be durable, because it cannot be redone without that record.
 func powerFailureAfterFinish(s bankScene) {
 	s.run(s.pay(s.accounts[0], s.accounts[1]))
 	s.advance(forgetEvery + 20*millisecond)
 	s.failPower(s.storesOf(otherShard)...)
 }
 
-// readsBeforeFinish reads a key that a committed transaction has written. The client already has its acknowledgement,
-// but the key's shard has not yet been told to apply the write (X6).
+// readsBeforeFinish tests that reads never miss the write of an acknowledged transaction (X6). It sends the reads
+// after the commit, but before the key's shard is told to apply the write.
 func readsBeforeFinish(s bankScene) {
 	s.hold(request.TxnFinish)
 	s.run(s.set(s.notes[0], s.notes[1]))
@@ -128,9 +128,9 @@ func readsBeforeFinish(s bankScene) {
 	s.advance(s.between(10*millisecond, 2*lockWait))
 }
 
-// staleReadAfterRestart tests that a restarted replica knows its transactions' locks at once, even before it applies
-// a new entry. A transaction commits, but its write to one key stays locked and unapplied. The key's replicas then
-// restart, and get a stale read of that key. The read must not return the old value, which is too old by then.
+// staleReadAfterRestart tests that a restarted replica respects existing transaction locks, even before it applies a
+// new entry. A transaction commits, but its write to one key stays locked and unapplied. After more time than a stale
+// read may lag, the key's replicas restart. A stale read must then not return the key's previous value.
 func staleReadAfterRestart(s bankScene) {
 	s.hold(request.TxnFinish)
 	s.run(s.set(s.accounts[0], s.accounts[1]))
@@ -161,11 +161,14 @@ func fetchBehindLock(s bankScene) {
 }
 
 // absentInBothFetches tests that a cross-shard read notices a key that existed only briefly. Such a read fetches each
-// key twice, to confirm that nothing has changed (X12).
+// key twice, to confirm that nothing has changed (X12). The scenario has these steps:
+//   - The first fetch finds account A absent.
+//   - Money moves from account B to A. Both fetches of B happen now.
+//   - The money moves back, which deletes A.
+//   - In most runs, A's shard restarts, and so forgets the deletion.
+//   - The second fetch finds A absent again.
 //
-// Here money moves from account B to a new account A, and then back, which deletes A. Both fetches of A find it
-// absent. Both fetches of B happen while the money is in A. If the router accepted these results, the money would be
-// missing. In most runs A's shard also restarts before its second fetch, and so forgets when A was deleted.
+// The router must not return these results, because they show the money in neither account.
 func absentInBothFetches(s bankScene) {
 	fetches := func(id ident.ShardID, second bool) *gate {
 		return s.holdIf(func(f *flight) bool {
@@ -186,9 +189,9 @@ func absentInBothFetches(s bankScene) {
 	}
 }
 
-// A transaction takes a shared lock on each key that it checks in a condition. expiryUnderSharedLock lets such a key
-// expire before the transaction commits. A second transaction then reads the key. If it finds the key expired, it
-// must also see the first transaction's writes (X3).
+// expiryUnderSharedLock tests a key that expires while a transaction holds a shared lock on it (X3). The transaction
+// has checked the key in a condition, so it must appear to commit before the expiry. A reader that finds the key
+// expired must therefore also see the transaction's writes.
 func expiryUnderSharedLock(s bankScene) {
 	expiring := s.set(s.notes[1])
 	expiring.txn.ThenOps[0].GetWrite().GetPut().Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 30}}

@@ -45,8 +45,8 @@ func newVerification() verification {
 	return verification{records: map[ident.ShardID]*pdpb.VerifyRecord{}, digests: map[digestPlace]*pdpb.VerifyReport{}}
 }
 
-// install gives a simulated placement driver its verifier, the component that compares replicas. The verifier is set
-// to compare so little data at a time that one shard takes several steps.
+// install gives a simulated placement driver its verifier, the component that compares replicas. It configures small
+// steps, so that comparing one shard takes several of them.
 func (v *verification) install(d *driver) {
 	records := map[ident.ShardID]*pdpb.VerifyRecord{}
 	for id, record := range v.records {
@@ -109,8 +109,8 @@ func (v *verification) finish(w *World) {
 	}
 }
 
-// expect asks the placement driver to compare the replicas' data. It repeats the request until the reported problems
-// equal the text "want". An empty text means no problems. It fails the run after a timeout.
+// expect has the placement driver compare the replicas' data, again and again, until it reports the expected
+// problems. The second argument describes those problems, and is "" for none. The run fails after a timeout.
 func (v *verification) expect(w *World, want string) {
 	req, got := &pdpb.VerifyShardsRequest{}, "no end"
 	matches := func() bool {

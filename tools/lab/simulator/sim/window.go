@@ -8,22 +8,21 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// canLoseWindow reports whether this run can use the scenario lostWindow. That scenario drops all appends that are in
-// flight to a follower, which Raft calls the window.
+// canLoseWindow reports whether this run's parameters suit the scenario lostWindow, which drops all appends in flight
+// to one follower.
 //
-// The scenario needs frequent heartbeats, and reads cause those only if leases are off. The log must not be tiny, or
+// Leases must be off, because the scenario needs reads to trigger frequent heartbeats. The log must not be tiny, or
 // the follower would simply get a snapshot.
 func (w *World) canLoseWindow() bool {
 	s := &w.shape
 	return !s.early && !s.leases && !s.tinyLog && !s.largeValues && !s.quorumLoss && s.replicas >= 3
 }
 
-// lostWindow tests that a busy leader notices lost appends (R42). Raft limits the appends in flight to a follower,
-// and that limit is the window. The scenario drops the appends to one follower until the window is full and the
-// leader stops sending entries.
+// lostWindow tests that a busy leader notices lost appends (R42). A leader may have only a limited number of appends
+// in flight to a follower (the window). The scenario drops the appends to one follower until the window is full.
 //
-// The link then heals, while reads and writes continue. This steady traffic must not keep the leader from probing the
-// follower. The leader then sends the missing entries, or a snapshot if its log no longer has them.
+// It then repairs the link, while reads and writes continue. Despite this load, the leader must soon send the
+// follower a new append or a snapshot.
 func lostWindow(w *World) {
 	// The scenario tests a leader that is never idle. So shorten the delays enough for the leader to commit a write
 	// and confirm a read in every Raft tick.

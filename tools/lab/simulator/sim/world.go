@@ -65,8 +65,8 @@ type World struct {
 type observer interface {
 	afterEvent()
 	sent(from *node, e *transport.Envelope)
-	// rebuilt is called when the placement driver's etcd data is rebuilt from a copy that a store has saved. It gets
-	// the shard records in that copy.
+	// "rebuilt" tells the observer that etcd's data is being rebuilt from a store's copy of that data. The argument
+	// holds the shard records in the copy.
 	rebuilt(from []shardRecord)
 }
 

@@ -36,8 +36,8 @@ type Create struct {
 	Shortfalls *exit.Shortfalls
 
 	To backup.Location
-	// Options has the user's choices. Run adds the cluster's ID, the number of shards, metadata such as settings and
-	// users, and the options for the snapshot.
+	// Options has the user's choices. Run fills in the remaining fields, such as the cluster's ID and the metadata to
+	// save.
 	Options backup.Options
 	// Users makes the backup include the users, roles and quotas.
 	Users bool

@@ -1,12 +1,13 @@
-// Package job runs the commands of miructl that make, list and restore backups, and those of a standby.
+// Package job runs the commands of miructl that make, list and restore backups. It also runs the commands for a
+// standby cluster.
 //
-// Package backup moves keys between a cluster and files, and never calls the placement driver. This package
-// decides everything around that: which settings, namespaces and users are saved or applied and in which order,
-// when the user must confirm, what cluster health learns, and which exit code a failure gets.
+// Package backup moves keys between a cluster and files, and never calls the placement driver. This package does the
+// rest. It saves and applies settings, namespaces and users, asks for confirmations, reports the status to the
+// placement driver, and chooses exit codes.
 //
-// Each command is a struct whose exported fields package cli sets from the flags. It is used for one run, by one
-// goroutine, and returns a result that cli prints. The JSON names of the results are a released interface.
-// The package must not import cli.
+// Each command is a struct. The package "cli" fills in its exported fields from the flags, runs it once on one
+// goroutine, and prints the result. The JSON names in the results are a public interface. The package must not import
+// cli.
 //
 //	to change                                          edit
 //	backup create; kept backup; backup follow          create.go; create_kept.go; follow.go

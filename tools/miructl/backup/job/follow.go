@@ -28,8 +28,8 @@ const (
 	// pause between two attempts.
 	followStartTimeout = 10 * time.Minute
 	followStartPause   = 2 * time.Second
-	// Backups stall if the known routers have been replaced. So after findRoutersAfter without a new incremental
-	// backup, the backup process looks for new routers.
+	// findRoutersAfter is how long incremental backups may keep failing before the process looks for new routers. The
+	// routers that it knows may have been replaced.
 	findRoutersAfter = 30 * time.Second
 )
 
@@ -45,21 +45,21 @@ type Follow struct {
 	// reconnect cancels the running call of backup.Follow. Run then looks up the routers again, and starts a new
 	// call.
 	reconnect context.CancelFunc
-	// The field "advanced" is the time of the last incremental backup, or of the last search for routers if that is
-	// later. checkRouters searches again when findRoutersAfter has passed since then.
+	// If backups stall, the process looks for new routers. The field "advanced" is the time from which a stall is
+	// measured. It is reset by each new incremental backup, and by each search for routers.
 	advanced time.Time
 	newest   *backup.Delta
-	// failing keeps warnOnce from repeating a warning. Its keys are the texts of warnings. An entry is true from the
-	// first failure until the next success.
+	// The map "failing" keeps warnOnce from repeating a warning while an operation keeps failing. Its keys are the
+	// texts of the warnings. An entry is true until the operation succeeds again.
 	failing map[string]bool
 	// unread is the error from reading the settings, namespaces or users for the last incremental backup, or nil.
 	unread error
 	// revision says how current the backed-up users and namespaces are. They include all changes up to this revision
 	// of the access policy.
 	revision uint64
-	// checkedNamespaces holds the cluster's namespaces, as JSON, from the last check by warnOfDurableExcluded. That
-	// check warns of excluded namespaces that are not caches. It runs again only when the namespaces differ from this
-	// copy.
+	// checkedNamespaces keeps warnOfDurableExcluded from repeating its warnings with every backup. It holds the
+	// cluster's namespaces, as JSON, from the time of the last check. The check runs again only when they have
+	// changed.
 	checkedNamespaces []byte
 }
 
@@ -146,9 +146,9 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	return attached
 }
 
-// warnOfDurableExcluded checks the namespaces that are excluded from the backup. It warns of each one that is not a
-// cache, because its data is probably meant to last. It repeats the check only when the cluster's namespaces have
-// changed.
+// warnOfDurableExcluded warns if a namespace is excluded from the backup, but is not configured as a cache that
+// evicts keys. The data in such a namespace is probably meant to last. The check runs again only when the cluster's
+// namespaces have changed.
 func (r *Follow) warnOfDurableExcluded(ctx context.Context, namespaces []byte) {
 	if namespaces == nil || bytes.Equal(namespaces, r.checkedNamespaces) {
 		return

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// modeReportTimeout limits the wait until the placement driver learns of the cluster's new mode, such as
-	// read-only. Each router reports the mode several times within this time.
+	// modeReportTimeout applies after a command has changed the cluster's mode, for example to read-only. It is how
+	// long the command waits for a router to report the new mode to the placement driver. Each router reports several
+	// times within this period.
 	modeReportTimeout = 5 * time.Second
 	modeReportPoll    = 100 * time.Millisecond
 )
@@ -123,9 +124,9 @@ func changeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 	return err
 }
 
-// awaitReportedMode waits until the placement driver has learned the cluster's new mode, such as read-only, from a
-// router. A following `cluster health` then shows that mode. A failure causes only a warning, because the shards
-// enforce the mode in any case.
+// awaitReportedMode waits until a router has reported the cluster's new mode, such as read-only, to the placement
+// driver. Only then does `cluster health` show the mode. If the wait fails, the function merely warns, because the
+// shards enforce the mode anyway.
 func awaitReportedMode(ctx context.Context, c *admin.Cluster, terminal admin.Terminal, mode string) {
 	ctx, cancel := context.WithTimeout(ctx, modeReportTimeout)
 	defer cancel()

@@ -14,12 +14,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// Restore is one run of backup restore. Its steps are:
+// Restore is one run of `miructl backup restore`. Its steps are:
 //
 //  1. It checks the backup, the namespaces and the users, and asks before it would overwrite anything.
-//  2. It applies the settings, so that they already decide where the keys are placed.
+//  2. It applies the settings. They come before the keys, because they affect where keys are placed.
 //  3. It writes the keys.
-//  4. It creates the missing namespaces. No client can therefore work in a namespace that is half restored.
+//  4. It creates the missing namespaces. They come after the keys, so that no client can use a half-restored
+//     namespace.
 //  5. It adds the users. They come last, because their quotas would slow or stop the writing of the keys.
 type Restore struct {
 	Cluster  *admin.Cluster

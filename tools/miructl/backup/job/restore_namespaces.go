@@ -147,9 +147,9 @@ func (s *Scope) findMissing(wanted []*pdpb.Namespace, listed *pdpb.ListNamespace
 	return nil
 }
 
-// If a backup has no list of namespaces, a restore infers them from key prefixes. It infers at most maxUnrecorded,
-// which is more than a cluster allows. So a restore that reaches this limit reports a failure anyway, and omits no
-// namespace silently.
+// maxUnrecorded limits how many namespaces a restore infers from key prefixes, if the backup has no list of
+// namespaces. Any further namespaces are ignored. This cannot go unnoticed: no cluster allows so many namespaces, so
+// the restore fails to create them.
 const maxUnrecorded = 10000
 
 func (s *Scope) noteKey(key []byte) {

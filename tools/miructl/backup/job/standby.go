@@ -17,9 +17,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// Standby runs one of the commands `standby follow`, `standby promote` and `standby reload`. It leaves the copying of
-// keys to package backup. It does the work that needs the placement driver itself: it copies users and namespaces,
-// and reports the lag. Other goroutines may use only the field Progress.
+// Standby runs one of the commands `standby follow`, `standby promote` and `standby reload`. The package "backup"
+// copies the keys. This type adds the steps that involve the placement driver: copying users and namespaces, and
+// reporting the lag. Other goroutines may use only the field Progress.
 type Standby struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
@@ -40,8 +40,8 @@ type Standby struct {
 	// reconnect cancels the standby's current work, so that it starts again with a new list of routers. It may be
 	// nil.
 	reconnect context.CancelFunc
-	// "advanced" is when the standby last had a status without an error, or last searched for routers. If it keeps
-	// failing for findRoutersAfter from then on, checkRouters searches again.
+	// If the standby keeps failing, it looks for new routers. The field "advanced" is the time from which the
+	// failures are timed. It is reset by each success, and by each search for routers.
 	advanced time.Time
 }
 

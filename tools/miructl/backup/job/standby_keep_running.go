@@ -18,12 +18,13 @@ type awaitsOperator struct{ error }
 
 func (a awaitsOperator) Unwrap() error { return a.error }
 
-// KeepRunning keeps `miructl standby follow` from exiting needlessly in a Kubernetes pod. The callback must run
-// Standby.Follow. KeepRunning retries it while the cluster is unreachable. If the callback finishes, or needs an
-// administrator's help, KeepRunning idles. It returns any other error.
+// KeepRunning keeps `miructl standby follow` from exiting needlessly in a Kubernetes pod. After an exit, Kubernetes
+// waits up to five minutes before the restart, and `kubectl exec` fails meanwhile.
 //
-// If the process exited instead, Kubernetes would wait up to five minutes before each restart, and `kubectl exec`
-// would fail during that time.
+// The callback must run Standby.Follow. KeepRunning handles the result as follows:
+//   - If the cluster is unreachable, it retries.
+//   - After success, or an error that needs an administrator, it idles until ctx ends.
+//   - It returns any other error.
 func KeepRunning(ctx context.Context, log *slog.Logger, follow func() error) error {
 	for {
 		var again <-chan time.Time

@@ -26,9 +26,9 @@ func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, co
 	if err != nil {
 		return fmt.Errorf("cannot read the users and namespaces of the primary; upgrade this miructl: %w", err)
 	}
-	// A reload replaces the cluster's data with the backup's, and may have to remove namespaces. The placement driver
-	// refuses that while it considers the cluster read-only. So first wait until the driver knows that the cluster is
-	// a standby.
+	// A reload replaces all the cluster's data with the backup's. It may have just switched the cluster from
+	// read-only mode to standby mode. Wait until the placement driver knows the new mode, because in read-only mode
+	// the driver refuses to remove namespaces.
 	if r.last.Reloading {
 		awaitReportedMode(ctx, r.Cluster, r.Terminal, pdpb.ModeStandby)
 	}

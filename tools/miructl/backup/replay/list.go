@@ -78,11 +78,12 @@ func (c Change) listOps(read Reader) ([]collection.Op, error) {
 	return ops.all, nil
 }
 
-// longestCore returns the longest core of a changed list. A core is a section without insertions or removals, which
-// can therefore stay in place.
+// longestCore returns the longest core of a changed list. A core is a section without insertions or removals, so it
+// can stay in place.
 //
-// The last core extends to the end of the list, whose length is unknown. If the longest other core has n elements,
-// longestCore tries to read element n+1 of the last core. If that element exists, the last core is the longest.
+// The last core extends to the end of the list, and the backup does not record the list's length. One read is enough
+// to compare this core with the others. If the longest other core has n elements, the last core wins if it has an
+// element n+1.
 func longestCore(runs []edit.Run, read Reader) (core, error) {
 	var longest, last core
 	replaced := uint64(0)

@@ -6,9 +6,9 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// These constants limit the ops, such as HSET, that are sent to the cluster. batchWords limits the number of their
-// arguments, and batchBytes the arguments' total size. Both apply to a single op and to a batch of ops. A batch is
-// thus about as large as one chunk in which a backup stores a collection. It delays other requests only briefly.
+// These constants keep each request to the cluster small, so that it delays other requests only briefly. A request is
+// a batch of ops, such as HSET. batchWords limits the number of arguments in one op and in one batch. batchBytes
+// limits their total size.
 const (
 	batchWords = 1024
 	batchBytes = 512 << 10

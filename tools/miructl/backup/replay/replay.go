@@ -1,7 +1,7 @@
-// Package replay translates an edit into ordinary ops, such as HSET, that have the same result. An edit is the list
-// of insertions and removals that an incremental backup stores for a large collection (B10). A standby cluster can
-// thus change a collection in place, and its stores need no special op for that. The package has no state, and reads
-// the collection only through a Reader.
+// Package replay lets a standby cluster update a large collection without rewriting it. For such a collection, an
+// incremental backup stores an edit, which is a list of insertions and removals (B10). This package translates the
+// edit into ordinary ops such as HSET, so the stores need no special op. It has no state, and reads the collection
+// only through a Reader.
 package replay
 
 import (
@@ -92,8 +92,8 @@ func countOf(spans []Span) (count uint64) {
 	return count
 }
 
-// memberTypes describes hashes, sets and sorted sets. For each it gives the ops that add and remove a member, and the
-// number of strings in an element, such as 2 for a field and its value.
+// memberTypes gives the ops that add and remove an element of a hash, set or sorted set. The field "words" is the
+// number of strings per element. For example, a hash element has two: the field and its value.
 var memberTypes = map[collection.Type]struct {
 	add, remove collection.Code
 	words       int

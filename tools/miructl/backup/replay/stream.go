@@ -90,8 +90,8 @@ func (g groupChange) addOps() error {
 			g.add(collection.Op{Code: collection.XAck}, id.Text())
 		}
 	}
-	// Add the new pending entries with XCLAIM. Also note each consumer's entry with the earliest delivery time.
-	// setTimes repeats the XCLAIM for this entry in order to set the consumer's active time.
+	// Add the new pending entries with XCLAIM. For each consumer, remember which of them was delivered first.
+	// setTimes later claims this entry again, which sets the consumer's active time.
 	earliest := map[string]streamID{}
 	for id, d := range g.inserted.pending {
 		if _, known := g.inserted.consumers[d.owner]; !known || !g.surelyExists(id) {
@@ -135,9 +135,9 @@ func (g groupChange) setTimes(earliest map[string]streamID) error {
 	return nil
 }
 
-// A consumer's active time can be set by sending XCLAIM and then XACK for some entry. spareEntry finds an entry for
-// which these two ops change only the consumer's times. The entry must exist in the stream, and must not belong in
-// the group's final pending list.
+// spareEntry finds a stream entry that can be used to set a consumer's active time. The caller sets the time by
+// sending XCLAIM and then XACK for the entry. XACK removes the entry from the group's pending list, so spareEntry
+// never picks an entry that should remain pending.
 func (g groupChange) spareEntry() (_ streamID, found bool) {
 	for _, e := range g.stream.inserted.entries {
 		if !g.isPending(e.id) {
@@ -158,17 +158,17 @@ func (g groupChange) isPending(id streamID) bool {
 	return found
 }
 
-// An ID can stay in a group's pending list after its entry has been deleted from the stream. surelyExists reports
-// whether the entry certainly exists while the group is being updated. The ID must be pending before or after the
-// update.
+// surelyExists reports whether the stream certainly has the given entry while the group is being updated. Call it
+// only for an ID from the group's old or new pending list. Such an ID can outlive its entry, because deleting an
+// entry does not remove it from the pending list.
 func (g groupChange) surelyExists(id streamID) bool {
 	s := g.stream
 	if s.changed[id] {
 		return true
 	}
-	// Handle an entry that was not pending at the previous backup. It was delivered later, so it cannot have been
-	// deleted before that backup. The old stream therefore has the entry, unless the entry was added later. A later
-	// entry has an ID above the old stream's last ID.
+	// If the entry was not pending at the previous backup, it has been delivered since. So it had not been deleted at
+	// the time of that backup. The stream of that time thus has the entry, unless the ID is above that stream's last
+	// ID.
 	if _, wasPending := g.removed.pending[id]; !wasPending {
 		return !isBefore(s.removed.last, id)
 	}

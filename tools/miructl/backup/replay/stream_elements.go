@@ -35,8 +35,10 @@ type entry struct {
 // groupPart holds some of a consumer group's data. An incremental backup's change to a group is described by two
 // groupParts. One has the old values that are removed, and the other has the new values that are inserted.
 type groupPart struct {
-	// delivered is the consumer group's last delivered ID. It is nil if the group does not exist in this state, or if
-	// the backup changes only its consumers or pending entries.
+	// The field "delivered" is the consumer group's last delivered ID. It is nil in three cases:
+	//   - This groupPart has the old values, and the group is new.
+	//   - This groupPart has the new values, and the group was destroyed.
+	//   - Only the group's consumers or pending entries have changed.
 	delivered []byte
 	// read is the number of entries that the group has read.
 	read      int64

@@ -83,9 +83,8 @@ func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 	return found, nil
 }
 
-// processKeysLifetime is how long access keys without an expiration are cached, if they come from an external program
-// (the AWS setting credential_process). The program then runs again, so that a long-running backup picks up rotated
-// keys.
+// The AWS setting credential_process names a program that supplies access keys. If these keys have no expiration,
+// miructl runs the program again after processKeysLifetime. A long-running backup thus picks up rotated keys.
 const processKeysLifetime = 5 * time.Minute
 
 // cachedProcess caches the access keys that an external program supplies (the AWS setting credential_process). The S3

@@ -88,9 +88,8 @@ func (l *listing) next(ctx context.Context) (map[string]int64, error) {
 	return sizes, nil
 }
 
-// requestPage requests one page of a listing. The S3 library's only call for that takes no context, so the call runs
-// in a goroutine. If ctx ends, requestPage returns at once, and the goroutine stays until the request completes or
-// times out.
+// requestPage requests one page of object names from S3. ListObjectsV2 takes no context, so it runs in a separate
+// goroutine. If ctx ends, requestPage returns at once, and leaves that goroutine to finish or time out.
 func (p *Prefix) requestPage(ctx context.Context, after, token string) (minio.ListBucketV2Result, error) {
 	var page minio.ListBucketV2Result
 	done := make(chan error, 1)

@@ -27,8 +27,10 @@ var ErrUnreachable = errors.New("cannot reach S3")
 const firstAttempts = 3
 
 // retry runs a request, and repeats it after temporary failures. If it gives up, it returns the last error with
-// advice for the user. It replaces the S3 library's own retries, which give up after a few seconds. With those, a
-// short outage would abort a backup that has run for hours.
+// advice for the user.
+//
+// The S3 library's own retries are not enough, because they end after a few seconds. A short outage would then abort
+// a backup that has run for hours.
 func (p *Prefix) retry(ctx context.Context, verb, name string, request func() error) error {
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 100*time.Millisecond, 5*time.Second

@@ -81,8 +81,8 @@ func columnNames(cells [][]byte) (names []string, named bool) {
 	return names, slices.Contains(names, fieldKey) && slices.Contains(names, fieldValue)
 }
 
-// separatorOf returns the file's column separator. If that is not known yet, it looks for separator characters in the
-// line, outside quotes. It fails unless it finds exactly one kind.
+// separatorOf returns the file's column separator. If the separator is not known yet, it is guessed from the unquoted
+// parts of the line. The guess fails if the line has no separator, or different ones such as "," and ";".
 func (r *Reader) separatorOf(line []byte) (string, error) {
 	if r.csv.separator != "" {
 		return r.csv.separator, nil
@@ -187,8 +187,8 @@ func (l *csvLayout) record(cells [][]byte) (record Record, err error) {
 	return record, nil
 }
 
-// explain adds the column number to the error of a cell. If the header has no name for that column, or has fewer
-// cells than the row, the error also suggests that a value contains an unquoted separator.
+// explain adds the column number to an error about a cell. If the row is longer than the header, or the column has no
+// name, a separator inside a value may have split that value. The error then advises the user to quote such values.
 func (l *csvLayout) explain(column, cells int, err error) error {
 	if cells <= len(l.header) && filled(l.header[column]) {
 		return fmt.Errorf("column %d, named %.64q in line %d: %w", column+1, l.header[column], l.headerAt, err)

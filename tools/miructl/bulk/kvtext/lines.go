@@ -35,8 +35,8 @@ type lines struct {
 	number int              // the number of the last line read
 	read   int64            // bytes taken from the source
 	order  binary.ByteOrder // the byte order of a UTF-16 file; nil means UTF-8
-	// windows is true if the file seems to have been saved by a Windows program. It is set at the first byte order
-	// mark or carriage return, because `kv scan` prints neither.
+	// windows is true once a byte order mark or a carriage return was seen. The file was then probably saved by a
+	// Windows program. It cannot be the unchanged output of `kv scan`, which has neither character.
 	windows bool
 	buf     []byte
 }

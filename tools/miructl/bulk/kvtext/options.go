@@ -11,11 +11,10 @@ import (
 type Format string
 
 const (
-	// Auto is the default. The Reader detects CSV and JSONL at the start of a file.
+	// Auto is the default. The Reader recognizes CSV and JSONL, and reads any other file as the output of `kv scan`.
 	//
-	// Any other file is read as the output of `kv scan`. It might really be a spreadsheet's export, where quotes and
-	// backslashes mean something else. These characters can therefore cause a warning or an error. Invalid UTF-8
-	// causes a warning.
+	// That guess is wrong for a spreadsheet's export, in which quotes and backslashes have another meaning. So the
+	// Reader may warn of quotes and backslashes, or refuse them. It also warns of invalid UTF-8.
 	Auto Format = "auto"
 	// Escaped is the format that `kv scan` prints. A backslash begins an escape sequence, and quotes are ordinary
 	// characters.
@@ -24,13 +23,13 @@ const (
 	TSV Format = "tsv"
 	// Keys is one escaped key per line. The values are empty.
 	Keys Format = "keys"
-	// Bytes is like the format Escaped, but for files that are not text. UTF-16 is not decoded, and byte order marks
-	// and carriage returns are not removed.
+	// Bytes is the format of `kv scan`, but for files with binary data. The Reader does not decode UTF-16, and keeps
+	// byte order marks and carriage returns as data.
 	Bytes Format = "bytes"
 	// CSV has the columns key, value, and perhaps expires or ttl. Quotes enclose cells.
 	CSV Format = "csv"
-	// JSONL is one JSON object per line. Its fields have the names of the CSV columns. Binary keys and values are
-	// given in base64.
+	// JSONL is one JSON object per line, with the fields "key", "value", and optionally "expires" or "ttl". Binary
+	// keys and values are given in base64.
 	JSONL Format = "jsonl"
 )
 

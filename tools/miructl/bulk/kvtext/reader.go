@@ -77,9 +77,10 @@ func (r *Reader) Bytes() int64 { return r.lines.read }
 // Format returns the format from the options, or the detected format if the options say Auto.
 func (r *Reader) Format() Format { return r.options.Format }
 
-// endOfFile returns io.EOF, or another error if --from-line lies beyond the end of the file. If the flag names the
-// line just after the last, there is only a warning. That value is legitimate when a user skips the header of a file
-// without records, or resumes a load that had written everything.
+// endOfFile returns io.EOF, or another error if --from-line lies beyond the end of the file.
+//
+// Starting exactly one line past the end causes only a warning. That can be intended: the user may resume a load that
+// had written everything, or skip a header that no records follow.
 func (r *Reader) endOfFile() error {
 	if r.options.FromLine > max(r.line, 2) {
 		return fmt.Errorf("the file ends with line %d, before --from-line %d", r.line-1, r.options.FromLine)
@@ -131,13 +132,13 @@ func (r *Reader) parse(line []byte) (Record, error) {
 	}
 }
 
-// detect guesses the file's format from its extension and its first line. If the file is neither CSV nor JSONL,
-// detect returns Auto. The file is then read like the output of `kv scan`. The same goes for a first line of the form
-// key<TAB>value, whatever the extension.
+// detect guesses the file's format from its extension and its first line. It returns CSV, JSONL or Auto. Auto means
+// that the file is read as the output of `kv scan`. A first line of the form key<TAB>value gives Auto, whatever the
+// extension.
 func (r *Reader) detect(line []byte) Format {
 	extension := strings.ToLower(path.Ext(r.options.Name))
-	// Test for a CSV header on a copy of the Reader. scanHeading accepts a header only once, and r must still accept
-	// this one when it parses the line later.
+	// Copy the Reader, so that the call of scanHeading below does not change r. Otherwise r would count the CSV
+	// header as seen, and would not recognize the header when it parses this line later.
 	trial := *r
 	switch {
 	case r.csv.named && r.csv.separator != "\t":
@@ -180,9 +181,9 @@ func (r *Reader) parseTabbed(line []byte) (Record, error) {
 	return record, nil
 }
 
-// checkAmbiguity looks for quotes and backslashes, which the formats Escaped and TSV read differently. If a Windows
-// program saved the file, it may be a spreadsheet's export, so these characters are an error. In other files they
-// cause at most a warning, because the output of `kv scan` must always be accepted.
+// checkAmbiguity looks for leading quotes and for backslashes, which mean different things in a spreadsheet's export
+// and in the output of `kv scan`. A file from Windows could be either, so there these characters are an error. In any
+// other file they cause at most a warning, because the output of `kv scan` must always be accepted.
 func (r *Reader) checkAmbiguity(key, value []byte) error {
 	const choose = "give --format tsv for a spreadsheet's export, or --format escaped for the output of kv scan"
 	quoted := bytes.HasPrefix(key, []byte{'"'}) || bytes.HasPrefix(value, []byte{'"'})

@@ -36,8 +36,8 @@ func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err e
 	if f.Process, err = c.StartMiructl(followerKind, r.BinDir, "backup", "follow", f.location, "--every="+r.Every.String()); err != nil {
 		return f, err
 	}
-	// Wait until the first base (a full backup) has its manifest file, and is thus complete. Asking the placement
-	// driver would take longer, because it learns of the base only when the first incremental backup is written.
+	// Wait until the first full backup ("base") is complete, by looking for its manifest file. Asking the placement
+	// driver would be slower: the driver hears nothing of the full backup until an incremental backup follows.
 	return f, c.Await(ctx, loadTimeout, func(context.Context) error {
 		bases, err := filepath.Glob(filepath.Join(f.location, "term-*", "base-*", "manifest.json"))
 		if err == nil && len(bases) == 0 {
@@ -47,9 +47,8 @@ func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err e
 	})
 }
 
-// watchReports polls the status of the continuous backup until the callback returns true. It fails if the backup's
-// chain (a full backup and the incremental backups after it) cannot be continued. The backup process would then take
-// a new full backup, which would distort the measurement.
+// watchReports polls the status of the continuous backup until the callback returns true. It fails if the chain of
+// incremental backups breaks. A broken chain forces a new full backup, which would distort the measurement.
 func watchReports(ctx context.Context, c *cluster.Cluster, done func(*pdpb.BackupStatus) bool) error {
 	pd, err := c.OpenPD()
 	if err != nil {

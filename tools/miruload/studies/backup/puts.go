@@ -68,8 +68,8 @@ func (r *run) describeLoad() string {
 // (incremental backups), so that every measurement includes the same number of deltas.
 func (r *run) putTime() time.Duration { return time.Duration(r.Deltas) * r.Every }
 
-// The method "measure" starts a new cluster, runs a load of puts on it, and adds the result to s. The argument s also
-// gives the number of shards, and says whether a continuous backup runs during the load.
+// The method "measure" starts a new cluster as described by s, with or without a continuous backup. It measures a
+// load of puts on that cluster, and appends the result to s.puts.
 func (r *run) measure(ctx context.Context, s *side) error {
 	running, err := r.start(ctx, s.shards, r.Keys)
 	if err != nil {

@@ -3,10 +3,8 @@
 //   - how far a standby cluster lags
 //   - how quickly a large data set is backed up and restored
 //
-// Each measurement gets a new cluster. A backup makes the shards record their changes, and they keep doing so for
-// hours after the backup stops. A reused cluster would therefore not show the cost of puts without a backup.
-//
-// Each cluster is stopped before the next measurement. Its backup process would otherwise use CPU for snapshots, even
+// Each measurement starts a new cluster, and stops it afterwards. A cluster cannot be reused, because its shards keep
+// tracking changes for hours after a backup stops. It cannot be left running either, because its backup uses CPU even
 // without any writes.
 package backup
 

@@ -105,8 +105,8 @@ func (s *fullStudy) miruvorRow(ctx context.Context, shards int) ([]string, error
 		if err := running.Restart(ctx, store.ID); err != nil {
 			return nil, err
 		}
-		// Wait until all shards serve reads again after the restart. The test reads 16 times as many random keys as
-		// there are shards, so it almost certainly reaches every shard.
+		// Wait until all shards serve reads again after the restart. Reading 16 random keys per shard almost
+		// certainly reaches every shard.
 		if err := running.Await(ctx, fullTimeout, func(ctx context.Context) error { return f.get(ctx, 16*shards) }); err != nil {
 			return nil, err
 		}

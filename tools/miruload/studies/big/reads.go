@@ -16,20 +16,21 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Reads holds the results of random reads. The field Warm is measured with the stores' files in the page cache, and
-// the field Cold after the files were dropped from that cache.
+// Reads holds the results of random reads. Warm is the result with the stores' files in the page cache. Cold is the
+// result after those files were dropped from the page cache.
 type Reads struct {
 	Warm, Cold result.Cell
-	// Evicted is true if the stores' data files did not stay in the page cache. The field Warm should measure cached
-	// reads, but then includes reads from disk.
+	// Evicted is true if the stores' files did not stay in the page cache while Warm was measured. That result is
+	// then unreliable, because it includes reads from disk.
 	Evicted bool
 	// Notes holds remarks for the report. They give the time for loading the keys, and the amount of disk I/O that
 	// the reads caused.
 	Notes []string
 }
 
-// RunReads writes the keys in key order, waits for the compactions, and measures random reads with a warm and a cold
-// page cache. The stores are not restarted, so their own caches stay warm in both cases.
+// RunReads measures random reads, first with a warm page cache and then with a cold one. Beforehand it writes the
+// given number of keys in sorted order, and waits for the compactions. The stores are not restarted, so their own
+// caches stay warm throughout.
 func RunReads(ctx context.Context, base *runner.Runner, keys uint64) (_ *Reads, err error) {
 	r := &run{Runner: base, Keys: keys, KeyBytes: defaultKeyBytes, ValueBytes: defaultValueBytes, Callers: defaultCallers}
 	if err := r.checkSpace(); err != nil {
@@ -78,8 +79,8 @@ const (
 	// mostWarmBytes is a threshold for the average number of bytes read from disk per get. Up to this value, the page
 	// cache counts as warm. The value corresponds to about one cache miss in twenty gets.
 	mostWarmBytes = 400
-	// idleCPU is used to detect the end of compactions. They count as finished once all servers together use less
-	// than this CPU time per second.
+	// idleCPU is the CPU time per second below which the cluster counts as idle. It applies to all servers together.
+	// The benchmark assumes that an idle cluster has finished its compactions.
 	idleCPU = 200 * time.Millisecond
 )
 

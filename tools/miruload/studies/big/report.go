@@ -65,8 +65,8 @@ func (r *run) figures(seen []sample) result.Table {
 	return t
 }
 
-// The function "charts" turns the benchmark's periodic samples into charts of memory use, disk use and keys loaded
-// per second. The last figure is a moving average over ten seconds.
+// The function "charts" turns the benchmark's periodic samples into charts of memory use, disk use and the rate of
+// loading keys. The rate is a moving average over ten seconds.
 func charts(seen []sample) []result.Chart {
 	const mib = 1 << 20
 	rate := result.Chart{Title: "Keys loaded per second, over time", X: "seconds", Y: "keys per second"}

@@ -47,9 +47,9 @@ func (r *run) loadSorted(ctx context.Context, l *load.Load) error {
 	var batch []client.Op
 	begin, count := time.Now(), uint64(0)
 	for key := range keys.Sorted(r.Keys, runner.Shards, shardOf) {
-		// Seed each value with a random number, not with a counter. Values from consecutive seeds would lie next to
-		// each other on disk, and compress unusually well. The results would then differ from those of loading the
-		// keys in random order.
+		// Generate each value from a random number, not from a counter. A value contains its number, so with a
+		// counter, neighbouring values on disk would be similar and compress unusually well. The results would then
+		// not be comparable with those of an unsorted load.
 		batch = append(batch, client.PutOp(key, l.FirstValue(rand.Uint64N(r.Keys))))
 		if count++; count%sayEvery == 0 {
 			r.Say("  %s keys after %v", report.Count(float64(count)), time.Since(begin).Round(time.Second))

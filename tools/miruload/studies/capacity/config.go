@@ -66,8 +66,8 @@ type study struct {
 	Layout cluster.Layout
 
 	sizes []*size
-	// The benchmark normally limits each process's CPU with a cgroup. If it runs without those limits, the field
-	// "unlimited" holds the reason. Otherwise the field is nil.
+	// On a single machine, the benchmark normally limits each process's CPU with a cgroup. The field "unlimited" is
+	// non-nil if those limits are turned off or unavailable, and gives the reason.
 	unlimited error
 	machines  []string
 }
@@ -84,13 +84,14 @@ const (
 
 	keyBytes   = 16
 	valueBytes = 100
-	// callersPerTransfer is a divisor: transfers (two-key transactions) are measured with a quarter as many
-	// concurrent clients as puts and gets. Fewer clients are enough because each transfer makes several writes.
+	// callersPerTransfer scales down the concurrency for transfers (two-key transactions). For every four clients
+	// that a measurement of puts or gets uses, a measurement of transfers uses one. That is enough because each
+	// transfer makes several writes.
 	callersPerTransfer = 4
 
-	// serverCores is the fraction of this machine's cores that the largest cluster may use. The load generator needs
-	// about another 0.2. The remaining cores stay idle, so that each process is slowed only by its cgroup's CPU
-	// limit, and never waits for a free core.
+	// serverCores lets the benchmark's largest cluster use 60 % of this machine's cores. The load generator needs
+	// about 20 %. The rest stays idle, so that a server never waits for a free core, and is slowed only by its
+	// cgroup's CPU limit.
 	serverCores = 0.6
 	// A measurement shows the cluster's capacity only if the servers' CPU is the bottleneck. So the busiest process
 	// must use most of its CPU limit. The constant "saturated" is the required fraction.
@@ -111,9 +112,9 @@ func (s *study) validate() error {
 
 func (s *study) routers(stores int) int { return (stores + s.StoresPerRouter - 1) / s.StoresPerRouter }
 
-// coresPerProcess returns the CPU limit of each process, in cores. All servers together get a fixed share of the
-// machine's cores (serverCores). That share is divided by the number of stores and routers in the benchmark's largest
-// cluster. The placement driver is not counted, because it is nearly idle.
+// coresPerProcess returns the CPU limit for one server process, in cores. It divides the servers' share of the
+// machine equally among the stores and routers of the benchmark's largest cluster. The placement driver is not
+// counted, because it is nearly idle.
 func (s *study) coresPerProcess() float64 {
 	most := slices.Max(s.Stores)
 	return serverCores * float64(runtime.GOMAXPROCS(0)) / float64(most+s.routers(most))

@@ -1,9 +1,10 @@
 // Package capacity measures how the rates of puts, gets and transfers (two-key transactions) grow with the number of
-// stores.
-//
-// On one machine, each process is limited to the same small share of a core, as if it had a slow machine of its own.
-// Where such limits are unavailable, the study can still compute an upper bound for the rate, from the CPU time that
-// the busiest process spends per operation. With ssh, the processes run on real machines.
+// stores. It can work in three ways:
+//   - The processes run on separate machines, which are reached through ssh.
+//   - The processes share one machine. A cgroup limits each to a small share of a core, to imitate a slow machine of
+//     its own.
+//   - The processes share one machine without limits. This gives only an upper bound for the rate, computed from the
+//     busiest process's CPU time per operation.
 package capacity
 
 import (

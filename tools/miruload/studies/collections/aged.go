@@ -59,8 +59,8 @@ func (s *study) age(ctx context.Context, k *kind, key string) error {
 	return nil
 }
 
-// popBacklog pops one batch of elements from a queue, and checks their order. The constant "backlog" is the batch
-// size. Each element carries a sequence number. The numbers must be consecutive, and start at the argument "oldest".
+// popBacklog pops "backlog" elements from a queue, and checks their order. The elements are numbered, and must come
+// out as oldest, oldest+1, and so on.
 func (s *server) popBacklog(ctx context.Context, k *kind, key string, oldest int) error {
 	var popped []string
 	var err error

@@ -18,8 +18,8 @@ import (
 // namespace is the name of the one-shard namespace in which the BullMQ queue is measured.
 const namespace = "jobs"
 
-// fewerAlone is a divisor: a BullMQ worker that runs only one job at a time gets a quarter of the usual number of
-// jobs. Such a worker is slow, so the full number would take too long.
+// fewerAlone shortens the measurement of a BullMQ worker with a concurrency of 1, which is slow. The configured
+// number of BullMQ jobs is divided by this value.
 const fewerAlone = 4
 
 type phase struct {
@@ -60,8 +60,10 @@ func (j *jobSystem) addRow(table *result.Table, p phase, onRedis *jobSystem) {
 		l.Cell(runner.Rate.As("jobs per second")), l.Cell(runner.CPU.As("CPU per job")), l.Ratio("rate / Redis", runner.Rate, onRedis.loads[p.mode]))
 }
 
-// bullMQ compares the throughput of one BullMQ queue on Redis and on Miruvor. On Miruvor, the queue's keys either lie
-// in a one-shard namespace, or are spread over all shards. The second case is measured with one router and with two.
+// bullMQ measures the throughput of one BullMQ queue on Redis, and on Miruvor in these setups:
+//   - The queue is in a one-shard namespace. This is measured with a separate router, and with a router inside a
+//     store's process.
+//   - The queue's keys are spread over all shards. This is measured with one router, and with two.
 func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "BullMQ", Numbers: 3,
@@ -112,8 +114,8 @@ func (s *study) bullMQ(ctx context.Context) (result.Table, error) {
 	}
 	for _, phase := range phases {
 		for _, j := range many {
-			// Add a row for each result, with one exception: skip the result for adding BullMQ jobs with two routers.
-			// The benchmark always adds jobs through a single router, so that row would repeat the one-router row.
+			// Add a row for this setup, unless it has two routers and this phase only enqueues BullMQ jobs. Enqueuing
+			// always uses a single router, so that row would repeat the one-router row.
 			if phase.mode != bullmq.Add || len(j.addrs) == 1 {
 				j.addRow(&table, phase, many[0])
 			}

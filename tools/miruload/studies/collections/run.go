@@ -1,6 +1,10 @@
-// Package collections measures what hashes, lists, sorted sets and streams cost. It measures small collections in
-// comparison with Redis (small.go), the queues of BullMQ (bullmq.go), queues after many pops (aged.go), and
-// collections of a million elements (large.go). Each load checks the replies, and the data that it leaves behind.
+// Package collections measures the cost of hashes, lists, sorted sets and streams:
+//   - small collections, compared with Redis (small.go)
+//   - BullMQ queues (bullmq.go)
+//   - queues after many pops (aged.go)
+//   - collections of a million elements (large.go)
+//
+// Each workload also checks that the replies and the final data are correct.
 package collections
 
 import (

@@ -61,8 +61,8 @@ func value(n int) string  { return fmt.Sprintf("%0*d", valueSize, n) }
 // kind is a type of collection.
 type kind struct {
 	name string
-	// These are the names of two Redis commands, such as HSET and HLEN. The first adds elements, and the second
-	// returns the collection's length.
+	// "add" is the Redis command that adds elements to this type of collection, such as HSET. "length" is the command
+	// that counts the elements, such as HLEN.
 	add, length string
 	element     func(n int) []any
 	perCall     int // how many elements server.fill adds in one round trip

@@ -20,8 +20,8 @@ const (
 	// readKeys is the number of keys that the gets read. These keys are never overwritten, and are enough to reach
 	// every shard.
 	readKeys = 256
-	// besideWriters is the number of goroutines that write in the background while gets are measured. It is enough to
-	// keep the stores syncing their disks all the time.
+	// besideWriters is the number of goroutines that write in the background during a measurement of reads. With this
+	// many writers, the stores sync their disks continuously.
 	besideWriters = 16
 	fillers       = 1024
 )

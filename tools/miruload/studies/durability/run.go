@@ -1,8 +1,8 @@
-// Package durability measures what the durability settings wal.sync and raft.log cost. It does so in three
-// environments: on plain loopback, with TLS, and with the simulated latencies of three availability zones (run.go).
+// Package durability measures the cost of the settings wal.sync and raft.log. It uses three environments: plain
+// loopback, TLS, and the simulated latencies of three availability zones (run.go).
 //
-// In each environment, every combination of settings gets its own cluster (mode.go). The clusters are measured in
-// turn, several times, and each ratio compares measurements from the same repetition.
+// In each environment, every combination of settings gets its own cluster (mode.go). The clusters are measured one
+// after another, and this is repeated several times. Results are compared only within one repetition.
 package durability
 
 import (
@@ -99,8 +99,8 @@ func describeDelays(on *cluster.Cluster) (string, error) {
 		zoneDelays.RoundTrip, zoneDelays.Sync, report.Micros(roundTrip.Microseconds()), report.Micros(sync.Microseconds())), err
 }
 
-// compare starts a cluster for each of the given combinations of durability settings, and measures each workload on
-// all of them. The table's ratios are relative to the first cluster.
+// compare starts one cluster for each mode (a combination of durability settings), and measures every workload on
+// every cluster. The returned table compares each mode with modes[0].
 func (s *study) compare(ctx context.Context, title string, modes []*mode) (result.Table, error) {
 	table := result.Table{Title: title, Numbers: 2}
 	for _, m := range modes {

@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// An outage records how long each shard is unavailable after the benchmark kills or stops a store. The benchmark
-// writes to every shard continuously, and reports the result of each write here.
+// The type "outage" measures how long each shard is unavailable after the benchmark kills or stops a store. It
+// collects the results of test writes, which the benchmark sends to every shard continuously.
 type outage struct {
 	mu sync.Mutex
 	// The field "began" is when the store was sent SIGKILL or SIGTERM. The field "dead" is when its exit was seen,
@@ -76,10 +76,10 @@ func (o *outage) back(shards []ident.ShardID) bool {
 	return true
 }
 
-// The method "end" returns the results of one store's outage: a downtime for each shard in "led". Those shards had
-// their leader on that store.
-//   - If the store was killed, the downtime lasts until the shard's first successful write.
-//   - If it was stopped gracefully ("planned"), the downtime is the latency of the shard's slowest write.
+// The method "end" returns the downtimes caused by one store's outage. "led" lists the shards that the store was
+// leading.
+//   - After a kill, a shard's downtime lasts until its first successful write.
+//   - After a graceful stop ("planned" is true), a shard's downtime is the latency of its slowest write.
 func (o *outage) end(store ident.StoreID, led []ident.ShardID, planned bool) round {
 	o.mu.Lock()
 	defer o.mu.Unlock()

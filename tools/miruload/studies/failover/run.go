@@ -1,8 +1,8 @@
-// Package failover measures how long shards cannot be written when a store dies or is stopped under load.
+// Package failover kills or stops a store under load, and measures the time during which shards accept no writes.
 //
-// For each shard, one goroutine writes continuously (probe.go). After a kill, the outage ends with the first
-// successful write that began after the store's exit. For a graceful stop, the outage is the latency of the slowest
-// write during the stop.
+// One goroutine per shard writes continuously (probe.go). After a kill, a shard's outage ends with the first
+// successful write sent after the store's exit. For a graceful stop, the outage is the latency of the slowest write
+// during the stop.
 package failover
 
 import (
@@ -154,8 +154,8 @@ func (r *run) begin(ctx context.Context) error {
 	return r.load(ctx)
 }
 
-// probeAll makes sure that each shard has a goroutine (a prober) that writes to that shard. All probers are restarted
-// if the set of shards has changed, as after a split.
+// probeAll makes sure that each shard has a prober: a goroutine that detects outages by writing to the shard
+// continuously. If the set of shards has changed, for example through a split, all probers are restarted.
 func (r *run) probeAll(ctx context.Context, shards map[ident.ShardID]known) {
 	ids := slices.Sorted(maps.Keys(shards))
 	if slices.Equal(ids, r.probed) {

@@ -113,8 +113,8 @@ func row(out io.Writer, name string, heavy *tally, small []*tally) []string {
 	return slices.Concat(counts, p99s, []string{report.Micros(slowest), aim})
 }
 
-// These are the names of the benchmark's user accounts. The "limited" users have a quota. Each is used in only one
-// measurement, so that no measurement starts with a partly spent quota.
+// These are the names of the benchmark's users. limitedSearcher and limitedScripter have quotas. Each of these two
+// users takes part in only one measurement, so that it starts with an unspent quota.
 const (
 	admin           = "admin"
 	light           = "light"
@@ -269,8 +269,8 @@ type tally struct {
 	lastErr error
 }
 
-// atRate sends the command at a constant rate until the given time, and at least once. A call's latency counts from
-// the time at which the call was due, so that the latencies show the full length of a stall.
+// atRate sends the command at a constant rate until the time "end". It always makes at least one call. Latency counts
+// from a call's scheduled time, so it includes any delay in sending the call.
 func (t *tally) atRate(ctx context.Context, perSecond int, end time.Time) {
 	var calls sync.WaitGroup
 	defer calls.Wait()

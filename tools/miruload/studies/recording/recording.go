@@ -1,15 +1,16 @@
-// Package recording measures the extra cost of a put while its shard records changes for watches.
+// Package recording measures what it costs to record a shard's changes so that clients can watch them. The result is
+// the extra cost per put.
 //
-// A shard goes on recording for a while after its last watch ends (--feed-retain), so one cluster cannot switch
-// recording on and off quickly. Instead, four equal clusters run side by side, and take short turns under load:
+// One cluster cannot switch recording on and off quickly, because recording continues for a while after the last
+// watch ends (--feed-retain). So four clusters run side by side, and the load moves from one to the next:
 //
-//   - a cluster that does not record;
-//   - a second cluster that does not record, which shows how much equal clusters differ by chance;
-//   - a cluster that records, but has no watch;
-//   - a cluster with a watch on keys that are never written.
+//   - a cluster that does not record
+//   - a second such cluster, to show how much results differ by chance
+//   - a cluster that records, but has no watch
+//   - a cluster with a watch on keys that are never written
 //
-// A cluster's CPU time is measured between its turns too, in order to count its background work: compactions, and the
-// deletion of old recorded changes.
+// A cluster's CPU time also counts while the cluster has no load. That covers background work, such as compactions
+// and the deletion of old changes.
 package recording
 
 import (
@@ -68,13 +69,14 @@ type study struct {
 
 const maxCallers = 1 << 16
 
-// These constants number the benchmark's four clusters:
-//   - "plain" does not record changes for watches.
-//   - "recording" records changes, but has no open watch.
-//   - "watched" records changes for an open watch.
+// These constants are the indexes of the benchmark's four clusters. The clusters differ in whether the shards keep a
+// history of changes, which watches need.
+//   - "plain" keeps no history.
+//   - "recording" keeps a history, but has no open watch.
+//   - "watched" keeps a history, and has an open watch.
 //   - "control" is set up like "plain", so any difference between the two is noise.
 //
-// The last constant is the number of clusters.
+// "roles" is the number of clusters.
 const (
 	plain = iota
 	recording
@@ -83,9 +85,9 @@ const (
 	roles
 )
 
-// The benchmark measures four clusters in turn, and one measurement can affect the next. To be fair, it cycles
-// through the sequences in "orders". Across these sequences, each cluster comes directly after every other cluster
-// exactly once.
+// orders lists the sequences in which the benchmark measures its four clusters. One measurement can affect the next,
+// so the sequence changes with each repetition. For any two clusters A and B, exactly one sequence has B directly
+// after A.
 var orders = [][roles]int{{0, 1, 3, 2}, {1, 2, 0, 3}, {2, 3, 1, 0}, {3, 0, 2, 1}}
 
 // cost maps each kind of server to its CPU time per put, in microseconds. The key result.Total has the sum over all
@@ -167,12 +169,11 @@ func (s *study) runRound(ctx context.Context, sides [roles]*side, one cell, orde
 }
 
 const (
-	// feedRetain is the value of --feed-retain, which says how long the stores keep changes for watches. It is the
-	// shortest time allowed, so the stores start deleting old changes during the benchmark. The results thus include
-	// the cost of those deletions.
+	// feedRetain is how long the stores keep the history of changes for watches (--feed-retain). The benchmark uses
+	// the minimum, so that its results include the cost of deleting old history.
 	feedRetain = "1m"
-	// watchedPrefix is the key prefix that the study watches. It has no hash tag, so its keys may lie in any shard,
-	// and every shard must record its changes for the watch.
+	// watchedPrefix is the key prefix for the benchmark's watches. It has no hash tag, so a watch on it involves
+	// every shard.
 	watchedPrefix = "watched/"
 	watchTimeout  = 30 * time.Second
 )
@@ -263,11 +264,11 @@ func (s *side) load(ctx context.Context, one cell, keys int, turn time.Duration)
 // well below feedRetain, the time after which a shard without watches stops recording.
 const renewEvery = 25 * time.Second
 
-// A watch has two costs: the shards record their changes, and a router delivers them. The type "unwatched" isolates
-// the first cost. It keeps the shards recording while no watch is open.
+// The type "unwatched" makes the shards keep a history of changes although no watch is open. This lets the benchmark
+// measure the cost of that history without the cost of delivering events.
 //
-// Shards keep recording for a while after a watch ends. So it is enough to open a short watch from time to time. Each
-// such watch uses a temporary router, because a router that stayed up would keep fetching the changes.
+// Shards keep their history for a while after a watch ends, so a short watch from time to time is enough. Each such
+// watch uses a temporary router, because a router that stayed up would keep fetching the changes.
 type unwatched struct {
 	cluster *cluster.Cluster
 	binDir  string

@@ -1,9 +1,11 @@
-// Package resp measures Redis commands. It compares Miruvor with Kvrocks and Valkey (peers.go). It also measures the
-// effect of running the router in a store's process (combined.go), and of single settings (settings.go). The commands
-// are in work.go, and the clusters in server.go.
+// Package resp measures the performance of Redis commands. It compares:
+//   - Miruvor with Kvrocks and Valkey (peers.go)
+//   - a separate router with a router inside a store's process (combined.go)
+//   - different values of Miruvor's settings (settings.go)
 //
-// Each table of the report gets its own clusters. The compared systems are measured in turn, several times, and each
-// ratio compares measurements from the same repetition.
+// The commands are in work.go, and the clusters in server.go. Each table of the report gets its own clusters. They
+// are measured one after another, and this is repeated several times. Results are compared only within one
+// repetition.
 package resp
 
 import (

@@ -74,8 +74,8 @@ func (s *study) inNamespace(ctx context.Context, root *server) (*server, error) 
 	if err := root.cluster.CreateNamespace(ctx, namespace, user); err != nil {
 		return nil, err
 	}
-	// Wait until the router knows the new user. Authentication is off, so logging in as an unknown user would
-	// succeed, but would put the connection into the root namespace.
+	// Wait until the router knows the new user. Otherwise the benchmark could silently run in the root namespace:
+	// while authentication is off, the router puts unknown users there instead of refusing them.
 	if err := root.cluster.Await(ctx, time.Minute, func(ctx context.Context) error { return checkApart(ctx, root, token) }); err != nil {
 		return nil, err
 	}

@@ -1,7 +1,7 @@
-// Package scan shows that the router's memory stays flat during a scan, however many keys the scan returns. The study
-// loads keys, scans all of them by each protocol, and samples the router's resident memory meanwhile.
+// Package scan checks that the router's memory does not grow with the number of keys that a scan returns. It loads
+// keys, and scans all of them once for each client protocol. Meanwhile it samples the router's resident memory.
 //
-// Every scan must find every key, once and in order.
+// Every scan must return every key exactly once, in order.
 package scan
 
 import (

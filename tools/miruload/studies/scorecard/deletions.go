@@ -20,9 +20,8 @@ const (
 	// keys remain.
 	liveKeys    = 10_000
 	batchWrites = 1024
-	// The benchmark deletes many keys, and then measures scans over their tombstones. Right after deleting, it makes
-	// only fewScans scans, to finish before compactions remove the tombstones. At other times it makes manyScans
-	// scans.
+	// These constants are the numbers of scans per measurement. fewScans applies right after a mass deletion, because
+	// the measurement must end before compactions remove the tombstones. All other measurements use manyScans.
 	fewScans, manyScans = 5, 201
 )
 

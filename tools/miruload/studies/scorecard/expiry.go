@@ -22,8 +22,8 @@ const (
 	pipelines, pipelineSets = 16, 32
 )
 
-// expiry compares the CPU time of SETs with and without a short TTL. Each measurement gets a new cluster, so that it
-// does not pay for removing the expired keys of an earlier one.
+// expiry compares the CPU time of SETs with and without a short TTL. Each measurement gets a new cluster. Otherwise
+// keys from one measurement would expire during the next, and add to its CPU time.
 func (r *run) expiry(ctx context.Context) error {
 	cells := map[time.Duration]*result.Cell{0: {}, expiryTTL: {}}
 	for round := range r.Rounds {

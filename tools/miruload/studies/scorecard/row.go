@@ -22,8 +22,8 @@ type row struct {
 	ours, theirs string
 	ratio        result.Spread
 	errors       bool // some operations failed
-	// A row normally says whether its target was met or missed. If "instead" is not empty, the row shows this text
-	// there, for example "skipped".
+	// The field "instead", if not empty, is shown in the report in place of the verdict "met" or "missed". An example
+	// is "skipped".
 	instead string
 	notes   []string
 }
@@ -46,9 +46,9 @@ var (
 	withLogs   = quantity{func(r *result.Run) float64 { return (result.Memory(r) + float64(r.LogBytes)) / mib }, "MiB"}
 )
 
-// compare returns a copy of the row with three figures filled in: our result, their result, and the ratio. The
-// argument q selects the metric, such as latency. If either result is nil, it was not measured, and the row is marked
-// as skipped.
+// compare returns a copy of the table row with two results and their ratio filled in. "ours" is the result under
+// test, and "theirs" is the baseline. q selects the metric, such as latency. If either result is nil, the row is
+// marked as skipped.
 func (r row) compare(q quantity, ours, theirs *result.Cell) row {
 	r.ours = r.figure(q, ours)
 	r.theirs = r.figure(q, theirs)
@@ -60,8 +60,8 @@ func (r row) compare(q quantity, ours, theirs *result.Cell) row {
 	return r
 }
 
-// The method "figure" returns the text for one table cell: the median of a metric over repeated measurements. If a
-// measurement is doubtful, for example because operations failed, it adds a warning to r.notes.
+// The method "figure" formats the median of a metric over repeated measurements, for one table cell. It also adds a
+// warning to r.notes for each doubtful measurement, such as one with failed operations.
 func (r *row) figure(q quantity, c *result.Cell) string {
 	if c == nil {
 		return ""

@@ -31,11 +31,11 @@ func (r *run) shards(ctx context.Context) error {
 	return nil
 }
 
-// To find the cost of creating a replica, the benchmark starts two clusters and compares their startup costs. The
-// larger cluster has addedReplicas more replicas per store.
+// addedReplicas is the difference in replicas per store between two clusters. The benchmark compares their startup
+// costs to find the cost of creating a replica.
 //
-// A store creates the RocksDB column families for its replicas in batches of the same size. The larger cluster
-// therefore needs exactly one more batch.
+// A store creates its replicas' RocksDB column families 64 at a time. With this value, the larger cluster needs
+// exactly one more batch.
 const addedReplicas = 64
 
 var startSizes = []int{fewShards, fewShards + addedReplicas, manyShards - addedReplicas, manyShards}

@@ -151,8 +151,8 @@ func multi(ctx context.Context, p redis.Pipeliner, key string) {
 	p.Do(ctx, "EXEC")
 }
 
-// The function "measure" runs a workload on new keys, without a warm-up. Each call of the workload increments one
-// key. At the end, the function checks that the keys' values add up to the number of calls.
+// The function "measure" runs a workload without a warm-up. Each request increments one of a fresh set of counters.
+// At the end, the counters must add up to the number of requests, or the function returns an error.
 func measure(ctx context.Context, s system, w workload, callers int, window time.Duration) (*runner.Load, error) {
 	keys, prefix := make([]string, w.keys), rand.Uint32()
 	for i := range keys {

@@ -171,9 +171,8 @@ func newMeasurement(c Config, a axis) *measurement {
 	return &measurement{Config: c, axis: a, cells: Cells{}}
 }
 
-// The method "measure" runs the whole sweep m.Rounds times. A sweep tries several values (points) of one parameter,
-// such as the number of shards. If each value needs its own cluster, the order rotates between rounds, so that no
-// value is always first.
+// The method "measure" tries all values (points) of the parameter under study, such as the number of shards. It
+// repeats this m.Rounds times. If each value needs its own cluster, each repetition starts with a different value.
 func (m *measurement) measure(ctx context.Context) error {
 	points := m.axis.points
 	for round := range m.Rounds {
@@ -277,8 +276,8 @@ func (m *measurement) table() result.Table {
 	return t
 }
 
-// verdict returns a text for the report. It says how much the CPU time per operation grows with the varied parameter,
-// and whether that meets the performance target. It is "" if the parameter has no target.
+// verdict returns a text for the report, such as "A put costs 1.2 times as much with 64 shards as with 8". The text
+// also says whether the performance target is met. If there is no target, verdict returns "".
 func (m *measurement) verdict() string {
 	asked := m.axis.asked
 	if asked == nil {
@@ -317,22 +316,21 @@ func (m *measurement) charts() []result.Chart {
 	return []result.Chart{cost, speed, tail}
 }
 
-// axis is a parameter whose effect is measured, with the values to try (points). It is a parameter either of the
-// workload, like the value size, or of the cluster, like the number of shards. In the second case, each value gets a
-// cluster of its own.
+// axis is a parameter that the benchmark varies, and "points" lists the values to try. Some parameters, such as the
+// value size, change only the workload. Others, such as the number of shards, need a new cluster for each value.
 type axis struct {
 	name, unit string
 	points     []int
 	callers    int // callers is the number of concurrent clients. It is 0 if the benchmark varies that number.
-	// load sets the parameter that the benchmark varies, such as the value size, in the workload's configuration. It
-	// is nil if that parameter belongs to the cluster instead.
+	// load applies one value of the parameter under study, such as 64 clients, to the workload's configuration. It is
+	// nil for a parameter that affects only the cluster.
 	load func(*load.Config, int)
-	// The field "flags" is set if the benchmark varies a property of the cluster, such as the number of shards. It
-	// returns the flags of `miructl playground` for one value of that property. If it is nil, all measurements share
-	// one cluster.
+	// If the function "flags" is set, each value of the parameter under study gets a new cluster. The function
+	// returns that cluster's flags for `miructl playground`. Without the function, all values are measured on one
+	// cluster.
 	flags func(int) []string
-	// The field "asked" is an optional performance target. It limits how much the CPU time per operation may grow as
-	// the varied parameter, such as the number of shards, increases.
+	// The field "asked" is an optional performance target for the CPU time per operation. For example, an operation
+	// may cost at most 1.3 times as much with 64 shards as with 8.
 	asked *growth
 }
 
@@ -350,8 +348,8 @@ const (
 	keys       = 100_000
 	valueBytes = 100
 	callers    = 256
-	// many is the number of concurrent clients in the benchmark that varies the number of shards. It is enough to
-	// keep all shards busy.
+	// many is the number of concurrent clients to use while the number of shards is varied. This many clients keep
+	// all shards busy.
 	many = 1024
 )
 
@@ -377,8 +375,8 @@ func axes() []axis {
 		{
 			name: "keys", unit: "keys", points: []int{10_000, 100_000, 1_000_000}, callers: callers,
 			load: func(c *load.Config, n int) { c.Keys = uint64(n) },
-			// This function returns no flags, but setting it makes the benchmark start a new cluster for each key
-			// count. No keys are then left over from earlier measurements.
+			// A non-nil "flags" function makes the benchmark start a new cluster for each key count. That is wanted
+			// here, so that no keys are left over from earlier measurements.
 			flags: func(int) []string { return nil },
 			asked: &growth{10_000, 1_000_000, 2},
 		},

@@ -93,8 +93,8 @@ func numbered(prefix string, n int) []string {
 	return keys
 }
 
-// zipfian returns a function that draws a number in [0, n) with a zipfian distribution. Each goroutine passes its own
-// index to that function, and so uses its own random source.
+// zipfian returns a function that draws a number in [0, n) with a zipfian distribution. Each goroutine must pass a
+// different value in [0, callers) to that function, which selects a private random source.
 func zipfian(callers int, n uint64) func(caller int) uint64 {
 	shape, _ := workload.NewDistribution("zipfian", n) // fails only for an unknown name
 	shapes, sources := make([]workload.Distribution, callers), make([]*rand.Rand, callers)

@@ -17,8 +17,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// readKeys is the number of keys from which MGET chooses; only half of them exist. writtenPerCaller is the number of
-// keys that each client writes with MSET. Clients do not share these keys, so no MSET waits for a lock.
+// readKeys is the size of the pool from which MGET picks its keys. Only half of these keys exist.
+//
+// writtenPerCaller is the size of the pool from which MSET picks its keys. Each client has its own pool, so no MSET
+// waits for a lock.
 const (
 	readKeys         = 20_000
 	writtenPerCaller = 500

@@ -1,9 +1,10 @@
-// Package transactions measures what cross-shard transactions cost. It compares them with transactions within one
-// hash tag and with etcd (transfers.go). It also measures them on hot keys (hot.go), and as MGET and MSET
-// (multikey.go).
+// Package transactions measures the cost of cross-shard transactions:
+//   - compared with single-shard transactions, and with etcd (transfers.go)
+//   - on hot keys (hot.go)
+//   - for the Redis commands MGET and MSET (multikey.go)
 //
-// The compared workloads are measured in turn, several times, and each ratio compares measurements from the same
-// repetition.
+// The workloads are measured one after another, and this is repeated several times. Results are compared only within
+// one repetition.
 package transactions
 
 import (

@@ -18,8 +18,8 @@ import (
 
 const pairsPerCaller = 16
 
-// A pair holds the keys of two bank accounts. The benchmark's transactions move money between the accounts. Each pair
-// belongs to one goroutine, so that goroutine knows both balances without reading them.
+// A pair holds the keys of two bank accounts, between which the benchmark's transactions move money. Only one
+// goroutine writes to a pair, so it knows both balances without reading them.
 type pair struct {
 	from, to []byte
 	moved    int64
@@ -96,8 +96,8 @@ func overShards(name string) pair {
 	return p
 }
 
-// Transfers returns a workload of transactions that each move money between two keys in different shards. The
-// transactions do not conflict with each other. The workload fails if one of them is lost.
+// Transfers returns a workload of conflict-free transactions. Each transaction moves money between two keys in
+// different shards. The workload fails if the cluster loses a transaction.
 func Transfers(name string, on *cluster.Cluster, kv target.KV, callers int) *runner.Load {
 	return transferLoad(name, on, kv, callers, overShards)
 }

@@ -23,8 +23,8 @@ const (
 	// The constant "opening" limits how many watches are being set up at once. Each further watch starts when an
 	// earlier one is established.
 	opening = 200
-	// stripes is the number of histograms in which the watchers record how long events took to arrive. Each has its
-	// own lock, which reduces contention.
+	// stripes is the number of histograms for the delays of watch events. The watchers are spread over several
+	// histograms to reduce lock contention.
 	stripes = 16
 	// lookEvery is the polling interval while the benchmark waits for the watchers to receive all events.
 	lookEvery = 5 * time.Millisecond

@@ -70,9 +70,9 @@ func (s *study) report(cells map[cell][]measurement) *result.Study {
 	return all
 }
 
-// compare divides Miruvor's figure by the other system's for each repetition, and returns the median and the range.
-// Some figures are differences of two measurements, which noise can make zero or negative. Such repetitions are left
-// out.
+// compare divides Miruvor's result by the other system's for each repetition, and returns the median and the range.
+// It skips a repetition if either result is zero or negative. Noise can cause that, because some results are the
+// difference of two measurements.
 func compare(col column, ours, theirs []measurement) runner.Cell {
 	var values []float64
 	for i, m := range theirs {

@@ -1,8 +1,8 @@
 // Package watch compares the cost of many watchers on one Miruvor router and on one etcd server.
 //
 // A measurement starts a cluster and writes at a constant rate, first without watchers and then with them. Each value
-// contains its key, a sequence number within that key, and the time for which the put was scheduled. A watcher can
-// therefore tell the delay of an event, and whether an event is missing or out of order.
+// contains its key, a per-key sequence number, and the put's scheduled time. From these, a watcher computes each
+// event's delay, and detects missing or reordered events.
 package watch
 
 import (

@@ -90,9 +90,11 @@ func (w *writer) write(ctx context.Context, window time.Duration) (int, error) {
 	return puts, err
 }
 
-// put waits until the scheduled time, and then writes a key. The value holds a timestamp, from which watchers compute
-// the event's delay. Normally the timestamp is taken after the wait, so that an imprecise timer adds no delay. If the
-// put is already overdue, the timestamp is the scheduled time.
+// put waits until the scheduled time, and then writes a key. The value holds a timestamp, so that watchers can
+// measure how long the change took to reach them.
+//
+// The timestamp is taken after the wait, so that an imprecise timer does not count as delay. An overdue put keeps its
+// scheduled time, so that a backlog of puts does count.
 func (w *writer) put(ctx context.Context, key int, due time.Time) error {
 	if wait := time.Until(due); wait > 0 {
 		if err := runner.Sleep(ctx, wait); err != nil {

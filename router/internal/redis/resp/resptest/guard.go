@@ -21,8 +21,8 @@ var (
 	Wiki = keyspace.Namespace{Name: "wiki", Spread: true}
 )
 
-// NamespacePolicy returns a policy in which the root and each namespace have a user with all rights. The namespace
-// shop also has a user who may use only keys and channels that begin with "own:". Each password is "pw".
+// NamespacePolicy returns an access policy with one administrator for each namespace: the root, "shop" and "wiki". A
+// further user in "shop" may use only keys and channels that begin with "own:". Each password is "pw".
 func NamespacePolicy(enabled bool) *pdpb.AccessPolicy {
 	secret, _ := access.HashPassword("pw", 1)
 	user := func(name, namespace string, roles []string, grants ...*pdpb.Grant) *pdpb.User {

@@ -25,8 +25,8 @@ type Store struct {
 	Data *fsmtest.Store
 	// Old simulates a cluster whose feature level is below level.Transactions.
 	Old atomic.Bool
-	// Locked simulates a key that another transaction has locked. While it is true, each transaction with the option
-	// MaxAborts set to 1 fails with a conflict.
+	// Locked simulates a key that another transaction has locked. It affects only transactions that give up at the
+	// first lock (MaxAborts is 1). While Locked is true, these transactions fail with a conflict.
 	Locked atomic.Bool
 
 	// Mu guards the fields below. A test need not hold it before the first client connects.
@@ -87,8 +87,8 @@ func (s *Store) StartTxnInternal(r *kvpb.Request, o transact.Options, respond Re
 }
 
 // Coordinate imitates the router's transaction coordinator in a cluster with one shard. It converts a Txn request to
-// a LargeTxn, which may use any keys of the shard. It sends the result through the given StartFunc. A test can pass
-// its own StartFunc to intercept the request.
+// a LargeTxn, which may use any keys of the shard. It sends the LargeTxn with the given StartFunc, where a test can
+// intercept it.
 func (s *Store) Coordinate(start StartFunc, r *kvpb.Request, o transact.Options, respond RespondFunc) {
 	if s.Locked.Load() && o.MaxAborts == 1 {
 		respond(transact.Result{Response: Refuse(kvpb.Reason_REASON_BUSY, ""), Conflict: new(partition.Hash(0))})
@@ -134,8 +134,8 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	switch {
 	// These requests are not checked, because only the router itself can send them (StartInternal).
 	case r.GetFetchNodes() != nil, r.GetScanPage() != nil:
-	// Skip the validation of a LargeTxn in a one-shard namespace. It may be the router's own commit of a job, which
-	// can have more keys than a client may send.
+	// Do not validate a LargeTxn in a one-shard namespace. The router commits jobs with such requests, and a job can
+	// have more keys than the validation allows.
 	case r.GetLargeTxn() != nil && keyspace.InOneShard(request.Key(r)):
 	case r.GetLargeTxn() != nil:
 		d = write.CheckLargeTxn(r.GetLargeTxn())

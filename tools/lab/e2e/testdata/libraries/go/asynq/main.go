@@ -1,5 +1,5 @@
-// Command asynq checks the job queue asynq. It adds tasks through the first port, processes them through both ports,
-// and prints the name of each check that passes.
+// Command asynq tests the job queue library of that name against two Redis ports. It adds tasks through the first
+// port, and processes them through both. It prints the name of each check that passes.
 //
 //	go run . PORT PORT
 package main
