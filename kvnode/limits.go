@@ -67,7 +67,8 @@ const (
 	// ready. If no driver answers in this time, the store declares itself ready.
 	firstVerdictTimeout = 5 * time.Second
 	// unreadyAfter keeps brief problems, such as an election or a burst of writes, from making a store unready. After
-	// each "ready" verdict from the placement driver, the store ignores "not ready" verdicts for this long.
+	// each "ready" verdict from the placement driver, the store ignores "not ready" verdicts for this long, unless
+	// they have Filling set.
 	unreadyAfter = 5 * time.Second
 )
 

@@ -48,8 +48,8 @@ func (l *lifecycle) copySpace() engine.Space {
 }
 
 // roomNeeded returns how many bytes of disk space must be freed before the replica can receive its snapshot. It
-// returns zero if no store has tried to send the snapshot within the last shortageReportedMs. The caller holds
-// Store.mu.
+// returns zero if no snapshot is arriving, and no store has tried to send one within the last shortageReportedMs. The
+// caller holds Store.mu.
 func (l *lifecycle) roomNeeded(nowMs uint64) uint64 {
 	if l.shortage.space != l.copySpace() || l.incoming == nil && nowMs > l.shortage.offeredMs+shortageReportedMs {
 		return 0

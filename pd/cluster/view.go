@@ -391,7 +391,8 @@ func (sh *shard) id() ident.ShardID { return ident.ShardID(sh.record.Id) }
 
 // state returns the store's current state. That is the state recorded in etcd, unless the store has been silent long
 // enough to count as disconnected or down. Silence is measured from the latest of three events: the store's last
-// report, its first registration, and this driver's election.
+// report, its first registration, and this driver's election. A store with a successor is down at once, and a store
+// that has not reported to this driver is at least disconnected. A removed store stays removed.
 func (v *View) state(s *store, now time.Time) metapb.StoreState {
 	if s.record.State == metapb.StoreState_STORE_STATE_REMOVED {
 		return s.record.State

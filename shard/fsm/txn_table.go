@@ -76,8 +76,8 @@ type lock struct {
 }
 
 // excludesReaders reports whether the lock blocks reads at the given time. An exclusive lock always blocks them. A
-// shared lock blocks them only after the locked key has expired (X3). Without that rule, a reader could see the key
-// vanish, although the transaction later commits as if it existed.
+// shared lock blocks them only after the locked key, or one of its hash fields, has expired (X3). Without that rule,
+// a reader could see the data vanish, although the transaction later commits as if it existed.
 func (l *lock) excludesReaders(nowMs uint64) bool {
 	return l.exclusive || l.expiry != 0 && l.expiry <= nowMs
 }

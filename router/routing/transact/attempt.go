@@ -47,9 +47,9 @@ type attempt struct {
 	// One shard, the home, decides whether the transaction commits or aborts. "decision" is the home's answer. It
 	// stays nil if the router aborts without such an answer.
 	decision *kvpb.TxnDecision
-	// "background" is true if no client waits for the TxnFinish requests, which pass the commit decision to the
-	// shards. A store must sync its disk before it answers such a request. In the background case, it waits for a
-	// sync that happens anyway, instead of starting an extra one (X22).
+	// "background" is true if the transaction is small and no client waits for the TxnFinish requests, which pass the
+	// commit decision to the shards. A store must sync its disk before it answers such a request. In the background
+	// case, it waits for a sync that happens anyway, instead of starting an extra one (X22).
 	background bool
 }
 

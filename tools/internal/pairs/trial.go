@@ -33,8 +33,8 @@ type trial struct {
 
 	driver *host
 	stores []*host
-	// "supervised" lists all machines that the test has created. The test restarts their processes whenever they
-	// exit.
+	// "supervised" lists all machines that the test has created. The test restarts their processes when they exit,
+	// unless a fault or a repair keeps them stopped.
 	supervised []*host
 	mounts     int
 

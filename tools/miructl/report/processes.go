@@ -214,7 +214,7 @@ func (c *collector) addLostRouters(issues []*pdpb.Finding) {
 }
 
 // addStore adds a store to the processes to collect diagnostics from. If several stores have had the same address,
-// only the newest can be running there. So the store with the highest ID replaces the others.
+// the newest is assumed to be running there. So the store with the highest ID replaces the others.
 func (c *collector) addStore(id uint64, addr, metricsAddr string) {
 	if id > c.storeAt[addr] {
 		c.storeAt[addr] = id

@@ -166,8 +166,8 @@ func (e *openDatabase) Import() (engine.Importer, error) {
 	return &slowImporter{Importer: importer, engine: e}, err
 }
 
-// Close does nothing, so that the test can still inspect the data of a stopped simulated store. Any writes that a
-// process crash would lose are dropped when the database is next opened.
+// Close does nothing, so that the test can still inspect the data of a stopped simulated store. The store's exit is
+// simulated as a process crash when the database is next opened.
 func (e *openDatabase) Close() error { return nil }
 
 type slowImporter struct {

@@ -65,9 +65,9 @@ func (r *Restore) openPoint(ctx context.Context) (backup.Attachments, error) {
 	return s.point.Attachments(ctx)
 }
 
-// A restore uses the last backup at or before the requested time. It warns if the gap between that backup and the
-// requested time exceeds two backup intervals. A gap of up to minGap causes no warning, however short the interval
-// is.
+// A restore uses the last backup at or before the requested time. It counts as incomplete if the gap between that
+// backup and the requested time exceeds two backup intervals. A gap of up to minGap is accepted, however short the
+// interval is.
 const minGap = 2 * time.Second
 
 // noteGap adds a warning to r.Shortfalls if the backup has a gap at the requested time, r.At. The restore then uses

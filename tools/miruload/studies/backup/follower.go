@@ -37,7 +37,8 @@ func (r *run) follow(ctx context.Context, c *cluster.Cluster) (f follower, err e
 		return f, err
 	}
 	// Wait until the first full backup ("base") is complete, by looking for its manifest file. Asking the placement
-	// driver would be slower: the driver hears nothing of the full backup until an incremental backup follows.
+	// driver would be slower: the driver hears nothing of the full backup until the backup process next reports its
+	// status.
 	return f, c.Await(ctx, loadTimeout, func(context.Context) error {
 		bases, err := filepath.Glob(filepath.Join(f.location, "term-*", "base-*", "manifest.json"))
 		if err == nil && len(bases) == 0 {
