@@ -62,6 +62,7 @@ func (s rebuildScene) keepWriting() (stop func() time.Duration) {
 	kv, longest := s.open(), make(chan time.Duration, 1)
 	ctx, cancel := context.WithCancel(s.t.Context())
 	go func() {
+		defer kv.Close()
 		pause, last := time.Duration(0), time.Now()
 		for pace := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-pace {
 			_, err := kv.Put(ctx, []byte("hot"), []byte("v"))
