@@ -83,7 +83,7 @@ func TestCommentListsEveryEvent(t *testing.T) {
 			source = append(source, text...)
 		}
 	}
-	list := regexp.MustCompile(`(?s)By source:.*?type event `).Find(source)
+	list := regexp.MustCompile(`(?s)by sender:.*?type event `).Find(source)
 	events := regexp.MustCompile(`(\w+)\) handle\(`).FindAllSubmatch(source, -1)
 	if len(events) == 0 {
 		t.Fatal("no event found")
