@@ -1,18 +1,22 @@
 package router_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
@@ -93,5 +97,27 @@ func TestANamespaceAtItsQuotaTakesWritesRightAfterAFlush(t *testing.T) {
 	c.Do("flushdb")
 	if got := c.Do("set", "new", value); got != "+OK\r\n" || pages.Load() > 0 {
 		t.Errorf("after the flush: %q; %d pages were scanned", got, pages.Load())
+	}
+}
+
+// slowRoutes is a placement driver whose routes arrive well after its access policy.
+type slowRoutes struct{ livetest.FixedPolicy }
+
+func (p slowRoutes) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
+	enforce(p.Policy)
+	time.Sleep(50 * time.Millisecond) // This simulates a slow network.
+	return p.WatchRoutes(ctx, apply)
+}
+
+func TestARouterAcceptsWritesBelowAQuotaAsSoonAsItIsReady(t *testing.T) {
+	h := &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}
+	policy := &pdpb.AccessPolicy{Quota: &pdpb.Quota{StorageBytes: 100 << 10}}
+	h.Serve(t, router.Config{Placement: slowRoutes{livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}}})
+	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
+	c := redistest.Dial(t, h.Router.RedisAddr())
+	for i := range 5 {
+		if got := c.Do("set", fmt.Sprint(i), strings.Repeat("x", 10<<10)); got != "+OK\r\n" {
+			t.Fatalf("write %d: %q", i, got)
+		}
 	}
 }

@@ -82,6 +82,7 @@ type Router struct {
 	console   *console.Console // nil if disabled
 	frontends []frontend       // all frontends that are enabled
 	telemetry *telemetry.Server
+	hasRoutes chan struct{} // closed when the first route table has arrived
 	// "leaving" signals that the router has begun to shut down. It is closed when the context passed to Run ends.
 	leaving  chan struct{}
 	stopping chan struct{} // closed when new requests are turned away
@@ -104,7 +105,10 @@ func New(c Config) (*Router, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	r := &Router{config: c, placement: c.Placement, cache: &routes.Cache{}, leaving: make(chan struct{}), stopping: make(chan struct{})}
+	r := &Router{
+		config: c, placement: c.Placement, cache: &routes.Cache{},
+		hasRoutes: make(chan struct{}), leaving: make(chan struct{}), stopping: make(chan struct{}),
+	}
 	registry := prometheus.NewRegistry()
 	for _, step := range []func(*prometheus.Registry) error{
 		r.openCeiling, r.connectPD, r.openGuard, r.openKeyCounts, r.openLoad, r.connectStores, r.registerRoutes, r.registerLinks,
@@ -151,7 +155,7 @@ func (r *Router) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
-		r.guard.CountData(ctx, guard.Sources{Counters: r.scanner.ReadCounters, Scan: r.scanner.Count, Shrink: r.evictor.Shrink}, r.config.Log)
+		r.measureQuotas(ctx)
 		return nil
 	})
 	g.Go(func() error {
@@ -302,6 +306,23 @@ func (r *Router) onRoutes(t *routes.Table) {
 	r.mesh.SetRouters(t.Cluster, t.Routers)
 	r.guard.ShareAmong(len(t.Routers))
 	r.grpc.SetReady()
+	select {
+	case <-r.hasRoutes:
+	default:
+		close(r.hasRoutes)
+	}
+}
+
+// measureQuotas keeps measuring how much of each quota is in use, until ctx ends.
+//
+// It first waits for the routes, which arrive after the quotas. A measurement without routes would fail, and the
+// router would then refuse most writes until the next attempt.
+func (r *Router) measureQuotas(ctx context.Context) {
+	select {
+	case <-r.hasRoutes:
+		r.guard.CountData(ctx, guard.Sources{Counters: r.scanner.ReadCounters, Scan: r.scanner.Count, Shrink: r.evictor.Shrink}, r.config.Log)
+	case <-ctx.Done():
+	}
 }
 
 // attach registers this router's addresses with the placement driver until ctx ends, so that clients can discover the

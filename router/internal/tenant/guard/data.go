@@ -46,7 +46,7 @@ func newDataQuota(limit amount, spans []Span, cache *pdpb.Namespace) *dataQuota 
 	q := &dataQuota{
 		limit: limit, spans: spans,
 		uncounted: uncounted{lengths: map[uint64]uint64{}},
-		rounds:    countRounds{needed: newSignal(), written: newSignal(), refused: newSignal()},
+		rounds:    countRounds{needed: newSignal(), written: newSignal(), refused: newSignal(), next: make(chan struct{})},
 	}
 	q.counted, q.scanned = divideSpans(spans)
 	if cache != nil {

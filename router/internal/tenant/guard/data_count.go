@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
-	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // Scan calls the callback for each key in a range, until the callback returns false. If "sized" is true, the callback
@@ -80,19 +79,13 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 		end := rounds.begin()
 		result := c.countOnce(ctx, a.data)
 		end(result)
-		// Do not log NOT_READY as a failure. A starting router learns the quotas before the routes, so this error is
-		// expected in its first measurements.
-		starting := kvpb.DetailOf(result.err).GetReason() == kvpb.Reason_REASON_NOT_READY
-		if result.err != nil && ctx.Err() == nil && !starting {
+		if result.err != nil && ctx.Err() == nil {
 			c.log.Warn("cannot count the data of a quota; the last count stays in force", "of", a.owner, "cause", result.err)
 			c.guard.failedCounts.Inc()
 		}
-		switch {
-		case starting:
-			pause(ctx, failedCountPause, nil)
-		case result.scanned:
+		if result.scanned {
 			c.pauseAfterScan(ctx, rounds, result)
-		default:
+		} else {
 			pauseAfterCounters(ctx, a.data, result, written)
 		}
 	}

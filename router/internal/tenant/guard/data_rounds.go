@@ -41,7 +41,7 @@ type countRounds struct {
 
 	mu sync.Mutex
 	// next is closed when the next measurement of the quota's usage ends. A measurement that is already running does
-	// not close it. The channel is nil while no goroutine measures the quota.
+	// not close it. The channel is nil once the measurements have stopped.
 	next chan struct{}
 	// began is when the running measurement of the quota's usage started, or zero if none runs.
 	began time.Time

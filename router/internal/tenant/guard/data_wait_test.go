@@ -2,6 +2,7 @@ package guard_test
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 	"time"
 
@@ -38,6 +39,24 @@ func TestOneCountServesTheWritesThatArrivedBeforeIt(t *testing.T) {
 		}
 		if waited := time.Since(began); waited != countTime || p.blocked != waited {
 			t.Errorf("the writes have waited %v, and the pacer knows of %v", waited, p.blocked)
+		}
+	})
+}
+
+func TestAWriteWaitsForTheFirstCountOfANewQuota(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		g, c := enforcing(&pdpb.AccessPolicy{Quota: &pdpb.Quota{StorageBytes: 1000}})
+		expect(t, c, allowed, get("a"))
+		var s shards
+		time.AfterFunc(countTime, func() {
+			g.CountData(t.Context(), guard.Sources{Counters: s.readCounters, Scan: s.scan}, slog.New(slog.DiscardHandler))
+		})
+		for i := range 3 {
+			reservation, d := c.ReserveFor("test", putOf(200), nil)
+			if d != nil {
+				t.Fatalf("write %d: %v", i, d)
+			}
+			reservation.Settle()
 		}
 	})
 }
