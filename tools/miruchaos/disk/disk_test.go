@@ -188,3 +188,18 @@ func TestAHungWriteEndsWithTheTrouble(t *testing.T) {
 	s.must(<-written)
 	s.expect(map[string]string{"file": "a"})
 }
+
+// A new mount namespace gets a copy of every mount. Starting any container on the machine creates such a namespace.
+func TestPowerReturnsWhileAnotherMountNamespaceHasTheDisk(t *testing.T) {
+	s := mount(t)
+	s.must(s.add("file", "synced", true), durable.SyncDir(s.dir), s.add("file", " and lost", false))
+	container := exec.Command("sleep", "600")
+	container.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	if err := container.Start(); err != nil {
+		t.Skip("cannot create a mount namespace:", err)
+	}
+	defer container.Wait()
+	defer container.Process.Kill()
+	s.must(s.disk.PowerOff(), s.disk.PowerOn(disk.LoseAll, 0))
+	s.expect(map[string]string{"file": "synced"})
+}

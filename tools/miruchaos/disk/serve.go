@@ -125,10 +125,16 @@ func (s *server) unmount() error {
 		return nil
 	}
 	s.fuse = nil
+	// Force the unmount, which ends the FUSE connection at once. A container that has started since the mount may
+	// hold a copy of it, and a plain unmount would wait for that container to exit.
+	forced := syscall.Unmount(s.dir, syscall.MNT_FORCE|syscall.MNT_DETACH)
+	if forced == nil {
+		mounted.Wait()
+		return nil
+	}
+	// Only root may force an unmount. For other users, the library runs fusermount3.
 	if err := mounted.Unmount(); err != nil {
-		if lazily := syscall.Unmount(s.dir, syscall.MNT_DETACH); lazily != nil {
-			return fmt.Errorf("unmount %s: %w", s.dir, errors.Join(err, lazily))
-		}
+		return fmt.Errorf("unmount %s: %w", s.dir, errors.Join(forced, err))
 	}
 	return nil
 }
