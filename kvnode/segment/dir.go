@@ -159,15 +159,20 @@ func RemoveFiles(path string) error {
 
 // MoveFiles moves the segment files from "path" to the directory "to", where an administrator can inspect them. An
 // unreadable file cannot be copied there, so it goes to a subdirectory of "path" instead.
-func MoveFiles(path string, to *quarantine.Dir, cause string, log *slog.Logger) error {
-	d := &Dir{options: Options{Path: path, Quarantine: to}}
+func MoveFiles(path string, to *quarantine.Dir, cause string, log *slog.Logger) (err error) {
+	lock, err := lockDir(path)
+	if err != nil {
+		return err
+	}
+	d := &Dir{options: Options{Path: path, Quarantine: to}, lock: lock}
+	defer func() { err = errors.Join(err, d.Close()) }()
 	if err := d.keepUnreadable(log); err != nil {
 		return err
 	}
 	if err := d.quarantine(cause); err != nil {
 		return err
 	}
-	return RemoveFiles(path)
+	return d.SweepAborted(Manifest{})
 }
 
 func (d *Dir) remove(goes func(fileName) bool) error {

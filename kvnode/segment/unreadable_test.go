@@ -32,3 +32,19 @@ func TestMovingALogLeavesItsUnreadableFilesOnTheirDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestMovingALogThatIsInUseChangesNothing(t *testing.T) {
+	logDir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	unreadable := filepath.Join(logDir, fileName{boot: 1, number: 1}.String())
+	lock, err := lockDir(logDir)
+	if err = errors.Join(err, os.Symlink("/proc/self/mem", unreadable)); err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	if err := MoveFiles(logDir, quarantine.In(t.TempDir(), log), "replaced", log); !errors.Is(err, ErrInUse) {
+		t.Errorf("the move has ended with %v", err)
+	}
+	if _, err := os.Lstat(unreadable); err != nil {
+		t.Error(err)
+	}
+}
