@@ -86,7 +86,7 @@ func New(c Config) (*Node, error) {
 		reportNow: make(chan struct{}, 1), answered: make(chan struct{}),
 	}
 	n.readiness = readiness{dir: n.dir, log: c.Log}
-	n.summary.dir = n.dir
+	n.summary.dir, n.summary.log = n.dir, n.config.Log
 	n.setPhase("starting")
 	if err := listen.CheckAdvertised(c.Addr, c.AdvertiseAddr); err != nil {
 		return nil, err

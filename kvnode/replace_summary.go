@@ -3,10 +3,14 @@ package kvnode
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
+	"maps"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,11 +38,19 @@ const (
 // for example because the cluster refused the store. A passive boot adds no writes, so it is taken off the list at
 // shutdown.
 //
-// The methods "begin", "update" and "end" never run concurrently.
+// The method "begin" runs before all others, and "end" runs after all others.
 type summaryWriter struct {
 	dir dataDir
+	log *slog.Logger
+
+	mu sync.Mutex // serializes the methods "update" and addShard
 	// written is what was last written to the SUMMARY file. It is nil until the begin method has run.
 	written *metapb.DirectorySummary
+	// removed is true if the file has been removed because it could not be updated.
+	removed bool
+	// creating holds the generations of the replicas that are being created, by shard. The file must list them,
+	// although the store does not report them yet.
+	creating map[uint64]uint32
 	// passive is a version of the SUMMARY file whose list of boots omits the current boot. It is written at shutdown
 	// if no replica has taken part in Raft, because such a boot has added no writes.
 	passive *metapb.DirectorySummary
@@ -62,6 +74,7 @@ func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.
 // last boot and sequence number that the database had at startup. "contents" describes the database's shards.
 func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, contents *metapb.DirectorySummary) error {
 	this := &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce, Sequence: lineage.UnknownSequence}
+	w.creating = map[uint64]uint32{}
 	w.passive = w.dir.summary()
 	if !knowsBetter(w.passive, boot.Ancestors, found) {
 		w.passive = proto.CloneOf(contents)
@@ -92,12 +105,56 @@ func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, fo
 	})
 }
 
-func (w *summaryWriter) update(contents *metapb.DirectorySummary) error {
-	contents.Boots = w.written.Boots
-	if proto.Equal(contents, w.written) {
+// addShard lists a shard in the SUMMARY file before the store creates a replica of it. The periodic update would come
+// too late. A new replica can acknowledge writes at once, and the placement driver assumes that the directory has no
+// writes of an unlisted shard.
+func (w *summaryWriter) addShard(shard ident.ShardID, generation uint32) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.creating[uint64(shard)] = generation
+	if w.removed {
+		return nil // The next update writes the whole file.
+	}
+	return w.replace(proto.CloneOf(w.written))
+}
+
+// update brings the SUMMARY file up to date with the result of "describe". A nil result changes nothing.
+func (w *summaryWriter) update(describe func() *metapb.DirectorySummary) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	contents := describe()
+	if contents == nil {
 		return nil
 	}
-	return w.write(contents)
+	contents.Boots = w.written.Boots
+	maps.DeleteFunc(w.creating, func(shard uint64, _ uint32) bool { return contents.Generations[shard] != 0 })
+	return w.replace(contents)
+}
+
+// replace writes the given summary, with the replicas that are being created added to it. The caller holds w.mu.
+//
+// If the write fails, it removes the file, because an outdated summary could get the directory deleted. A directory
+// without a summary is always kept. An error means that the outdated file may still be there.
+func (w *summaryWriter) replace(s *metapb.DirectorySummary) error {
+	// If a shard is in both maps, keep its older generation from s, because the directory still has that data.
+	generations := maps.Clone(w.creating)
+	maps.Copy(generations, s.Generations)
+	s.Generations = generations
+	if !w.removed && proto.Equal(s, w.written) {
+		return nil
+	}
+	cause := w.write(s)
+	if cause == nil {
+		return nil
+	}
+	if err := errors.Join(os.RemoveAll(w.dir.path(summaryName)), durable.SyncDir(string(w.dir))); err != nil {
+		return errors.Join(cause, err)
+	}
+	if !w.removed {
+		w.log.Warn("removed the outdated summary of the data directory", "cause", cause)
+	}
+	w.removed = true
+	return nil
 }
 
 // end is called at shutdown, after all replicas have stopped. If no replica has taken part in Raft, it removes this
@@ -119,7 +176,7 @@ func (w *summaryWriter) write(s *metapb.DirectorySummary) error {
 	if err := durable.WriteFile(w.dir.path(summaryName), data, 0o600); err != nil {
 		return fmt.Errorf("write the summary of the data directory: %w; check the disk", err)
 	}
-	w.written = s
+	w.written, w.removed = s, false
 	return nil
 }
 
@@ -145,9 +202,6 @@ func (n *Node) beginSummary() error {
 
 // updateSummary periodically updates the SUMMARY file, which describes the data directory's contents. It runs until
 // ctx ends.
-//
-// If this store is ever replaced, the file decides whether its directory may be deleted. So after a failed update,
-// the outdated file is removed. A directory without the file is always kept.
 func (n *Node) updateSummary(ctx context.Context) {
 	tick := time.NewTicker(summaryInterval)
 	defer tick.Stop()
@@ -157,13 +211,7 @@ func (n *Node) updateSummary(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		contents := n.contents()
-		if contents == nil {
-			continue
-		}
-		if err := n.summary.update(contents); err != nil && os.Remove(n.dir.path(summaryName)) == nil {
-			n.config.Log.Warn("removed the outdated summary of the data directory", "cause", err)
-		}
+		_ = n.summary.update(n.contents) // The next tick tries again, and the disk monitor reports a failing disk.
 	}
 }
 

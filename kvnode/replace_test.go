@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
+	"maps"
 	"os"
 	"strings"
 	"syscall"
@@ -137,6 +139,49 @@ func TestASummaryListsTheBootsThatMayHaveActed(t *testing.T) {
 			t.Errorf("a flipped bit in byte %d goes unnoticed", i)
 		}
 		data[i] ^= 1
+	}
+}
+
+func beginEmptySummary(t *testing.T) *summaryWriter {
+	w := &summaryWriter{dir: dataDir(t.TempDir()), log: slog.New(slog.DiscardHandler)}
+	if err := w.begin(&localpb.Boot{Boot: 1}, nil, &metapb.DirectorySummary{}); err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+// generationsByShard is what a summary says about a directory's replicas.
+type generationsByShard map[uint64]uint32
+
+func (g generationsByShard) summary() *metapb.DirectorySummary {
+	return &metapb.DirectorySummary{Generations: g}
+}
+
+func TestASummaryListsAShardFromBeforeItsReplicaIsCreated(t *testing.T) {
+	w := beginEmptySummary(t)
+	expect := func(when string, err error, want generationsByShard) {
+		t.Helper()
+		if got := w.dir.summary(); err != nil || got == nil || !maps.Equal(got.Generations, want) {
+			t.Fatalf("%s: the summary is %v, with the error %v; want %v", when, got, err, want)
+		}
+	}
+	expect("before the creation", w.addShard(7, 1), generationsByShard{7: 1})
+	expect("during the creation", w.update(generationsByShard{}.summary), generationsByShard{7: 1})
+	expect("after the creation", w.update(generationsByShard{7: 1}.summary), generationsByShard{7: 1})
+	expect("before a new generation", w.addShard(7, 2), generationsByShard{7: 1})
+	expect("in the new generation", w.update(generationsByShard{7: 2}.summary), generationsByShard{7: 2})
+	expect("after the replica has moved away", w.update(generationsByShard{}.summary), nil)
+}
+
+func TestASummaryIsAbsentWhileItCannotBeUpdated(t *testing.T) {
+	w := beginEmptySummary(t)
+	obstacle := w.dir.path(summaryName + ".tmp")
+	if err := errors.Join(os.Mkdir(obstacle, 0o700), w.addShard(7, 1)); err != nil || w.dir.summary() != nil {
+		t.Fatalf("after a failed write the summary is %v, with the error %v", w.dir.summary(), err)
+	}
+	err := errors.Join(os.Remove(obstacle), w.addShard(8, 1), w.update(generationsByShard{}.summary))
+	if got := w.dir.summary().GetGenerations(); err != nil || !maps.Equal(got, generationsByShard{7: 1, 8: 1}) {
+		t.Errorf("once writes work again the summary lists %v, with the error %v", got, err)
 	}
 }
 

@@ -149,10 +149,11 @@ func (c *cluster) start(id ident.StoreID, e *mem.Engine) {
 	config := Config{
 		Cluster: 7, Store: id, Boot: ident.Boot(local.Boot.Boot), Local: local, Engine: e, Network: c,
 		Segments: segments, LogDir: dir, Workers: c.workers, Readers: 2, TickEvery: 5 * time.Millisecond,
-		Suspect:     local.Suspect(),
-		Permit:      func([]ident.StoreID) bool { return true },
-		Fault:       func(err error) { c.faulted(id, err) },
-		RetainBytes: c.retain, Snapshots: carrierFunc(func(j *snapshot.Job) bool { return c.refuse.Add(-1) < 0 && senders.Carry(j) }),
+		Suspect:      local.Suspect(),
+		Permit:       func([]ident.StoreID) bool { return true },
+		BeforeCreate: func(ident.ShardID, uint32) error { return nil },
+		Fault:        func(err error) { c.faulted(id, err) },
+		RetainBytes:  c.retain, Snapshots: carrierFunc(func(j *snapshot.Job) bool { return c.refuse.Add(-1) < 0 && senders.Carry(j) }),
 	}
 	c.config(&config)
 	s, err := Open(config)

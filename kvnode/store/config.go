@@ -55,6 +55,9 @@ type Config struct {
 	// driver, or a majority of the given stores, must first accept this boot. The given stores hold the group's other
 	// voters.
 	Permit func(others []ident.StoreID) bool
+	// BeforeCreate is called before a new replica is written to the database. It lets the caller record
+	// outside the database that this store has data of the shard (R66). An error stops the store.
+	BeforeCreate func(shard ident.ShardID, generation uint32) error
 	// Snapshots sends snapshots to followers that need entries which the log no longer has. If this field is nil,
 	// such followers stay behind.
 	Snapshots Carrier
@@ -274,8 +277,8 @@ func (c Config) validate() error {
 	switch {
 	case c.Cluster == 0 || c.Store == 0 || c.Boot == 0:
 		return errors.New("store: it has no identity yet")
-	case c.Local == nil || c.Engine == nil || c.Network == nil || c.Segments == nil || c.Permit == nil || c.Fault == nil:
-		return errors.New("store: Local, Engine, Network, Segments, Permit and Fault are required")
+	case c.Local == nil || c.Engine == nil || c.Network == nil || c.Segments == nil || c.Permit == nil || c.BeforeCreate == nil || c.Fault == nil:
+		return errors.New("store: Local, Engine, Network, Segments, Permit, BeforeCreate and Fault are required")
 	case c.Workers < 1 || c.Readers < 1:
 		return fmt.Errorf("store: %d workers and %d readers; at least one of each", c.Workers, c.Readers)
 	case c.MaxClockSkew < time.Millisecond:

@@ -207,6 +207,9 @@ func (f *creation) execute(a *applier) bool {
 }
 
 func (a *applier) prepareSpace(f *creation) error {
+	if err := a.store.config.BeforeCreate(f.identity().Shard, f.state.Generation); err != nil {
+		return err
+	}
 	e, space := a.store.config.Engine, f.space
 	if space == 0 {
 		var err error

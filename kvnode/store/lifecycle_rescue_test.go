@@ -134,6 +134,7 @@ func (c *cluster) resumeOnly(id ident.StoreID, e *mem.Engine, copies segment.Cop
 	config := Config{
 		Cluster: 7, Store: id, Boot: boot, Local: local, Engine: e, Network: c, Segments: segments, Workers: c.workers,
 		Permit: func([]ident.StoreID) bool { return true }, Fault: c.must,
+		BeforeCreate: func(ident.ShardID, uint32) error { return nil },
 	}
 	c.config(&config)
 	s, err := Open(config)

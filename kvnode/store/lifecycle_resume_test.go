@@ -280,6 +280,7 @@ func (c *cluster) dieStarting(id ident.StoreID, e *mem.Engine, dir string) {
 		Cluster: 7, Store: id, Boot: ident.Boot(local.Boot.Boot), Local: local, Engine: e, Network: c,
 		Segments: segments, LogDir: dir, Workers: 2, Readers: 2, RetainBytes: c.retain,
 		Permit: func([]ident.StoreID) bool { return true }, Fault: func(error) {},
+		BeforeCreate: func(ident.ShardID, uint32) error { return nil },
 	})
 	if err == nil {
 		c.t.Fatal("the store starts though it cannot record its files")

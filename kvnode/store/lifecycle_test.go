@@ -1,10 +1,13 @@
 package store
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -54,6 +57,23 @@ func TestReportMatchesCatalogueAfterAnyInstructions(t *testing.T) {
 		if l := a.lifecycleOf(1); l.busy() || len(a.replicas) != len(rows) || (l.request == nil) != (a.requestCount == 0) {
 			t.Fatalf("round %d: %d records and %d wants remain: %+v", round, len(a.replicas), a.requestCount, l)
 		}
+	}
+}
+
+func TestEachReplicaIsAnnouncedBeforeItHasData(t *testing.T) {
+	var a *singleStore
+	var announced []string
+	a = newSingleStore(t, 0, 64<<20, 8<<20, func(c *Config) {
+		c.BeforeCreate = func(shard ident.ShardID, generation uint32) error {
+			rows, err := a.config.Local.Replicas()
+			announced = append(announced, fmt.Sprintf("shard %v of generation %d, with %d stored", shard, generation, len(rows)))
+			return err
+		}
+	})
+	a.Execute(&pdpb.Order{Shard: &metapb.Shard{Id: 7, Version: 1, Generation: 2}, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}})
+	a.runUntilIdle()
+	if want := []string{"shard 7 of generation 2, with 0 stored"}; !slices.Equal(announced, want) || len(a.Report()) != 1 {
+		t.Errorf("the store has announced %q, and reports %v", announced, a.Report())
 	}
 }
 

@@ -61,8 +61,9 @@ func newSingleStore(t *testing.T, shards int, budget, retain int64, changes ...f
 	config := Config{
 		Cluster: 7, Store: 1, Boot: 1, Local: local, Engine: e, Network: nullNetwork{}, Segments: files, LogDir: dir,
 		Workers: 1, Readers: 1, RetainBytes: retain,
-		Permit: func([]ident.StoreID) bool { return true },
-		Fault:  func(err error) { t.Errorf("fault: %v", err) },
+		Permit:       func([]ident.StoreID) bool { return true },
+		BeforeCreate: func(ident.ShardID, uint32) error { return nil },
+		Fault:        func(err error) { t.Errorf("fault: %v", err) },
 	}
 	for _, change := range changes {
 		change(&config)

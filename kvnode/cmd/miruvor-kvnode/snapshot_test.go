@@ -116,7 +116,8 @@ func (r *rig) start(id ident.StoreID) {
 		Cluster: testCluster, Store: id, Boot: boot, Local: n.local, Engine: n.engine, Network: n.transport,
 		Segments: n.segments, LogDir: dir, Workers: 1, Readers: 1, TickEvery: 10 * time.Millisecond, RetainBytes: keptLog,
 		Permit: func([]ident.StoreID) bool { return true }, Snapshots: n.snapshots,
-		Fault: func(err error) { panic(err) }, Log: log,
+		BeforeCreate: func(ident.ShardID, uint32) error { return nil },
+		Fault:        func(err error) { panic(err) }, Log: log,
 	})
 	r.must(err)
 	r.serve(n)

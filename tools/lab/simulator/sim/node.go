@@ -202,6 +202,7 @@ func (n *node) open() error {
 		Segments: files, LogDir: n.dir, Workers: w.shape.workers, Readers: 1, RetainBytes: w.shape.retain, ReservedLogBytes: 1 << 20,
 		TurnBytes: int(w.shape.fileBytes / 16), CollectionCacheBytes: cacheBytes[int(n.id)%len(cacheBytes)],
 		Permit: func([]ident.StoreID) bool { return true }, Snapshots: carrier{n},
+		BeforeCreate:  func(ident.ShardID, uint32) error { return nil },
 		CopyStepBytes: w.shape.copyStepBytes, CopyHold: copyHold.duration(), CountStepBytes: countStepBytes(w),
 		Fault: n.faulted(n.incarnation), PeerLevel: w.peerLevel, Suspect: local.Suspect(),
 		Raft:       shard.Config{Clock: n.clock, Elapsed: n.elapsed, ElectionTicks: electionTicks, Newest: n.newest},
