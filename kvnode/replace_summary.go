@@ -1,6 +1,7 @@
 package kvnode
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -44,13 +45,10 @@ type summaryWriter struct {
 	log *slog.Logger
 
 	mu sync.Mutex // serializes the methods "update" and addShard
-	// written is what was last written to the SUMMARY file. It is nil until the begin method has run.
-	written *metapb.DirectorySummary
-	// removed is true if the file has been removed because it could not be updated.
-	removed bool
-	// creating holds the generations of the replicas that are being created, by shard. The file must list them,
-	// although the store does not report them yet.
-	creating map[uint64]uint32
+	// current is what the SUMMARY file should say. It is nil until the begin method has run.
+	current *metapb.DirectorySummary
+	// failed is true if the last attempt to write the file has failed.
+	failed bool
 	// passive is a version of the SUMMARY file whose list of boots omits the current boot. It is written at shutdown
 	// if no replica has taken part in Raft, because such a boot has added no writes.
 	passive *metapb.DirectorySummary
@@ -74,7 +72,7 @@ func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.
 // last boot and sequence number that the database had at startup. "contents" describes the database's shards.
 func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, contents *metapb.DirectorySummary) error {
 	this := &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce, Sequence: lineage.UnknownSequence}
-	w.creating = map[uint64]uint32{}
+	fillGenerations(contents, nil)
 	w.passive = w.dir.summary()
 	if !knowsBetter(w.passive, boot.Ancestors, found) {
 		w.passive = proto.CloneOf(contents)
@@ -111,11 +109,11 @@ func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, fo
 func (w *summaryWriter) addShard(shard ident.ShardID, generation uint32) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.creating[uint64(shard)] = generation
-	if w.removed {
-		return nil // The next update writes the whole file.
-	}
-	return w.replace(proto.CloneOf(w.written))
+	next := proto.CloneOf(w.current)
+	next.Generations = map[uint64]uint32{uint64(shard): generation}
+	// If the shard is listed already, keep its older generation, because the directory still has that data.
+	maps.Copy(next.Generations, w.current.Generations)
+	return w.replace(next)
 }
 
 // update brings the SUMMARY file up to date with the result of "describe". A nil result changes nothing.
@@ -126,44 +124,51 @@ func (w *summaryWriter) update(describe func() *metapb.DirectorySummary) error {
 	if contents == nil {
 		return nil
 	}
-	contents.Boots = w.written.Boots
-	maps.DeleteFunc(w.creating, func(shard uint64, _ uint32) bool { return contents.Generations[shard] != 0 })
+	contents.Boots = w.current.Boots
+	fillGenerations(contents, w.current.Generations)
 	return w.replace(contents)
 }
 
-// replace writes the given summary, with the replicas that are being created added to it. The caller holds w.mu.
+// fillGenerations completes a summary in which some shards have generation 0, meaning unknown. Each such shard keeps
+// the generation that the SUMMARY file lists for it. If the file lists none, the shard has no data here yet, and is
+// left out.
+func fillGenerations(s *metapb.DirectorySummary, listed map[uint64]uint32) {
+	for shard, generation := range s.Generations {
+		s.Generations[shard] = cmp.Or(generation, listed[shard])
+	}
+	maps.DeleteFunc(s.Generations, func(_ uint64, generation uint32) bool { return generation == 0 })
+}
+
+// replace writes the given summary, unless the file has it already. The caller holds w.mu.
 //
 // If the write fails, it removes the file, because an outdated summary could get the directory deleted. A directory
 // without a summary is always kept. An error means that the outdated file may still be there.
 func (w *summaryWriter) replace(s *metapb.DirectorySummary) error {
-	// If a shard is in both maps, keep its older generation from s, because the directory still has that data.
-	generations := maps.Clone(w.creating)
-	maps.Copy(generations, s.Generations)
-	s.Generations = generations
-	if !w.removed && proto.Equal(s, w.written) {
+	failedBefore := w.failed
+	if !failedBefore && proto.Equal(s, w.current) {
 		return nil
 	}
 	cause := w.write(s)
+	w.current, w.failed = s, cause != nil
 	if cause == nil {
 		return nil
+	}
+	if !failedBefore {
+		w.log.Warn("removing the outdated summary of the data directory", "cause", cause)
 	}
 	if err := errors.Join(os.RemoveAll(w.dir.path(summaryName)), durable.SyncDir(string(w.dir))); err != nil {
 		return errors.Join(cause, err)
 	}
-	if !w.removed {
-		w.log.Warn("removed the outdated summary of the data directory", "cause", cause)
-	}
-	w.removed = true
 	return nil
 }
 
 // end is called at shutdown, after all replicas have stopped. If no replica has taken part in Raft, it removes this
 // boot from the SUMMARY file. Listing such a boot would wrongly suggest that the data directory holds new writes.
 func (w *summaryWriter) end() error {
-	if w.written == nil || w.acted.Load() {
+	if w.current == nil || w.acted.Load() {
 		return nil
 	}
-	w.passive.HasKeptCopies = w.passive.HasKeptCopies || w.written.HasKeptCopies
+	w.passive.HasKeptCopies = w.passive.HasKeptCopies || w.current.HasKeptCopies
 	return w.write(w.passive)
 }
 
@@ -176,7 +181,7 @@ func (w *summaryWriter) write(s *metapb.DirectorySummary) error {
 	if err := durable.WriteFile(w.dir.path(summaryName), data, 0o600); err != nil {
 		return fmt.Errorf("write the summary of the data directory: %w; check the disk", err)
 	}
-	w.written, w.removed = s, false
+	w.current = s
 	return nil
 }
 
@@ -211,31 +216,26 @@ func (n *Node) updateSummary(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		_ = n.summary.update(n.contents) // The next tick tries again, and the disk monitor reports a failing disk.
+		_ = n.summary.update(n.contents) // The writer has logged the failure, and the next tick tries again.
 	}
 }
 
 // contents returns a summary of what the data directory holds now, such as the generation of each shard. It does not
 // fill in the list of boots. It returns nil if the store is stopping.
 func (n *Node) contents() *metapb.DirectorySummary {
-	replicas := n.store.Report()
-	if replicas == nil {
+	generations := n.store.Generations()
+	if generations == nil {
 		return nil
 	}
 	s := &metapb.DirectorySummary{
-		Witnessed: map[uint64]*metapb.BootMark{}, Generations: map[uint64]uint32{},
-		// Kept.List must be called after n.store.Report above. A replica may be removed between the two calls, and
-		// its data moved to n.store.Kept. In the opposite order, neither call would see that data.
+		Witnessed: map[uint64]*metapb.BootMark{}, Generations: generations,
+		// Kept.List must be called after n.store.Generations above. A replica may be removed between the two calls,
+		// and its data moved to n.store.Kept. In the opposite order, neither call would see that data.
 		HasKeptCopies: len(n.store.Kept.List()) > 0,
 		ReliesOnLog:   (n.log.disk || n.local.LogWasOnDisk()) && n.durabilityReport().GetRunning().GetWalSync() != metapb.WalSync_WAL_SYNC_ALWAYS,
 	}
 	for id, seen := range n.transport.Witnessed() {
 		s.Witnessed[uint64(id)] = seen
-	}
-	for _, r := range replicas {
-		if generation := r.GetEpoch().GetGeneration(); generation != 0 {
-			s.Generations[r.Shard] = generation
-		}
 	}
 	return s
 }

@@ -166,8 +166,9 @@ func TestASummaryListsAShardFromBeforeItsReplicaIsCreated(t *testing.T) {
 		}
 	}
 	expect("before the creation", w.addShard(7, 1), generationsByShard{7: 1})
-	expect("during the creation", w.update(generationsByShard{}.summary), generationsByShard{7: 1})
+	expect("during the creation", w.update(generationsByShard{7: 0, 8: 0}.summary), generationsByShard{7: 1})
 	expect("after the creation", w.update(generationsByShard{7: 1}.summary), generationsByShard{7: 1})
+	expect("while it is being sealed", w.update(generationsByShard{7: 0}.summary), generationsByShard{7: 1})
 	expect("before a new generation", w.addShard(7, 2), generationsByShard{7: 1})
 	expect("in the new generation", w.update(generationsByShard{7: 2}.summary), generationsByShard{7: 2})
 	expect("after the replica has moved away", w.update(generationsByShard{}.summary), nil)
@@ -179,8 +180,8 @@ func TestASummaryIsAbsentWhileItCannotBeUpdated(t *testing.T) {
 	if err := errors.Join(os.Mkdir(obstacle, 0o700), w.addShard(7, 1)); err != nil || w.dir.summary() != nil {
 		t.Fatalf("after a failed write the summary is %v, with the error %v", w.dir.summary(), err)
 	}
-	err := errors.Join(os.Remove(obstacle), w.addShard(8, 1), w.update(generationsByShard{}.summary))
-	if got := w.dir.summary().GetGenerations(); err != nil || !maps.Equal(got, generationsByShard{7: 1, 8: 1}) {
+	err := errors.Join(os.Remove(obstacle), w.update(generationsByShard{7: 0}.summary))
+	if got := w.dir.summary().GetGenerations(); err != nil || !maps.Equal(got, generationsByShard{7: 1}) {
 		t.Errorf("once writes work again the summary lists %v, with the error %v", got, err)
 	}
 }

@@ -46,6 +46,9 @@ func TestReportMatchesCatalogueAfterAnyInstructions(t *testing.T) {
 			for range random.IntN(4) {
 				steps[random.IntN(len(steps))]()
 			}
+			if rows, _ := a.config.Local.Replicas(); len(a.Generations()) < len(rows) {
+				t.Fatalf("round %d: Generations omits a stored replica that is %s (R66)", round, a.lifecycleOf(1).phase)
+			}
 		}
 		a.runUntilIdle()
 		rows, err := a.config.Local.Replicas()

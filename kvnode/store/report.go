@@ -53,6 +53,27 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 	return reports
 }
 
+// Generations returns the generation of the data of each replica, by shard. It returns nil if the store is stopping.
+//
+// Unlike Report, it leaves out no replica. One that has not started yet, or is being sealed or dropped, appears with
+// generation 0.
+func (s *Store) Generations() map[uint64]uint32 {
+	reports := s.Report()
+	if reports == nil {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	generations := map[uint64]uint32{}
+	for id := range s.replicas {
+		generations[uint64(id)] = 0
+	}
+	for _, r := range reports {
+		generations[r.Shard] = r.GetEpoch().GetGeneration()
+	}
+	return generations
+}
+
 func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 	st, size := h.status.Load(), h.view.Size()
 	h.reportedBytes.Store(size.Bytes)
