@@ -99,8 +99,8 @@ const (
 	// flushPollInterval is how often the engine checks whether a flush has ended. RocksDB's C API offers no
 	// notification.
 	flushPollInterval = 2 * time.Millisecond
-	// The engine requests no flush of a column family that has crowdedLevel0 or more files in level 0. Each flush
-	// adds a file, and at 20 files RocksDB slows writes down.
+	// The engine requests no flush of a space's column family that has crowdedLevel0 or more files in level 0. Each
+	// flush adds a file, and at 20 files RocksDB slows writes down.
 	crowdedLevel0 = 16
 )
 

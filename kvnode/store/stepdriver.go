@@ -63,7 +63,7 @@ func (h StepDriver) Copy() bool {
 	return runIfSignaled(h.s.copier.jobs.signal, func() { h.s.copier.runOnce() })
 }
 
-// Verify runs one turn of the verifier.
+// Verify runs one turn of the verifier, which computes the checksums by which replicas are compared.
 func (h StepDriver) Verify() bool { return runIfSignaled(h.s.Verifier.signal, h.s.Verifier.runOnce) }
 
 // Spill runs one turn of the spiller.

@@ -42,8 +42,8 @@ type Options struct {
 	// Validate, the caller's read counts as the first. A transaction that only compares versions then reads each
 	// shard just once.
 	Validate bool
-	// MaxAborts ends the transaction with BUSY once this many attempts have run into a lock (X18). With zero, only
-	// the deadline limits the attempts.
+	// MaxAborts ends the transaction with BUSY once this many attempts have run into a lock (X18), unless an earlier
+	// attempt may have taken effect. With zero, only the deadline limits the attempts.
 	MaxAborts int
 	// FailFast ends the transaction with NO_QUORUM as soon as one of its shards is known to have no leader, unless
 	// the transaction may have taken effect (X26).
