@@ -28,7 +28,8 @@ type Probe struct {
 // bytes that the tested server has counted against its memory limits. Allocate the test's input before Start and keep
 // it alive, or it will distort the measurement.
 func Start(charged func() int64) *Probe {
-	return &Probe{charged: charged, before: live(), visits: map[string]int{}}
+	_, atMost := live()
+	return &Probe{charged: charged, before: atMost, visits: map[string]int{}}
 }
 
 // Sample measures the heap. The argument names the call site. A measurement is slow, because it needs a garbage
@@ -41,7 +42,8 @@ func (p *Probe) Sample(place string) {
 		return
 	}
 	charged := p.charged()
-	used := live() - p.before
+	atLeast, _ := live()
+	used := atLeast - p.before
 	if p.worstPlace == "" || excess(used, charged) > excess(p.worstLive, p.worstCharged) {
 		p.worstPlace = place
 		p.worstLive, p.worstCharged = used, charged
@@ -67,10 +69,15 @@ func (p *Probe) Check(t testing.TB, allowance int64) {
 // the allocator rounds sizes up.
 func excess(used, charged int64) int64 { return used - charged*3/2 }
 
-func live() int64 {
+// live returns a lower and an upper bound for the bytes of heap in use.
+//
+// The bounds differ if other goroutines allocate meanwhile, for example to retry requests. Whatever is allocated
+// during a garbage collection survives it, even if it is garbage. On a busy machine that can be megabytes.
+func live() (atLeast, atMost int64) {
+	var before, after runtime.MemStats
 	runtime.GC()
+	runtime.ReadMemStats(&before)
 	runtime.GC() // collect twice, because the contents of a sync.Pool survive one collection
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
+	runtime.ReadMemStats(&after)
+	return int64(after.HeapAlloc) - int64(after.TotalAlloc-before.TotalAlloc), int64(after.HeapAlloc)
 }
