@@ -169,6 +169,11 @@ func (c *Cluster) FindRouters(ctx context.Context) (ident.ClusterID, []string, e
 	for ctx.Err() == nil && c.expectsRouters(ctx, err, time.Since(began)) {
 		ids, routers, err = find()
 	}
+	// A takeover ends as soon as all stores have reported to the new placement driver. The routers may need a moment
+	// longer to notice that the old driver is gone, so search once more.
+	if ctx.Err() == nil && errors.Is(err, pdclient.ErrNoRouter) {
+		ids, routers, err = find()
+	}
 	switch {
 	case err == nil:
 		c.cluster.CompareAndSwap(0, uint64(ids.Cluster))

@@ -233,6 +233,17 @@ func TestCommandsWaitForARouterToAttach(t *testing.T) {
 	}
 }
 
+// A takeover ends when the last store has reported. A router may attach just after that.
+func TestCommandsWaitForARouterThatIsLaterThanTheStores(t *testing.T) {
+	f := twoShards()
+	f.router, f.status.Routers = "127.0.0.1:1", nil
+	f.routerIsLate.Store(true)
+	f.start(t)
+	if got := f.run("kv", "get", "a", "--timeout", "1s"); got.code != 5 || !strings.Contains(got.err, f.router) {
+		t.Errorf("exit code %d and %q, want one about the router %s", got.code, got.err, f.router)
+	}
+}
+
 func TestEndpointsComeFromTheEnvironmentUnlessGiven(t *testing.T) {
 	f := twoShards().start(t)
 	t.Setenv("MIRUVOR_ENDPOINTS", "127.0.0.1:1, "+f.addr)

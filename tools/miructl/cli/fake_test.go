@@ -32,6 +32,8 @@ type fakePD struct {
 	// router is known from the third question on, if it is set.
 	router string
 	asked  atomic.Int32
+	// routerIsLate keeps the router out of the list until the status has been read.
+	routerIsLate atomic.Bool
 	// recovery answers RecoverShard, and words is what was asked of it.
 	recovery *pdpb.RecoverShardResponse
 	words    []*pdpb.RecoverShardRequest
@@ -39,13 +41,14 @@ type fakePD struct {
 
 func (f *fakePD) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	known := &pdpb.DiscoverResponse{Cluster: 0xabc, Pds: []string{f.addr}}
-	if f.router != "" && f.asked.Add(1) > 2 {
+	if f.router != "" && f.asked.Add(1) > 2 && !f.routerIsLate.Load() {
 		known.Routers = []*pdpb.RouterReport{{GrpcAddr: f.router}}
 	}
 	return known, nil
 }
 
 func (f *fakePD) ClusterStatus(context.Context, *pdpb.ClusterStatusRequest) (*pdpb.ClusterStatusResponse, error) {
+	f.routerIsLate.Store(false)
 	return f.status, f.fails
 }
 
