@@ -15,6 +15,8 @@ func TestEndToEndACacheWithUnevenKeys(t *testing.T) {
 		t.Skip("writes over 100 MB")
 	}
 	c := console{startCluster(t, 3, 16), t.TempDir()}
+	// Keep the leaders in place. A new leader does not know which keys were read lately, and may evict a hot key.
+	c.run("scheduler pause leaders", "scheduler pause hot", "scheduler pause locality")
 	for name, scene := range map[string]struct {
 		layout string
 		quota  int
@@ -68,7 +70,11 @@ func (l *cacheLoad) expectHotKeysStay(quota int, write []any, keys []string) {
 	misses := 0
 	for range reads {
 		l.writePages(pages, 5*quota/reads/pages)
-		if l.servers[0].Exists(l.t.Context(), keys...).Val() < int64(len(keys)) {
+		found, err := l.servers[0].Exists(l.t.Context(), keys...).Result()
+		if err != nil {
+			l.t.Fatal(err)
+		}
+		if found < int64(len(keys)) {
 			misses++
 			l.must(write...)
 		}
