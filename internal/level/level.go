@@ -65,9 +65,11 @@ const (
 	Repair Level = 10
 	// Leases is the feature level that lets a running cluster turn lease reads on or off (the setting reads.lease).
 	Leases Level = 10
+	// Clocks is the feature level that lets a shard's time be set back after wrong clocks have advanced it.
+	Clocks Level = 11
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Repair
+	Newest = Clocks
 )
 
 // Of converts a received or stored number to a feature level. Zero becomes First, because a process that reports no
